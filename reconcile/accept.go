@@ -373,7 +373,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	}
 	wasListed := known && !old.Removing && !old.Unlisted
 	unchanged := wasListed && old.Dir == next.Dir && sameWanted(old.Wanted, next.Wanted)
-	waiting := held != nil || (gated && has(a.v.Releases, next.Wanted.Release))
+	waiting := held != nil || (gated && a.v.Releases.Has(next.Wanted.Release))
 	if held == nil && next.Wanted.Decision == state.DecisionAccepted {
 		next.AsRendered = compat.IsAsRendered(a.v, &old, next.Wanted.Release, spec, problems)
 	}
@@ -469,8 +469,6 @@ func firstError(ps []manifest.Problem) string {
 	}
 	return "the stack failed to render"
 }
-
-func has[T state.Object](t state.Table[T], key string) bool { return t.Ref(key) != nil }
 
 // rendered returns a stack of the revision, or nil if it does not render.
 func (a *acceptance) rendered(name string) *manifest.Stack {

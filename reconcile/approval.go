@@ -119,7 +119,7 @@ func (a *acceptance) checkRename(gone []string) (state.Reason, bool) {
 	for _, name := range gone {
 		old, _ := a.v.Stacks.Get(name)
 		for _, f := range a.in.Bundle.Found {
-			isNew := !has(a.v.Stacks, f.Name) || slices.Contains(old.Value.Successors, f.Name)
+			isNew := !a.v.Stacks.Has(f.Name) || slices.Contains(old.Value.Successors, f.Name)
 			if !isNew || (f.Dir != old.Value.Dir && !a.looksLike(old.Value, a.rendered(f.Name))) {
 				continue
 			}

@@ -130,7 +130,7 @@ func IsPortable(stack *manifest.Stack, vol state.Volume) bool {
 func BackupOriginOf(v *state.View, stack *state.Stack, spec *manifest.Service) state.BackupOrigin {
 	origin := state.BackupOrigin{Policy: *spec.Backup, Source: stack.Source, Service: spec.Name}
 	key, hash := state.ServiceKey(stack.Name, spec.Name), manifest.Hash(spec)
-	if svc := v.Services.Ref(key); svc != nil && has(v.Specs, svc.Value.Target) {
+	if svc := v.Services.Ref(key); svc != nil && v.Specs.Has(svc.Value.Target) {
 		hash = svc.Value.Target
 		spec = &v.Specs.Ref(hash).Value.Service
 	}

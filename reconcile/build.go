@@ -291,7 +291,7 @@ func planStackBuilds(v *state.View, stack string) (items []state.Item) {
 			continue
 		case b.Phase == BuildRunning && isOrphaned, b.Phase == BuildSucceeded && isLost:
 			b.Phase = BuildPending
-		case b.IsActive() && !has(v.Specs, b.Spec):
+		case b.IsActive() && !v.Specs.Has(b.Spec):
 			b.Spec, b.Container = user.Spec, user.Container
 		default:
 			continue

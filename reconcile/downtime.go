@@ -77,7 +77,7 @@ func (a *acceptance) takeoverDowntime(stack *manifest.Stack, next *manifest.Serv
 	sharesAddress := slices.ContainsFunc(next.Networks, func(at manifest.Attachment) bool {
 		return at.IPv4 != "" && task.Addrs[at.Network] == at.IPv4
 	})
-	isNew := !has(v.Services, key)
+	isNew := !v.Services.Has(key)
 	isSuccessor := isNew && slices.ContainsFunc(a.predecessorsOf(next, stack), func(p data.User) bool {
 		return p.Stack == removal.Stack && p.Spec.Name == removal.Service
 	})

@@ -75,19 +75,19 @@ func Collect(v *state.View) Plan {
 	var p Plan
 	deleteUnused(&p, v.Records, func(key string) bool {
 		node, isOfNode := state.RecordNode(key)
-		return isOfNode && !has(v.Nodes, node)
+		return isOfNode && !v.Nodes.Has(node)
 	})
 	// reported after the task was deleted
-	deleteUnused(&p, v.Reports, func(key string) bool { return !has(v.Tasks, key) })
+	deleteUnused(&p, v.Reports, func(key string) bool { return !v.Tasks.Has(key) })
 	// services kept by prune: false are no longer decided
 	deleteUnused(&p, v.Tasks, func(key string) bool {
 		t, _ := v.Tasks.Get(key)
 		r, _ := v.Reports.Get(key)
-		return !has(v.Nodes, t.Value.Node) && !r.Value.HasFinished()
+		return !v.Nodes.Has(t.Value.Node) && !r.Value.HasFinished()
 	})
 	deleteUnused(&p, v.Volumes, func(key string) bool { // a removed node never finishes a deletion
 		e, _ := v.Volumes.Get(key)
-		return e.Value.Removing != nil && !has(v.Nodes, e.Value.Node)
+		return e.Value.Removing != nil && !v.Nodes.Has(e.Value.Node)
 	})
 	collectCopyRecords(&p, v)
 	p.Items = append(p.Items, (&decision{v: v}).locator().CollectPruned()...)

@@ -21,7 +21,7 @@ func (s *stackRun) outgoingTasks() []evictionCandidate {
 	}
 	s.outgoingCache = []evictionCandidate{}
 	for key := range s.v.Services.Below(s.name + "/") {
-		if _, kept := s.release.Services[key[len(s.name)+1:]]; kept {
+		if !s.departureOf(key[len(s.name)+1:]).AwaitsPruning() {
 			continue
 		}
 		for _, t := range s.v.TasksOf(key) {

@@ -78,7 +78,7 @@ func (a *acceptance) hidesData(applied *state.Release, container string, m manif
 	for _, name := range applied.Names() {
 		spec := a.v.Specs.Ref(applied.Services[name])
 		key := state.ServiceKey(applied.Stack.Name, name)
-		if spec == nil || !has(a.v.Services, key) {
+		if spec == nil || !a.v.Services.Has(key) {
 			continue
 		}
 		sameMount := func(o manifest.Mount) bool { return o.Kind == m.Kind && o.Target == m.Target && o.Seed == m.Seed }

@@ -251,7 +251,7 @@ func (d *decision) recordDigests(t *rollout.Task, learnt map[string]bool) state.
 	var item state.Item
 	for _, name := range state.Keys(t.Report.Images) {
 		key := t.Spec + "/" + name
-		if learnt[key] || has(d.v.Images, key) {
+		if learnt[key] || d.v.Images.Has(key) {
 			continue
 		}
 		learnt[key] = true

@@ -132,15 +132,15 @@ func (l lookups[T]) outdated(t state.Table[T], changed []string) bool {
 	})
 }
 
-// change is an object before and after a write. Version 0 means absent.
-type change[T any] struct{ old, now state.Entry[T] }
+// revised is an object before and after a write. Version 0 means absent.
+type revised[T any] struct{ old, now state.Entry[T] }
 
 // changes walks what changed in a table between two views.
-func changes[T state.Object](was, v *state.View, table string, old, now state.Table[T]) iter.Seq2[string, change[T]] {
-	return func(yield func(string, change[T]) bool) {
+func changes[T state.Object](was, v *state.View, table string, old, now state.Table[T]) iter.Seq2[string, revised[T]] {
+	return func(yield func(string, revised[T]) bool) {
 		keys, _ := v.Since(was.Index, table)
 		for _, key := range keys {
-			var c change[T]
+			var c revised[T]
 			c.old, _ = old.Get(key)
 			c.now, _ = now.Get(key)
 			if !yield(key, c) {
@@ -336,7 +336,7 @@ type holding struct {
 
 func (x *addressIndex) use(h holding) {
 	tally.AddCount(x.tasks, h.network, h.by)
-	if has(x.nodes, h.node) {
+	if x.nodes.Has(h.node) {
 		tally.AddCount(x.busy, h.network, h.by)
 	}
 	x.hold(h.place, h.addr, h.service, h.by)

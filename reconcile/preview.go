@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -193,7 +194,7 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 	}
 	for key := range before.Services.Below(s.Stack + "/") {
 		name := key[len(s.Stack)+1:]
-		if _, kept := rel.Value.Services[name]; !kept && !rel.Value.Stack.PruneOff {
+		if change.DepartureOf(&st.Value, &rel.Value, name).AwaitsPruning() {
 			step := Step{
 				Action:   ActRemove,
 				Cause:    CausePrune,
@@ -252,7 +253,7 @@ func restartedDependents(before, after *state.View, stack string, rel state.Rele
 		for _, name := range rel.Names() {
 			spec, _ := after.Specs.Get(rel.Services[name])
 			for _, dep := range spec.Value.Service.DependsOn {
-				if dep.Restart && out[name] == "" && has(before.Services, state.ServiceKey(stack, name)) &&
+				if dep.Restart && out[name] == "" && before.Services.Has(state.ServiceKey(stack, name)) &&
 					replaced(dep.Service) {
 					out[name], more = dep.Service, true
 				}

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -18,7 +19,7 @@ func (s *stackRun) prune() {
 	}
 	for key, e := range s.v.Services.Below(s.name + "/") {
 		name := key[len(s.name)+1:]
-		if _, kept := s.release.Services[name]; kept || s.release.Stack.PruneOff {
+		if !s.departureOf(name).AwaitsPruning() {
 			continue
 		}
 		if !whole && !e.Value.Removing {
@@ -167,4 +168,8 @@ func hasVolumes(v *state.View, stack string) bool {
 		}
 	}
 	return false
+}
+
+func (s *stackRun) departureOf(service string) change.Departure {
+	return change.DepartureOf(&s.next, &s.release, service)
 }

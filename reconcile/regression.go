@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -53,7 +54,7 @@ func unlistedRouteFailure(v *state.View, s *state.Stack, rel *state.Release) sta
 	for _, e := range trustedFaults(v, state.RouteFaults, s.Name) {
 		fault := e.Value
 		svc := v.Services.Ref(state.ServiceKey(s.Name, fault.Service))
-		if svc == nil || rel.Services[fault.Service] != "" || v.ServiceSpec(svc.Value.Target).IgnoresAnswers {
+		if svc == nil || !change.DepartureOf(s, rel, fault.Service).IsDropped() || v.ServiceSpec(svc.Value.Target).IgnoresAnswers {
 			continue
 		}
 		if fault.Lasted >= errorGrace && fault.Failed >= minFailedRequests && !svc.Value.Removing {

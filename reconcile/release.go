@@ -64,14 +64,14 @@ func Earlier(v *state.View, stack string) (manifest.Stack, bool) {
 func (a *acceptance) storeRelease(r state.Release, spec *manifest.Stack) state.Item {
 	for i := range spec.Services {
 		h := manifest.Hash(&spec.Services[i])
-		if !has(a.v.Specs, h) {
+		if !a.v.Specs.Has(h) {
 			a.plan.Items = append(a.plan.Items, state.Item{state.Set(h, state.Spec{
 				Service:   spec.Services[i],
 				Platforms: a.in.Platforms[state.ServiceKey(spec.Name, spec.Services[i].Name)],
 			})})
 		}
 	}
-	if h := manifest.Hash(r); !has(a.v.Releases, h) {
+	if h := manifest.Hash(r); !a.v.Releases.Has(h) {
 		return state.Item{state.Set(h, r)}
 	}
 	return nil

@@ -57,7 +57,7 @@ func (a *acceptance) recordSubmoduleStacks() {
 		}
 	}
 	for name, e := range submoduleStacks.All(a.v) {
-		isObsolete := !has(a.v.Stacks, name) || (a.rendered(name) != nil && a.isLocated(name))
+		isObsolete := !a.v.Stacks.Has(name) || (a.rendered(name) != nil && a.isLocated(name))
 		if dir, ok := listed[name]; !ok && isObsolete {
 			a.plan.Items = append(a.plan.Items, state.Item{submoduleStacks.Delete(name, e.Version)})
 		} else if dir == e.Value {
@@ -72,7 +72,7 @@ func (a *acceptance) recordSubmoduleStacks() {
 // isLocated reports whether the revision determines where a stack is: this source may own it, and
 // it renders or is new.
 func (a *acceptance) isLocated(name string) bool {
-	return a.checkStackOwner(name).ID == "" && (a.rendered(name) != nil || !has(a.v.Stacks, name))
+	return a.checkStackOwner(name).ID == "" && (a.rendered(name) != nil || !a.v.Stacks.Has(name))
 }
 
 // unlisted returns the sorted names of the source's stacks that the revision does not contain.

@@ -132,7 +132,7 @@ func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
 	}
 	stable, ok := s.v.Releases.Get(s.next.Stable.Release)
 	was := stable.Value.Services[s.service]
-	if !ok || was == "" || was == svc.Target || !has(s.v.Specs, was) {
+	if !ok || was == "" || was == svc.Target || !s.v.Specs.Has(was) {
 		return false
 	}
 	svc.Reason, svc.Stable, svc.StableRevision = *back, was, s.next.Stable.Revision

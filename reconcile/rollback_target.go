@@ -12,7 +12,7 @@ import (
 // releases, because variables and secrets change, so a deployed entry precedes a newer failed one.
 func RollbackTarget(v *state.View, stack state.Stack, commit string) (target state.Outcome, found bool) {
 	for _, o := range stack.History {
-		if !strings.HasPrefix(o.Revision.Commit, commit) || !has(v.Releases, o.Release) {
+		if !strings.HasPrefix(o.Revision.Commit, commit) || !v.Releases.Has(o.Release) {
 			continue
 		}
 		if commit == "" && stack.Outcome.Trigger.Kind == state.TriggerImage && o.Release == stack.Outcome.Release {

@@ -84,7 +84,7 @@ func (ix *Index) affectsSplit(id string) bool {
 	vol := data.ParseCopyKey(id)
 	key := data.HomeKey(vol)
 	isDuplicate := vol.Kind != manifest.MountBind && ix.volumeIndex().Copies(key) > 1
-	return isDuplicate || has(ix.v.Records, state.VolumeHomes.Key(key))
+	return isDuplicate || ix.v.Records.Has(state.VolumeHomes.Key(key))
 }
 
 // mayNeedPins keeps trackCopies out of the decisions of clusters without duplicates.
@@ -206,12 +206,12 @@ func collectCopyRecords(p *Plan, v *state.View) {
 		}
 	}
 	for stack, e := range state.FormerOwners.All(v) {
-		if has(v.Stacks, stack) && v.Stacks.Ref(stack).Value.Applied != nil || !hasVolumes(v, stack) {
+		if v.Stacks.Has(stack) && v.Stacks.Ref(stack).Value.Applied != nil || !hasVolumes(v, stack) {
 			p.Items = append(p.Items, state.Item{state.FormerOwners.Delete(stack, e.Version)})
 		}
 	}
 	for slot, e := range state.SlotPins.All(v) {
-		if !has(v.Volumes, e.Value) {
+		if !v.Volumes.Has(e.Value) {
 			p.Items = append(p.Items, state.Item{state.SlotPins.Delete(slot, e.Version)})
 		}
 	}

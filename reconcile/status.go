@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -238,7 +239,7 @@ func unlistedServices(v *state.View, s state.Stack, rel state.Release) []Service
 	var out []ServiceStatus
 	for key, e := range v.Services.Below(s.Name + "/") {
 		name := key[len(s.Name)+1:]
-		if _, named := rel.Services[name]; named || s.Applied == nil {
+		if s.Applied == nil || !change.DepartureOf(&s, &rel, name).IsDropped() {
 			continue
 		}
 		why := "it is pruned once the other services are ready"

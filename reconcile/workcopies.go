@@ -24,7 +24,7 @@ func RecordWorkCopy(v *state.View, found state.Volume, wasRecorded bool) state.I
 	})
 	e, isKnown := v.Volumes.Get(key)
 	if !isKnown {
-		isDue := isMounted || !wasRecorded && has(v.Stacks, found.Stack)
+		isDue := isMounted || !wasRecorded && v.Stacks.Has(found.Stack)
 		if found.Unwritten {
 			isDue = isMounted && isProtectedEarly(v, found) && len(data.RecordedCopies(v, data.HomeKey(found))) == 0
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -210,8 +211,7 @@ func (s Service) isLeaving(v *state.View) bool {
 	if s.Removing || e == nil || e.Value.Applied == nil {
 		return s.Removing
 	}
-	release := v.Releases.Ref(e.Value.Applied.Release)
-	return e.Value.Removing || (release != nil && release.Value.Services[name] == "")
+	return change.DepartureOf(&e.Value, v.AppliedRelease(&e.Value), name).YieldsPorts()
 }
 
 type hostPort struct {

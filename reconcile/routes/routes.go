@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -67,7 +68,7 @@ func isBeingRemoved(v *state.View, key string) bool {
 		return false
 	}
 	release, _ := v.Releases.Get(stack.Value.Applied.Release)
-	return stack.Value.Removing || !release.Value.Stack.PruneOff && release.Value.Services[service] == ""
+	return change.DepartureOf(&stack.Value, &release.Value, service).WillBeRemoved()
 }
 
 // List returns the routes of the services. Two services can have the same route while it moves
