@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -124,7 +125,8 @@ func Accept(v *state.View, in Intake) Plan {
 		in.Bundle = CarryOver(v, in.Bundle, in.Format)
 	}
 	in.Bundle = withUnreadableStacks(v, in)
-	a := acceptance{v: v, in: in, src: src.Value, version: src.Version}
+	a := newAcceptance(v, in, src.Value)
+	a.version = src.Version
 	a.run()
 	return a.plan
 }
@@ -155,20 +157,25 @@ func withUnreadableStacks(v *state.View, in Intake) *manifest.Bundle {
 	return &out
 }
 
+// acceptance is one run of Accept, or of the queries that predict it.
 type acceptance struct {
-	v       *state.View
-	in      Intake
-	src     state.Source
-	version uint64
-	plan    Plan
-	byName  map[string]*manifest.Stack // built on first use
-	missing []string                   // cached result of unlisted
-	owners  map[string]volumeOwner     // by volume name, built on first use
-	claims  *routes.Claims             // built on first use
-	located *data.Locator              // see dataQueries
+	v        *state.View
+	in       Intake
+	revision *change.Revision
+	src      state.Source
+	version  uint64
+	plan     Plan
+	origins  []state.Item // see storeRouteOrigins
 
-	predecessors map[string][]data.User // of new services, by key; see predecessorsOf
-	origins      []state.Item           // see storeRouteOrigins
+	// These are built on first use.
+	owners  map[string]volumeOwner // by volume name
+	claims  *routes.Claims
+	located *data.Locator
+}
+
+func newAcceptance(v *state.View, in Intake, src state.Source) *acceptance {
+	revision := &change.Revision{View: v, Source: in.Source, Bundle: in.Bundle, Unchanged: in.Unchanged}
+	return &acceptance{v: v, in: in, revision: revision, src: src}
 }
 
 func (a *acceptance) run() {
@@ -297,7 +304,7 @@ func (a *acceptance) acceptStacks() {
 	for _, f := range a.in.Bundle.Found {
 		if !a.in.Unchanged[f.Name] && !judged[f.Name] {
 			judged[f.Name] = true
-			a.acceptStack(f, a.rendered(f.Name), problems[f.Name])
+			a.acceptStack(f, a.revision.Rendered(f.Name), problems[f.Name])
 		}
 	}
 }
@@ -360,7 +367,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	if (IsBuilding(&old) || isBuildBlocked(&old)) && next.Wanted.Release != old.Wanted.Release {
 		next.Waits = nil
 	}
-	held := a.freezeReason(next, spec)
+	held := freezeReason(next, spec)
 	needsGate := spec != nil && (spec.Gated() || spec.HasBuilds() || awaitsFailureHook(&old)) && !a.in.approved
 	gated := held == nil && needsGate && !isUpToDate(old, next.Wanted)
 	if endsRevert && isReturning(&old) && !a.in.approved { // passGate continues when the stable release is back
@@ -430,7 +437,7 @@ func (r Review) applyTo(w *state.Wanted) {
 }
 
 // freezeReason returns why a stack does not follow Git: it is pinned or suspended.
-func (a *acceptance) freezeReason(old state.Stack, spec *manifest.Stack) *state.Reason {
+func freezeReason(old state.Stack, spec *manifest.Stack) *state.Reason {
 	switch {
 	case old.Pinned != nil:
 		return old.Pinned
@@ -468,15 +475,4 @@ func firstError(ps []manifest.Problem) string {
 		}
 	}
 	return "the stack failed to render"
-}
-
-// rendered returns a stack of the revision, or nil if it does not render.
-func (a *acceptance) rendered(name string) *manifest.Stack {
-	if a.byName == nil {
-		a.byName = make(map[string]*manifest.Stack, len(a.in.Bundle.Stacks))
-		for i := range a.in.Bundle.Stacks {
-			a.byName[a.in.Bundle.Stacks[i].Name] = &a.in.Bundle.Stacks[i]
-		}
-	}
-	return a.byName[name]
 }

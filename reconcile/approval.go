@@ -113,27 +113,23 @@ func (a *acceptance) checkChangeBudget() (state.Reason, bool) {
 		changed, services, budget), changed*100 > services*budget
 }
 
-// checkRename reports whether a removed stack appears to be renamed and would leave its data
-// behind.
+// checkRename reports whether a removed stack appears to be renamed and would leave its data behind.
 func (a *acceptance) checkRename(gone []string) (state.Reason, bool) {
 	for _, name := range gone {
-		old, _ := a.v.Stacks.Get(name)
-		for _, f := range a.in.Bundle.Found {
-			isNew := !a.v.Stacks.Has(f.Name) || slices.Contains(old.Value.Successors, f.Name)
-			if !isNew || (f.Dir != old.Value.Dir && !a.looksLike(old.Value, a.rendered(f.Name))) {
-				continue
-			}
+		old := &a.v.Stacks.Ref(name).Value
+		for _, newName := range a.revision.NewNames(old) {
 			for _, vol := range a.v.Volumes.All() {
-				if vol.Value.Stack == name && a.isLostByRename(vol.Value, &old.Value, f.Name) {
-					stay := "stays under the old name"
-					if a.prunesVolumes(old.Value) {
-						stay = "would be deleted with the old stack"
-					}
-					return reasonf(ReasonRenamed,
-						"stack %s appears to be renamed to %s; its data (including %s) %s, "+
-							"and %s would start empty: keep the old name with `name: %s`",
-						name, f.Name, vol.Value.Name, stay, f.Name, name), true
+				if vol.Value.Stack != name || !a.isLostByRename(vol.Value, old, newName) {
+					continue
 				}
+				fate := "stays under the old name"
+				if a.prunesVolumes(*old) {
+					fate = "would be deleted with the old stack"
+				}
+				return reasonf(ReasonRenamed,
+					"stack %s appears to be renamed to %s; its data (including %s) %s, "+
+						"and %s would start empty: keep the old name with `name: %s`",
+					name, newName, vol.Value.Name, fate, newName, name), true
 			}
 		}
 	}
@@ -142,7 +138,7 @@ func (a *acceptance) checkRename(gone []string) (state.Reason, bool) {
 
 // isLostByRename reports whether a stack under its new name would lack the data of one of its volumes.
 func (a *acceptance) isLostByRename(vol state.Volume, old *state.Stack, name string) bool {
-	next := a.rendered(name)
+	next := a.revision.Rendered(name)
 	follows := vol.Kind == manifest.MountVolume && next != nil &&
 		slices.ContainsFunc(next.Volumes, func(v manifest.Volume) bool { return v.Name == vol.Name })
 	if follows || vol.Kind == manifest.MountBind || vol.Unwritten {
@@ -167,26 +163,10 @@ func (a *acceptance) isLostByRename(vol state.Volume, old *state.Stack, name str
 		slices.ContainsFunc(next.Services, func(s manifest.Service) bool { return data.UsesVolume(name, &s, renamed) })
 }
 
-// looksLike reports whether a new stack has the same services and volumes as an old one. A stack
-// that does not render matches any.
-func (a *acceptance) looksLike(old state.Stack, next *manifest.Stack) bool {
-	if old.Applied == nil || next == nil {
-		return old.Applied != nil
-	}
-	rel, _ := a.v.Releases.Get(old.Applied.Release)
-	return len(rel.Value.Services) == len(next.Services) && len(rel.Value.Stack.Volumes) == len(next.Volumes) &&
-		!slices.ContainsFunc(next.Services, func(s manifest.Service) bool {
-			return rel.Value.Services[s.Name] == ""
-		}) &&
-		!slices.ContainsFunc(next.Volumes, func(v manifest.Volume) bool {
-			return !slices.ContainsFunc(rel.Value.Stack.Volumes, func(o manifest.Volume) bool { return o.Key == v.Key })
-		})
-}
-
 // checkPruneBudget reports whether the revision removes all of the source's stacks, services or
 // volumes, or more of them than the budget allows.
 func (a *acceptance) checkPruneBudget(gone []string) (state.Reason, bool) {
-	if len(gone) == 0 && !a.dropsServices() {
+	if len(gone) == 0 && !a.revision.DropsServices() {
 		return state.Reason{}, false
 	}
 	budget := a.in.Bundle.Settings.PruneBudget
@@ -209,11 +189,11 @@ func (a *acceptance) checkPruneBudget(gone []string) (state.Reason, bool) {
 			lost += len(rel.Value.Services)
 			continue
 		}
-		next := a.rendered(name)
+		next := a.revision.Rendered(name)
 		if next == nil || next.PruneOff {
 			continue
 		}
-		lost += countRemovedServices(a.v, &rel.Value, next)
+		lost += a.revision.CountUnreplaced(&rel.Value, next)
 	}
 	over := func(lost, of int) bool { return lost > 0 && (lost == of || lost*100 > of*budget) }
 	limit := func(lost, of int) string {
@@ -235,42 +215,4 @@ func (a *acceptance) checkPruneBudget(gone []string) (state.Reason, bool) {
 			len(data), of, strings.Join(data, ", "), limit(len(data), of)), true
 	}
 	return state.Reason{}, false
-}
-
-// countRemovedServices counts the services of a release that a stack no longer has. One that makes way for a new
-// service with the same image was only renamed.
-func countRemovedServices(v *state.View, rel *state.Release, next *manifest.Stack) (removed int) {
-	added := map[string]int{} // by image
-	for i := range next.Services {
-		if svc := &next.Services[i]; rel.Services[svc.Name] == "" {
-			added[svc.Main().Image]++
-		}
-	}
-	for _, name := range rel.Names() {
-		switch old := v.Specs.Ref(rel.Services[name]); {
-		case next.Service(name) != nil:
-		case old != nil && added[old.Value.Service.Main().Image] > 0:
-			added[old.Value.Service.Main().Image]--
-		default:
-			removed++
-		}
-	}
-	return removed
-}
-
-// dropsServices reports whether the revision removes a service from a stack that it keeps.
-func (a *acceptance) dropsServices() bool {
-	for i := range a.in.Bundle.Stacks {
-		next := &a.in.Bundle.Stacks[i]
-		if a.in.Unchanged[next.Name] {
-			continue
-		}
-		if e := a.v.Stacks.Ref(next.Name); e != nil && e.Value.Applied != nil {
-			rel, _ := a.v.Releases.Get(e.Value.Applied.Release)
-			if slices.ContainsFunc(rel.Value.Names(), func(name string) bool { return next.Service(name) == nil }) {
-				return true
-			}
-		}
-	}
-	return false
 }

@@ -44,7 +44,7 @@ const (
 // Deleted ones appear as plan steps instead.
 func Data(v *state.View, b *manifest.Bundle) []DataNote {
 	var out []DataNote
-	a := acceptance{v: v, in: Intake{Source: b.Source, Bundle: b}}
+	a := newAcceptance(v, Intake{Source: b.Source, Bundle: b}, state.Source{})
 	gone := a.prunableStacks()
 	lost, _ := a.lostVolumes(gone)
 	for i := range b.Stacks {
@@ -101,7 +101,7 @@ func (a *acceptance) dataLeftBehind(stack string, lost []string) (out []DataNote
 				return data.UsesVolume(next.Name, &s, vol)
 			})
 		}
-		if own := a.rendered(stack); own != nil && uses(*own) { // the usual case needs no search
+		if own := a.revision.Rendered(stack); own != nil && uses(*own) { // the usual case needs no search
 			continue
 		}
 		if !slices.ContainsFunc(a.in.Bundle.Stacks, uses) && IsVolumeUsed(a.v, vol) {

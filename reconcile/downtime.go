@@ -66,7 +66,7 @@ func servingTask(v *state.View, stack, service string) (*state.Task, *state.Repo
 // takeoverDowntime returns a warning if a removed service stops before next is ready to replace it.
 func (a *acceptance) takeoverDowntime(stack *manifest.Stack, next *manifest.Service, removal *Step) state.Reason {
 	v := a.v
-	withStack := a.rendered(removal.Stack) == nil
+	withStack := a.revision.Rendered(removal.Stack) == nil
 	task, report := servingTask(v, removal.Stack, removal.Service)
 	if task == nil || v.ServiceSpec(task.Spec).Job() {
 		return state.Reason{}
@@ -78,7 +78,7 @@ func (a *acceptance) takeoverDowntime(stack *manifest.Stack, next *manifest.Serv
 		return at.IPv4 != "" && task.Addrs[at.Network] == at.IPv4
 	})
 	isNew := !v.Services.Has(key)
-	isSuccessor := isNew && slices.ContainsFunc(a.predecessorsOf(next, stack), func(p data.User) bool {
+	isSuccessor := isNew && slices.ContainsFunc(a.revision.Predecessors(data.User{Stack: stack.Name, Spec: next}), func(p data.User) bool {
 		return p.Stack == removal.Stack && p.Spec.Name == removal.Service
 	})
 	var taken string

@@ -53,7 +53,7 @@ func (a *acceptance) emptyStarts(next *manifest.Stack) (out []data.EmptyStart) {
 	for i := range next.Services {
 		user := data.User{Stack: next.Name, Declarations: next, Spec: &next.Services[i]}
 		var inStack *manifest.Service
-		for _, old := range a.predecessorsOf(user.Spec, next) {
+		for _, old := range a.revision.Predecessors(user) {
 			if a.v.Volumes.Len()+len(old.Declarations.Volumes) > 0 {
 				out = append(out, locator.NewlyAbandoned(&a.v.Stacks.Ref(old.Stack).Value, old, user)...)
 			}

@@ -26,7 +26,7 @@ func Forecast(v *state.View, in Intake, now Now) (Plan, error) {
 	if plan.Steps, err = withHeldChanges(plan.Steps, v, in, now); err != nil {
 		return plan, err
 	}
-	a := acceptance{v: v, in: in, src: v.Sources.Ref(in.Source).Value}
+	a := newAcceptance(v, in, v.Sources.Ref(in.Source).Value)
 	// Approving the whole revision also approves its removals.
 	approvesRemovals := a.isApproved() || slices.ContainsFunc(plan.Steps, func(s Step) bool {
 		return s.Action == ActWait && s.Stack == ""
@@ -34,7 +34,7 @@ func Forecast(v *state.View, in Intake, now Now) (Plan, error) {
 	var steps []Step
 	checked := map[string]bool{}
 	for _, s := range plan.Steps {
-		spec := a.rendered(s.Stack)
+		spec := a.revision.Rendered(s.Stack)
 		if s.Changes() && !checked[s.Stack] && (spec != nil || !approvesRemovals) {
 			checked[s.Stack] = true
 			if why := pendingGate(v, s, spec, now); why != nil {
@@ -102,10 +102,9 @@ func withHeldChanges(steps []Step, v *state.View, in Intake, now Now) ([]Step, e
 	held := map[string]state.Reason{}
 	bundle := *in.Bundle
 	bundle.Stacks = slices.Clone(bundle.Stacks)
-	var a acceptance
 	for i := range bundle.Stacks {
 		if spec := &bundle.Stacks[i]; spec.Suspended {
-			held[spec.Name], spec.Suspended = *a.freezeReason(state.Stack{}, spec), false
+			held[spec.Name], spec.Suspended = *freezeReason(state.Stack{}, spec), false
 		}
 	}
 	var resume state.Item
@@ -114,7 +113,7 @@ func withHeldChanges(steps []Step, v *state.View, in Intake, now Now) ([]Step, e
 		if WentBack(s) && s.Suspended == nil { // any change in Git ends this pin
 			continue
 		}
-		if why := a.freezeReason(s, nil); why != nil && s.Source == in.Source {
+		if why := freezeReason(s, nil); why != nil && s.Source == in.Source {
 			held[name], s.Suspended, s.Pinned = *why, nil, nil
 			resume = append(resume, state.Set(name, s))
 		}

@@ -12,7 +12,7 @@ const ReasonGeneratedLost = manifest.RuleGeneratedLost
 func (a *acceptance) checkGeneratedValues() (state.Reason, bool) {
 	var found []string
 	for _, p := range a.in.Bundle.Problems {
-		if p.Rule == manifest.RuleGeneratedLost && a.rendered(p.Stack) != nil && a.checkStackOwner(p.Stack).ID == "" {
+		if p.Rule == manifest.RuleGeneratedLost && a.revision.Rendered(p.Stack) != nil && a.checkStackOwner(p.Stack).ID == "" {
 			found = append(found, "in stack "+p.Stack+", "+p.Message)
 		}
 	}

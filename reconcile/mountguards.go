@@ -28,8 +28,9 @@ func (a *acceptance) findInUpdates(find func(old, next data.User) []string) (fou
 		}
 		for k := range next.Services {
 			spec := &next.Services[k]
-			for _, old := range a.predecessorsOf(spec, next) {
-				for _, target := range find(old, data.User{Stack: next.Name, Declarations: next, Spec: spec}) {
+			user := data.User{Stack: next.Name, Declarations: next, Spec: spec}
+			for _, old := range a.revision.Predecessors(user) {
+				for _, target := range find(old, user) {
 					if !a.wasAccepted(next) {
 						found = append(found, target+" in "+state.ServiceKey(next.Name, spec.Name))
 					}

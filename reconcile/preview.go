@@ -21,7 +21,7 @@ func Preview(v *state.View, in Intake, now Now) (Plan, error) {
 	in.Bundle = CarryOver(v, in.Bundle, in.Format)
 	fork := state.Fork(v)
 	var out Plan
-	asking := acceptance{v: v, in: in, src: src.Value}
+	asking := newAcceptance(v, in, src.Value)
 	for _, why := range asking.approvalReasons(asking.prunableStacks()) {
 		out.Steps = append(out.Steps, Step{
 			Action:   ActWait,
@@ -84,7 +84,7 @@ func standingRefusals(v *state.View, in Intake, told Plan) []Step {
 	var out []Step
 	news := told.Stacks()
 	for name, e := range v.Stacks.All() {
-		if w := e.Value.Wanted; e.Value.Source == in.Source && awaitsSuccessor(w) && !e.Value.Removing &&
+		if w := e.Value.Wanted; e.Value.Source == in.Source && change.AwaitsSuccessor(w) && !e.Value.Removing &&
 			!slices.Contains(news, name) {
 			out = append(out, Step{
 				Action:   ActWait,

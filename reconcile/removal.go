@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -14,7 +15,7 @@ const submoduleRule = manifest.RuleTree + "submodule"
 // This file decides what a revision does to the stacks that it no longer contains.
 
 // ReasonPruneWaiting is given while the removal of a stack waits for its possible new name to deploy.
-const ReasonPruneWaiting = "prune.waiting"
+const ReasonPruneWaiting = change.ReasonPruneWaiting
 
 // submoduleStacks holds the directory of each stack that gitops.yaml listed inside a submodule. It
 // distinguishes a removed entry from a stack whose directory became a submodule.
@@ -57,7 +58,7 @@ func (a *acceptance) recordSubmoduleStacks() {
 		}
 	}
 	for name, e := range submoduleStacks.All(a.v) {
-		isObsolete := !a.v.Stacks.Has(name) || (a.rendered(name) != nil && a.isLocated(name))
+		isObsolete := !a.v.Stacks.Has(name) || (a.revision.Rendered(name) != nil && a.isLocated(name))
 		if dir, ok := listed[name]; !ok && isObsolete {
 			a.plan.Items = append(a.plan.Items, state.Item{submoduleStacks.Delete(name, e.Version)})
 		} else if dir == e.Value {
@@ -72,25 +73,7 @@ func (a *acceptance) recordSubmoduleStacks() {
 // isLocated reports whether the revision determines where a stack is: this source may own it, and
 // it renders or is new.
 func (a *acceptance) isLocated(name string) bool {
-	return a.checkStackOwner(name).ID == "" && (a.rendered(name) != nil || !a.v.Stacks.Has(name))
-}
-
-// unlisted returns the sorted names of the source's stacks that the revision does not contain.
-func (a *acceptance) unlisted() []string {
-	if a.missing != nil {
-		return a.missing
-	}
-	found := make(map[string]bool, len(a.in.Bundle.Found))
-	for _, f := range a.in.Bundle.Found {
-		found[f.Name] = true
-	}
-	a.missing = []string{}
-	for name, e := range a.v.Stacks.All() {
-		if !found[name] && e.Value.Source == a.in.Source && !e.Value.Removing {
-			a.missing = append(a.missing, name)
-		}
-	}
-	return a.missing
+	return a.checkStackOwner(name).ID == "" && (a.revision.Rendered(name) != nil || !a.v.Stacks.Has(name))
 }
 
 // prunableStacks returns the unlisted stacks that may be pruned now. A revision that cannot be read as a
@@ -99,58 +82,22 @@ func (a *acceptance) prunableStacks() []string {
 	if a.in.Unsigned != nil || a.revisionError() != nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(a.unlisted()), func(name string) bool {
+	return slices.DeleteFunc(slices.Clone(a.revision.UnlistedStacks()), func(name string) bool {
 		s := a.v.Stacks.Ref(name).Value
 		return a.isPruneOff(s) || len(a.successors(s)) > 0
 	})
 }
 
-// successors lists the stacks that cannot be deployed and may be old under a new name. A stack that
-// was already broken before old disappeared from Git is unrelated.
+// successors lists the stacks that cannot be deployed and may be old under a new name.
 func (a *acceptance) successors(old state.Stack) []string {
-	var out []string
-	for _, f := range a.in.Bundle.Found {
-		next := a.rendered(f.Name)
-		if deployable := next != nil && !a.in.Reviews[f.Name].Deny; deployable {
-			continue
-		}
-		e, known := a.v.Stacks.Get(f.Name)
-		neverRan := e.Value.Applied == nil
-		var related bool
-		switch {
-		case f.Dir == old.Dir:
-			sameName := func(o manifest.FoundStack) bool { return o.Name == f.Name && o.Dir != f.Dir }
-			related = neverRan || slices.ContainsFunc(a.in.Bundle.Found, sameName)
-		case next != nil || !known || a.wasSuccessor(old, f.Name):
-			related = neverRan && a.looksLike(old, next)
-		}
-		if related {
-			out = append(out, f.Name)
-		}
-	}
-	slices.Sort(out)
-	return slices.Compact(out)
-}
-
-// wasSuccessor reports whether the removal of old was already waiting for the named stack. Formats
-// before 5 do not record which stack a removal waits for, so every candidate counts.
-func (a *acceptance) wasSuccessor(old state.Stack, name string) bool {
-	if old.Unlisted {
-		return slices.Contains(old.Successors, name)
-	}
-	heldByOlderBuild := a.src.Accepted == a.in.Bundle.Revision && old.Wanted.Release != ""
-	return heldByOlderBuild || awaitsSuccessor(old.Wanted)
-}
-
-func awaitsSuccessor(w state.Wanted) bool {
-	return len(w.Reasons) > 0 && w.Reasons[0].ID == ReasonPruneWaiting
+	return a.revision.BlockedSuccessors(&old, a.src.Accepted, func(name string) bool { return a.in.Reviews[name].Deny })
 }
 
 // prune records what happens to each unlisted stack. Decide stops the tasks. The changes go first in
 // the plan, so that a renamed stack is never in the log before its old name is marked.
 func (a *acceptance) prune(gone []string) {
 	var items []state.Item
-	for _, name := range a.unlisted() {
+	for _, name := range a.revision.UnlistedStacks() {
 		e := a.v.Stacks.Ref(name)
 		next := e.Value
 		next.Successors = nil
@@ -185,7 +132,7 @@ func isSameRemoval(old, next state.Wanted) bool {
 // markRetained keeps an unlisted stack, because pruning is off or it may have been renamed.
 func (a *acceptance) markRetained(s *state.Stack, successors []string) Step {
 	if a.isPruneOff(*s) {
-		if pending := s.Wanted.Removal() || awaitsSuccessor(s.Wanted); pending && s.Applied != nil {
+		if pending := s.Wanted.Removal() || change.AwaitsSuccessor(s.Wanted); pending && s.Applied != nil {
 			s.Wanted = state.Wanted{
 				Revision: s.Applied.Revision,
 				Release:  s.Applied.Release,
@@ -223,7 +170,7 @@ func (a *acceptance) markRemoved(s *state.Stack) Step {
 		why.Message = "no longer in the directory"
 	}
 	pending := state.Wanted{Revision: rev, Decision: state.DecisionAccepted, Reasons: []state.Reason{why}}
-	switch held := a.freezeReason(*s, nil); {
+	switch held := freezeReason(*s, nil); {
 	case s.Applied == nil:
 	case held != nil:
 		s.Wanted = pending

@@ -58,7 +58,7 @@ func (a *acceptance) nextRendering(s *state.Stack) *manifest.Stack {
 		return nil
 	}
 	isFound := func(f manifest.FoundStack) bool { return f.Name == s.Name }
-	next := a.rendered(s.Name)
+	next := a.revision.Rendered(s.Name)
 	if next == nil && !a.isPruneOff(*s) && !slices.ContainsFunc(a.in.Bundle.Found, isFound) {
 		return &manifest.Stack{}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -236,7 +237,7 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 		}
 		of++
 		next := rel.Value
-		kept := a.rendered(vol.Value.Stack)
+		kept := a.revision.Rendered(vol.Value.Stack)
 		switch {
 		case slices.ContainsFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return hasClaim(a.v, &s, vol.Value) }):
 			continue
@@ -264,7 +265,7 @@ func (a *acceptance) isKeptByAnotherStack(vol state.Volume, gone []string) bool 
 	}
 	return slices.ContainsFunc(data.ServicesUsing(a.v, vol), func(user string) bool {
 		stack, _, _ := strings.Cut(user, "/")
-		next := a.rendered(stack)
+		next := a.revision.Rendered(stack)
 		keepsItsServices := next == nil && !slices.Contains(gone, stack) || next != nil && next.PruneOff
 		return stack != vol.Stack && keepsItsServices
 	})
@@ -272,14 +273,9 @@ func (a *acceptance) isKeptByAnotherStack(vol state.Volume, gone []string) bool 
 
 // dropsVolume reports whether only services that the revision removes use the volume.
 func (a *acceptance) dropsVolume(vol state.Volume, next *manifest.Stack, rel state.Release) bool {
-	drops := false
-	for _, name := range rel.Names() {
-		spec, _ := a.v.Specs.Get(rel.Services[name])
-		drops = drops || next.Service(name) == nil && data.UsesVolume(next.Name, &spec.Value.Service, vol)
-	}
-	return drops && !slices.ContainsFunc(next.Services, func(svc manifest.Service) bool {
-		return data.UsesVolume(next.Name, &svc, vol)
-	})
+	usedIt := func(name string) bool { return data.UsesVolume(next.Name, a.v.ServiceSpec(rel.Services[name]), vol) }
+	usesIt := func(svc manifest.Service) bool { return data.UsesVolume(next.Name, &svc, vol) }
+	return slices.ContainsFunc(change.Dropped(&rel, next), usedIt) && !slices.ContainsFunc(next.Services, usesIt)
 }
 
 // volumeOwner is the stack that a named volume belongs to. own is false if every stack declares it

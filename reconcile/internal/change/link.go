@@ -1,0 +1,114 @@
+package change
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// link pairs a service before a change with one that may succeed it. Only passesData needs their declarations.
+type link struct{ from, to data.User }
+
+func linkSpecs(from, to *manifest.Service) link {
+	return link{data.User{Spec: from}, data.User{Spec: to}}
+}
+
+func (l link) passesName() bool { return l.from.Spec.Name == l.to.Spec.Name }
+
+// passesFrontend reports whether both are behind the same Kubernetes Service.
+func (l link) passesFrontend() bool {
+	return slices.ContainsFunc(l.to.Spec.Frontends, func(f manifest.Frontend) bool {
+		return l.from.Spec.Frontend(f.Name) != nil
+	})
+}
+
+// passesAddress reports whether both ask for the same fixed address.
+func (l link) passesAddress() bool {
+	return slices.ContainsFunc(l.from.Spec.Networks, func(at manifest.Attachment) bool {
+		return asksForAddress(l.to.Spec, at.Network, at.IPv4)
+	})
+}
+
+// holdsAddressOf reports whether a task has an address that a service asks for, even if the task got it by chance.
+func holdsAddressOf(t *state.Task, next *manifest.Service) bool {
+	return slices.ContainsFunc(next.Networks, func(at manifest.Attachment) bool {
+		return asksForAddress(next, at.Network, t.Addrs[at.Network])
+	})
+}
+
+func asksForAddress(spec *manifest.Service, network, addr string) bool {
+	isSame := func(at manifest.Attachment) bool { return at.Network == network && at.IPv4 == addr }
+	return addr != "" && slices.ContainsFunc(spec.Networks, isSame)
+}
+
+// passesPort reports whether both publish the same host port.
+func (l link) passesPort() bool {
+	held := make(map[string]bool, len(l.from.Spec.Ports))
+	for _, p := range l.from.Spec.Ports {
+		held[schedule.PortKey(p)] = p.Published != 0
+	}
+	return slices.ContainsFunc(l.to.Spec.Ports, func(p manifest.Port) bool { return held[schedule.PortKey(p)] })
+}
+
+// passesRoute reports whether both have the same public route.
+func (l link) passesRoute() bool {
+	return slices.ContainsFunc(l.to.Spec.Routes, func(r manifest.Route) bool {
+		isSame := func(old manifest.Route) bool { return old.Match("") == r.Match("") }
+		return !r.Internal && slices.ContainsFunc(l.from.Spec.Routes, isSame)
+	})
+}
+
+// passesEntrance reports whether clients from outside the cluster reach both in the same way.
+func (l link) passesEntrance() bool { return l.passesPort() || l.passesRoute() }
+
+// passesData reports whether both would write to the same data if they ran on one node.
+func (l link) passesData() bool {
+	_, isShared := data.SharedMount(mountsOf(l.to), mountsOf(l.from), true)
+	return isShared
+}
+
+func mountsOf(u data.User) []data.Mount { return data.Mounts(u.Declarations, u.Spec, nil) }
+
+// canOverlap reports whether the successor may start while the old tasks still run. They may share a published port,
+// because no task binds one: its node forwards it to the service that package endpoints chooses.
+func (l link) canOverlap() bool {
+	allowsOverlap := func(s *manifest.Service) bool { return !s.Job() && !s.Single() && s.NetworkMode == "" }
+	startsFirst := l.to.Spec.Update.StartFirst || l.to.Spec.BlueGreen != nil
+	return startsFirst && allowsOverlap(l.to.Spec) && allowsOverlap(l.from.Spec)
+}
+
+// keepsRepository reports whether both run the same image, whatever its tag or digest.
+func (l link) keepsRepository() bool { return repositoryOf(l.from.Spec) == repositoryOf(l.to.Spec) }
+
+func repositoryOf(spec *manifest.Service) string {
+	image, _, _ := strings.Cut(spec.Main().Image, "@")
+	if colon := strings.LastIndexByte(image, ':'); colon > strings.LastIndexByte(image, '/') {
+		return image[:colon]
+	}
+	return image
+}
+
+// resemblance scores the evidence that one service continues the other, the strongest first: the name, the paths of
+// mounts, their sources, and the stack.
+func (l link) resemblance() []int {
+	var sameName, sameTargets, sameSources, sameStack int
+	if l.passesName() {
+		sameName = 1
+	}
+	for _, m := range l.to.Spec.Main().Mounts {
+		if was := data.MountAt(l.from.Spec.Main(), m.Target); was != nil {
+			sameTargets++
+			if was.Source == m.Source {
+				sameSources++
+			}
+		}
+	}
+	if l.from.Stack == l.to.Stack {
+		sameStack = 1
+	}
+	return []int{sameName, sameTargets, sameSources, sameStack}
+}

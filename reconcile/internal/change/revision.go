@@ -1,0 +1,252 @@
+package change
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// ReasonPruneWaiting is given while the removal of a stack waits for its possible new name to deploy.
+const ReasonPruneWaiting = "prune.waiting"
+
+// Revision compares the applied releases of a source with a rendered revision.
+type Revision struct {
+	View      *state.View
+	Source    string
+	Bundle    *manifest.Bundle
+	Unchanged map[string]bool // stacks that are known to equal their applied releases
+
+	// These are built on first use.
+	rendered     map[string]*manifest.Stack
+	unlisted     []string
+	predecessors map[string][]data.User // by the key of a new service
+}
+
+// Rendered returns a stack of the revision, or nil if it is missing or does not render.
+func (r *Revision) Rendered(name string) *manifest.Stack {
+	if r.rendered == nil {
+		r.rendered = make(map[string]*manifest.Stack, len(r.Bundle.Stacks))
+		for i := range r.Bundle.Stacks {
+			r.rendered[r.Bundle.Stacks[i].Name] = &r.Bundle.Stacks[i]
+		}
+	}
+	return r.rendered[name]
+}
+
+// applied returns the applied release of a stack, or nil.
+func (r *Revision) applied(name string) *state.Release {
+	if e := r.View.Stacks.Ref(name); e != nil {
+		return r.View.AppliedRelease(&e.Value)
+	}
+	return nil
+}
+
+// UnlistedStacks returns the sorted names of the source's stacks that the revision does not contain.
+func (r *Revision) UnlistedStacks() []string {
+	if r.unlisted != nil {
+		return r.unlisted
+	}
+	isFound := make(map[string]bool, len(r.Bundle.Found))
+	for _, f := range r.Bundle.Found {
+		isFound[f.Name] = true
+	}
+	r.unlisted = []string{}
+	for name, e := range r.View.Stacks.All() {
+		if !isFound[name] && e.Value.Source == r.Source && !e.Value.Removing {
+			r.unlisted = append(r.unlisted, name)
+		}
+	}
+	return r.unlisted
+}
+
+// DropsServices reports whether the revision removes a service from a stack that it keeps.
+func (r *Revision) DropsServices() bool {
+	for i := range r.Bundle.Stacks {
+		next := &r.Bundle.Stacks[i]
+		if r.Unchanged[next.Name] {
+			continue
+		}
+		if applied := r.applied(next.Name); applied != nil && len(Dropped(applied, next)) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// CountUnreplaced is the filter of the prune budget. It counts the services that a stack drops, except for those that
+// make way for a new service of that stack with exactly the same image.
+func (r *Revision) CountUnreplaced(applied *state.Release, next *manifest.Stack) (count int) {
+	added := map[string]int{} // by image
+	for i := range next.Services {
+		if svc := &next.Services[i]; applied.Services[svc.Name] == "" {
+			added[svc.Main().Image]++
+		}
+	}
+	for _, name := range Dropped(applied, next) {
+		if old := r.View.FindSpec(applied.Services[name]); old != nil && added[old.Main().Image] > 0 {
+			added[old.Main().Image]--
+		} else {
+			count++
+		}
+	}
+	return count
+}
+
+// Predecessors is the filter of the data guards. It returns the applied version of a service. For a new service, it
+// returns each removed one of the source that no other new service resembles more. A tie counts for both, so that a
+// guard asks instead of guessing.
+func (r *Revision) Predecessors(next data.User) []data.User {
+	if applied := r.applied(next.Stack); applied != nil {
+		if old := r.View.FindSpec(applied.Services[next.Spec.Name]); old != nil {
+			return []data.User{{Stack: next.Stack, Declarations: &applied.Stack, Spec: old}}
+		}
+	}
+	if r.predecessors == nil {
+		r.predecessors = map[string][]data.User{}
+		for _, old := range r.removedServices() {
+			for _, key := range r.likeliestSuccessors(old) {
+				r.predecessors[key] = append(r.predecessors[key], old)
+			}
+		}
+	}
+	all := r.predecessors[state.ServiceKey(next.Stack, next.Spec.Name)]
+	sharesOnlyImage := func(old data.User) bool {
+		score := link{old, next}.resemblance()
+		return score[0]+score[1] == 0
+	}
+	if related := slices.DeleteFunc(slices.Clone(all), sharesOnlyImage); len(related) > 0 {
+		return related
+	}
+	return all
+}
+
+// removedServices lists the applied services of the source that the revision lacks. It may also lack those of a stack
+// that does not render, as when a directory is renamed without its entry in gitops.yaml.
+func (r *Revision) removedServices() (removed []data.User) {
+	for name, e := range r.View.Stacks.All() {
+		if e.Value.Source != r.Source || r.Unchanged[name] {
+			continue
+		}
+		applied, next := r.applied(name), r.Rendered(name)
+		hasLeftEarlier := next == nil && (e.Value.Unlisted || e.Value.Removing)
+		if applied == nil || hasLeftEarlier {
+			continue
+		}
+		for _, service := range Dropped(applied, next) {
+			if old := r.View.FindSpec(applied.Services[service]); old != nil {
+				removed = append(removed, data.User{Stack: name, Declarations: &applied.Stack, Spec: old})
+			}
+		}
+	}
+	return removed
+}
+
+// likeliestSuccessors returns the keys of the new services that have a removed one's image, whatever its tag, and
+// resemble it most.
+func (r *Revision) likeliestSuccessors(old data.User) (keys []string) {
+	var best []int
+	needsSameName := r.isBroken(old.Stack)
+	for i := range r.Bundle.Stacks {
+		stack := &r.Bundle.Stacks[i]
+		applied := r.applied(stack.Name)
+		for k := range stack.Services {
+			spec := &stack.Services[k]
+			l := link{old, data.User{Stack: stack.Name, Spec: spec}}
+			isNew := applied == nil || applied.Services[spec.Name] == ""
+			hasWrongName := needsSameName && !l.passesName()
+			if !isNew || hasWrongName || !l.keepsRepository() {
+				continue
+			}
+			score := l.resemblance()
+			if slices.Compare(score, best) > 0 {
+				best = score
+				keys = nil
+			}
+			if slices.Equal(score, best) {
+				keys = append(keys, state.ServiceKey(stack.Name, spec.Name))
+			}
+		}
+	}
+	return keys
+}
+
+// isBroken reports whether the revision has the files of a stack, but cannot render them.
+func (r *Revision) isBroken(name string) bool {
+	hasFiles := func(f manifest.FoundStack) bool { return f.Name == name && len(f.Files) > 0 }
+	return r.Rendered(name) == nil && slices.ContainsFunc(r.Bundle.Found, hasFiles)
+}
+
+// NewNames is the filter of the rename guard. It returns the new stacks that have the directory of an unlisted one, or
+// look like it.
+func (r *Revision) NewNames(old *state.Stack) (names []string) {
+	for _, f := range r.Bundle.Found {
+		isNew := !r.View.Stacks.Has(f.Name) || slices.Contains(old.Successors, f.Name)
+		if isNew && (f.Dir == old.Dir || r.looksLike(old, r.Rendered(f.Name))) {
+			names = append(names, f.Name)
+		}
+	}
+	return names
+}
+
+// BlockedSuccessors is the filter that delays the removal of a stack. It returns the sorted stacks that cannot be
+// deployed and may be old under a new name. A stack that was already broken before old left Git is unrelated. accepted
+// is the source's accepted revision.
+func (r *Revision) BlockedSuccessors(
+	old *state.Stack, accepted manifest.Revision, isDenied func(stack string) bool,
+) (names []string) {
+	for _, f := range r.Bundle.Found {
+		next := r.Rendered(f.Name)
+		if isDeployable := next != nil && !isDenied(f.Name); isDeployable {
+			continue
+		}
+		e, isKnown := r.View.Stacks.Get(f.Name)
+		hasNeverRun := e.Value.Applied == nil
+		var isRelated bool
+		switch {
+		case f.Dir == old.Dir:
+			isNamesake := func(o manifest.FoundStack) bool { return o.Name == f.Name && o.Dir != f.Dir }
+			isRelated = hasNeverRun || slices.ContainsFunc(r.Bundle.Found, isNamesake)
+		case next != nil, !isKnown, r.wasSuccessor(old, f.Name, accepted):
+			isRelated = hasNeverRun && r.looksLike(old, next)
+		}
+		if isRelated {
+			names = append(names, f.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// wasSuccessor reports whether the removal of old was already waiting for the named stack. Formats before 5 do not
+// record which stack a removal waits for, so every candidate counts.
+func (r *Revision) wasSuccessor(old *state.Stack, name string, accepted manifest.Revision) bool {
+	if old.Unlisted {
+		return slices.Contains(old.Successors, name)
+	}
+	isHeldByOlderBuild := accepted == r.Bundle.Revision && old.Wanted.Release != ""
+	return isHeldByOlderBuild || AwaitsSuccessor(old.Wanted)
+}
+
+// AwaitsSuccessor reports whether the removal of a stack waits for one of its [Revision.BlockedSuccessors].
+func AwaitsSuccessor(w state.Wanted) bool {
+	return len(w.Reasons) > 0 && w.Reasons[0].ID == ReasonPruneWaiting
+}
+
+// looksLike reports whether a new stack has the same services and volumes as an old one. A stack that does not render
+// matches any.
+func (r *Revision) looksLike(old *state.Stack, next *manifest.Stack) bool {
+	if old.Applied == nil || next == nil {
+		return old.Applied != nil
+	}
+	e, _ := r.View.Releases.Get(old.Applied.Release)
+	services, volumes := e.Value.Services, e.Value.Stack.Volumes
+	isNewService := func(s manifest.Service) bool { return services[s.Name] == "" }
+	isNewVolume := func(v manifest.Volume) bool {
+		return !slices.ContainsFunc(volumes, func(o manifest.Volume) bool { return o.Key == v.Key })
+	}
+	hasSameServices := len(services) == len(next.Services) && !slices.ContainsFunc(next.Services, isNewService)
+	hasSameVolumes := len(volumes) == len(next.Volumes) && !slices.ContainsFunc(next.Volumes, isNewVolume)
+	return hasSameServices && hasSameVolumes
+}
