@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -91,9 +92,8 @@ type decision struct {
 	createdTask bool                      // this plan creates a task
 	taskBuffer  []rollout.Task            // reused for the slots of each service
 	vips        address.VIPAllocator
-	unlisted    []unlistedWriter // built on first use
-	departing   []departure      // built on first use
-	dry         *dryRun          // nil unless this is a dry run
+	changes     change.Cluster
+	dry         *dryRun // nil unless this is a dry run
 }
 
 func newDecision(v *state.View, now Now) *decision { return NewIndex(v).decision(now) }
@@ -103,6 +103,7 @@ func (ix *Index) decision(now Now) *decision {
 	return &decision{
 		v:              ix.v,
 		ix:             ix,
+		changes:        change.Cluster{View: ix.v},
 		now:            now,
 		retired:        retired.Value.Gen,
 		taken:          map[string][]address.Subnet{},

@@ -1,10 +1,12 @@
 package reconcile
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
@@ -30,7 +32,9 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		}
 	}
 	addStacksWithChangedBuilds(v, decided, set)
-	ix.addStacksWithChangedSuccessors(decided, set)
+	if change.HaveSuccessorsChanged(v, decided) {
+		maps.Copy(set, ix.removingStacks())
+	}
 	nodes, _ := v.Since(decided, "nodes")
 	all = all || len(nodes) > 0 || team.Published.Changed(v, decided) || haveFoundVolumesChanged(v, decided)
 	all = all || state.Credentials.Changed(v, decided) // another stack can use a secret with leased credentials

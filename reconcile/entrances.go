@@ -60,8 +60,8 @@ func hasSockets(t *state.Task, r *state.Report) bool {
 }
 
 // currentBaseline returns what works in the service now, or nil if no task has reported its sockets.
-func (s *serviceRun) currentBaseline() (b *state.Baseline) {
-	for id, e := range s.v.TasksOf(s.key) {
+func (s *serviceRun) currentBaseline(key string) (b *state.Baseline) {
+	for id, e := range s.v.TasksOf(key) {
 		r, spec := s.v.Reports.Ref(id), s.index().spec(e.Value.Spec)
 		if r == nil || spec == nil || !hasSockets(&e.Value, &r.Value) {
 			continue
@@ -259,7 +259,7 @@ func (s *serviceRun) checkEntrances(svc *state.Service, target *manifest.Service
 		return
 	}
 	if len(open) > 0 && (svc.Baseline == nil || len(svc.Baseline.Entrances) == 0) {
-		svc.Baseline = s.currentBaseline() // it has served
+		svc.Baseline = s.currentBaseline(s.key) // it has served
 	}
 	all, sockets := converge.Entrances(target, &newest.Value), newest.Value.Sockets
 	closed := slices.DeleteFunc(slices.Clone(all), func(e converge.Entrance) bool {

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -62,28 +63,42 @@ func (s *stackRun) placeWithoutOutgoing(ask schedule.Ask) schedule.Placement {
 	return place
 }
 
-// predecessors returns the outgoing tasks that hold a new task's fixed address or write to its
-// newly mounted data. Jobs are exempt from the data rule, because they may exist to work on that
-// data.
-func (s *serviceRun) predecessors(node string, svc *state.Service, target *manifest.Service) []evictionCandidate {
+// predecessors returns the outgoing tasks that hold the fixed address or the data of a new task on a node.
+func (s *serviceRun) predecessors(node string, svc *state.Service, target *manifest.Service) (out []evictionCandidate) {
 	if len(s.outgoingTasks()) == 0 {
 		return nil
 	}
-	var mounts []data.Mount
-	if !target.Job() {
-		mounts = s.newlyMounted(svc, target)
-	}
-	var out []evictionCandidate
+	mounts := change.NewlyMounted(s.declarations, s.index().spec(svc.Stable), target)
 	for _, r := range s.outgoingTasks() {
-		addressed := slices.ContainsFunc(target.Networks, func(at manifest.Attachment) bool {
-			return at.IPv4 != "" && r.task.Addrs[at.Network] == at.IPv4
-		})
-		_, sharesData := data.SharedMount(mounts, data.Mounts(data.StackOfTask(s.v, &r.task), r.Spec, nil), r.Node == node)
-		if addressed || (sharesData && !r.Spec.Job()) {
+		if change.BlocksStart(s.v, &r.task, target, mounts, node) {
 			out = append(out, r)
 		}
 	}
 	return out
+}
+
+// ReasonDataInUse is given while a service that is no longer in Git holds the data of a new task.
+const ReasonDataInUse = "volume.in-use"
+
+// dataInUse returns why a task cannot be created on a node yet, or the zero Reason. After a stack is renamed or a
+// service moves to another stack, the old service can still write to its data.
+func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest.Service) state.Reason {
+	mounts := change.NewlyMounted(s.declarations, s.index().spec(svc.Stable), target)
+	for _, w := range s.changes.WritersOf(mounts, node) {
+		old := w.Task
+		// Within a stack, the handover stops the old task once the new one is ready to start.
+		isHandedOver := !s.release.Stack.PruneOff && !s.isNodeAbsent(old.Node)
+		mayShare := target.Job() || !s.departureOf(old.Service).IsDropped()
+		switch {
+		case old.Stack == s.name && (isHandedOver || mayShare):
+		case w.IsRetained:
+			return reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s", old.Key(), w.Target).
+				Advise("remove it (see `gitopsctl status %s`), or set x-gitops.shareData", old.Stack)
+		case s.dry == nil: // otherwise it is gone after the plan
+			return reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
+		}
+	}
+	return state.Reason{}
 }
 
 // goes reports whether a service of the stack is waiting to be pruned.

@@ -126,7 +126,7 @@ func (s *stackRun) hasRunningTask(key string) bool {
 
 // removeStack removes a stack's services, then its networks and secrets, and releases its volumes.
 func (s *stackRun) removeStack() {
-	if s.dry == nil && s.servesForSuccessor() {
+	if s.dry == nil && s.changes.HasStartingSuccessor(&s.next) {
 		return
 	}
 	why := state.Reason{ID: ReasonPruned, Message: "no longer in its source"}

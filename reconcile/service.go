@@ -72,7 +72,7 @@ func (s *serviceRun) decideService() {
 		item = s.inheritDigests(&e.Value, svc.Target)
 	}
 	if isRestarting := svc.Step == state.StepUpdating && svc.Stable == svc.Target; isRestarting && svc.Baseline == nil {
-		svc.Baseline = s.currentBaseline()
+		svc.Baseline = s.currentBaseline(s.key)
 	}
 	s.declarations = s.stackOf(s.service, svc.Target)
 	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), target)
@@ -161,7 +161,7 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 		s.answers.isPruning = s.answers.isPruning || isScaledToZero(svc, next) && !isScaledToZero(svc, old)
 	}
 	if svc.Step == state.StepDone { // an unfinished rollout shows nothing about what should work
-		svc.Baseline = s.currentBaseline()
+		svc.Baseline = s.currentBaseline(s.key)
 	}
 	last, alreadyRan := cmp.Or(svc.Instead, svc.Target), s.completedBefore(*svc, want)
 	svc.Target, svc.Revision, svc.Instead = want, s.next.Applied.Revision, ""

@@ -2,10 +2,10 @@ package reconcile
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -42,35 +42,6 @@ func sharesEntrance(a, b *manifest.Service) bool {
 	})
 }
 
-// departure is a service that has left Git and will be removed.
-type departure struct {
-	key   string
-	stack *state.Stack
-	spec  *manifest.Service
-}
-
-// departures lists such services of all stacks. The list is built at most once per decision.
-func (d *decision) departures() []departure {
-	if d.departing != nil {
-		return d.departing
-	}
-	d.departing = []departure{}
-	for name := range d.v.Stacks.All() {
-		stack := &d.v.Stacks.Ref(name).Value
-		rel := d.index().applied(*stack)
-		for key, e := range d.v.Services.Below(name + "/") {
-			isPruned := rel != nil && !rel.Stack.PruneOff && rel.Services[key[len(name)+1:]] == ""
-			if !stack.Removing && !isPruned {
-				continue
-			}
-			if spec, known := d.spec(e.Value.Target); known {
-				d.departing = append(d.departing, departure{key, stack, spec})
-			}
-		}
-	}
-	return d.departing
-}
-
 // portDonors returns the services whose host ports the target may take while their tasks still exist.
 func (s *serviceRun) portDonors(target *manifest.Service) []string {
 	donors, known := s.donors[target]
@@ -78,7 +49,8 @@ func (s *serviceRun) portDonors(target *manifest.Service) []string {
 		return donors
 	}
 	for _, holder := range s.board().PortHolders(s.key, target) {
-		if s.succeeds(holder, target) || s.yieldsInPlace(holder, target) || s.swapsPortsWith(holder, target) {
+		isLeaving := s.changes.DonatesPorts(holder, &s.next, target, s.dry != nil)
+		if isLeaving || s.yieldsInPlace(holder, target) || s.swapsPortsWith(holder, target) {
 			donors = append(donors, holder)
 		}
 	}
@@ -86,19 +58,11 @@ func (s *serviceRun) portDonors(target *manifest.Service) []string {
 	return donors
 }
 
-// succeeds reports whether the target takes over from a departing service without waiting for it to stop.
-func (s *serviceRun) succeeds(holder string, target *manifest.Service) bool {
-	return slices.ContainsFunc(s.departures(), func(old departure) bool {
-		goneAfterPlan := s.dry != nil && old.stack.Name != s.name
-		return old.key == holder && old.stack.Source == s.next.Source && (goneAfterPlan || startsBeside(target, old.spec))
-	})
-}
-
 // yieldsInPlace reports whether the holder gives up the target's ports without a restart, and so at once. If the target
 // waited for that, nothing would be behind the ports meanwhile.
 func (s *serviceRun) yieldsInPlace(holder string, target *manifest.Service) bool {
 	next := s.wantedSpec(holder)
-	if next == nil || sharedPort(target, next) != 0 || !strings.HasPrefix(holder, s.name+"/") {
+	if next == nil || !change.GivesUpPorts(next, target) || !strings.HasPrefix(holder, s.name+"/") {
 		return false
 	}
 	current, known := s.spec(s.v.Services.Ref(holder).Value.Target)
@@ -109,7 +73,7 @@ func (s *serviceRun) yieldsInPlace(holder string, target *manifest.Service) bool
 // swapsPortsWith reports whether the holder gives up the target's ports, but itself waits for a port of this service,
 // directly or through others. Neither could go first.
 func (s *serviceRun) swapsPortsWith(holder string, target *manifest.Service) bool {
-	if next := s.wantedSpec(holder); next == nil || sharedPort(target, next) != 0 {
+	if next := s.wantedSpec(holder); next == nil || !change.GivesUpPorts(next, target) {
 		return false
 	}
 	if s.dry != nil && !strings.HasPrefix(holder, s.name+"/") { // a dry run reorders only the services of one stack
@@ -176,16 +140,12 @@ func (d *decision) wantedSpec(key string) *manifest.Service {
 	return nil
 }
 
-// inheritedBaseline returns what works in the departing service that a new one starts beside, or nil. The new service
+// inheritedBaseline returns what works in the leaving service that a new one starts beside, or nil. The new service
 // is then not ready until it listens there too.
 func (s *serviceRun) inheritedBaseline(hash string) *state.Baseline {
-	next, known := s.spec(hash)
-	if !known || len(next.Ports)+len(next.Routes) == 0 {
-		return nil
-	}
-	for _, old := range s.departures() {
-		if old.stack.Source == s.next.Source && startsBeside(next, old.spec) && sharesEntrance(next, old.spec) {
-			return (&serviceRun{stackRun: s.stackRun, key: old.key}).currentBaseline()
+	if next, known := s.spec(hash); known {
+		if key := s.changes.ServingPredecessor(&s.next, next); key != "" {
+			return s.currentBaseline(key)
 		}
 	}
 	return nil
@@ -209,42 +169,4 @@ func stackStartsBeside(v *state.View, next []*manifest.Service, removed *state.S
 		}
 	}
 	return takesOver
-}
-
-// servesForSuccessor reports whether a removed stack keeps running, because it is being deployed under a new name. That
-// ends with the outcome of the new stack, or as soon as that lacks room.
-func (s *stackRun) servesForSuccessor() bool {
-	for name, e := range s.v.Stacks.All() {
-		isFirstRollout := e.Value.Stable == nil && e.Value.Outcome.Kind == "" && !e.Value.Removing
-		rel := s.index().applied(e.Value)
-		if !isFirstRollout || rel == nil || e.Value.Source != s.next.Source {
-			continue
-		}
-		var specs []*manifest.Service
-		lacksRoom := false
-		for _, service := range rel.Names() {
-			specs = append(specs, s.v.ServiceSpec(rel.Services[service]))
-			svc, _ := s.v.Services.Get(state.ServiceKey(name, service))
-			lacksRoom = lacksRoom || isUnschedulable(svc.Value.Reason)
-		}
-		if !lacksRoom && stackStartsBeside(s.v, specs, &s.next) {
-			return true
-		}
-	}
-	return false
-}
-
-// addStacksWithChangedSuccessors adds the removed stacks to a set if servesForSuccessor may have another result.
-func (ix *Index) addStacksWithChangedSuccessors(after uint64, set map[string]bool) {
-	v := ix.v
-	stacks, _ := v.Since(after, "stacks")
-	services, _ := v.Since(after, "services")
-	lacksRoom := func(key string) bool {
-		e := v.Services.Ref(key)
-		return e != nil && isUnschedulable(e.Value.Reason)
-	}
-	if len(stacks) == 0 && !slices.ContainsFunc(services, lacksRoom) {
-		return
-	}
-	maps.Copy(set, ix.removingStacks())
 }

@@ -1,0 +1,221 @@
+package change
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Cluster compares the services that exist with the applied releases of all stacks. It scans the view at most once.
+type Cluster struct {
+	View *state.View
+
+	// These are built on first use.
+	leaving []leavingService
+	writers []Writer
+}
+
+type leavingService struct {
+	Departure
+	key   string
+	stack *state.Stack
+	spec  *manifest.Service // nil if it is unknown
+}
+
+// leavingServices lists the services that have left Git or will be removed.
+func (c *Cluster) leavingServices() []leavingService {
+	if c.leaving != nil {
+		return c.leaving
+	}
+	c.leaving = []leavingService{}
+	for name := range c.View.Stacks.All() {
+		stack := &c.View.Stacks.Ref(name).Value
+		applied := c.View.AppliedRelease(stack)
+		for key, e := range c.View.Services.Below(name + "/") {
+			if d := DepartureOf(stack, applied, key[len(name)+1:]); d.hasLeftGit() || d.WillBeRemoved() {
+				c.leaving = append(c.leaving, leavingService{d, key, stack, c.View.FindSpec(e.Value.Target)})
+			}
+		}
+	}
+	return c.leaving
+}
+
+// canPassTo reports whether the service may give its ports and routes to a service of a stack.
+func (old *leavingService) canPassTo(stack *state.Stack) bool {
+	return old.WillBeRemoved() && old.spec != nil && old.stack.Source == stack.Source
+}
+
+// DonatesPorts is the filter that lets a service of a stack take the host ports of a leaving holder without waiting for
+// it to stop. In a dry run, the holders in other stacks count as gone.
+func (c *Cluster) DonatesPorts(holder string, stack *state.Stack, next *manifest.Service, isDryRun bool) bool {
+	for _, old := range c.leavingServices() {
+		if old.key == holder && old.canPassTo(stack) {
+			isGone := isDryRun && old.stack.Name != stack.Name
+			return isGone || linkSpecs(old.spec, next).canOverlap()
+		}
+	}
+	return false
+}
+
+// GivesUpPorts is the filter for a holder that stays. It reports whether its next spec lacks all host ports of a
+// receiver.
+func GivesUpPorts(holder, receiver *manifest.Service) bool {
+	return !linkSpecs(holder, receiver).passesPort()
+}
+
+// ServingPredecessor is the filter for what a new service of a stack must keep working. It returns the key of the
+// leaving service that serves its port or route while it starts, or "".
+func (c *Cluster) ServingPredecessor(stack *state.Stack, next *manifest.Service) string {
+	if len(next.Ports)+len(next.Routes) == 0 {
+		return ""
+	}
+	for _, old := range c.leavingServices() {
+		if l := linkSpecs(old.spec, next); old.canPassTo(stack) && l.canOverlap() && l.passesEntrance() {
+			return old.key
+		}
+	}
+	return ""
+}
+
+// HasStartingSuccessor is the filter that keeps a removed stack running while it is deployed under a new name. That
+// ends with the outcome of the new stack, or as soon as that lacks room.
+func (c *Cluster) HasStartingSuccessor(removed *state.Stack) bool {
+	for name, e := range c.View.Stacks.All() {
+		isFirstRollout := e.Value.Stable == nil && e.Value.Outcome.Kind == "" && !e.Value.Removing
+		if !isFirstRollout || e.Value.Source != removed.Source {
+			continue
+		}
+		applied := c.View.AppliedRelease(&e.Value)
+		if applied == nil {
+			continue
+		}
+		var specs []*manifest.Service
+		hasRoom := true
+		for _, service := range applied.Names() {
+			specs = append(specs, c.View.ServiceSpec(applied.Services[service]))
+			hasRoom = hasRoom && !lacksRoom(c.View, state.ServiceKey(name, service))
+		}
+		if hasRoom && startsBesideStack(c.View, specs, removed) {
+			return true
+		}
+	}
+	return false
+}
+
+// HaveSuccessorsChanged reports whether [Cluster.HasStartingSuccessor] may have another result than at a log index.
+func HaveSuccessorsChanged(v *state.View, after uint64) bool {
+	stacks, _ := v.Since(after, "stacks")
+	services, _ := v.Since(after, "services")
+	return len(stacks) > 0 || slices.ContainsFunc(services, func(key string) bool { return lacksRoom(v, key) })
+}
+
+func lacksRoom(v *state.View, service string) bool {
+	e := v.Services.Ref(service)
+	return e != nil && e.Value.Reason.Is(state.ClassUnplaced)
+}
+
+// startsBesideStack reports whether the services of a new stack take over a port or route of a removed stack, and may
+// all run beside it.
+func startsBesideStack(v *state.View, next []*manifest.Service, removed *state.Stack) bool {
+	takesOver := false
+	for _, e := range v.Services.Below(removed.Name + "/") {
+		old := v.ServiceSpec(e.Value.Target)
+		declarations := &v.ReleaseOf(removed, old.Name, e.Value.Target).Stack
+		if e.Value.Removing || len(data.Mounts(declarations, old, nil)) > 0 {
+			return false
+		}
+		for _, spec := range next {
+			l := linkSpecs(old, spec)
+			if areServers := !spec.Job() && !old.Job(); areServers && !l.canOverlap() {
+				return false
+			}
+			takesOver = takesOver || l.passesEntrance()
+		}
+	}
+	return takesOver
+}
+
+// NewlyMounted lists the data that a service's next spec writes to and its stable one, which may be nil, did not.
+// Services that already ran side by side on the same data share it on purpose.
+func NewlyMounted(declarations *manifest.Stack, stable, next *manifest.Service) []data.Mount {
+	if next.ShareData {
+		return nil
+	}
+	mounts := data.Mounts(declarations, next, nil)
+	if stable == nil || len(mounts) == 0 {
+		return mounts
+	}
+	had := data.Mounts(declarations, stable, nil)
+	return slices.DeleteFunc(mounts, func(m data.Mount) bool { return slices.ContainsFunc(had, m.Overlaps) })
+}
+
+// BlocksStart is the filter of the handover within a stack. It reports whether the task of a service that awaits
+// pruning must stop before next starts on a node: it has the address of next, or writes to its [NewlyMounted] data.
+// Jobs are exempt from the data rule, because they may exist to work on that data.
+func BlocksStart(v *state.View, old *state.Task, next *manifest.Service, mounts []data.Mount, node string) bool {
+	spec := v.ServiceSpec(old.Spec)
+	_, sharesData := data.SharedMount(mounts, data.Mounts(data.StackOfTask(v, old), spec, nil), old.Node == node)
+	areServers := !next.Job() && !spec.Job()
+	return holdsAddressOf(old, next) || areServers && sharesData
+}
+
+// Writer is a task with writable data whose service has left Git.
+type Writer struct {
+	Task       *state.Task
+	IsRetained bool   // it runs until a user acts
+	Target     string // where the new task mounts the data that both use
+
+	mounts []data.Mount
+}
+
+// WritersOf is the filter that keeps one writer on data. It returns the writers of any source that use one of the
+// [NewlyMounted] data of a task on a node.
+func (c *Cluster) WritersOf(mounts []data.Mount, node string) (found []Writer) {
+	if len(mounts) == 0 {
+		return nil
+	}
+	for _, w := range c.allWriters() {
+		if m, isShared := data.SharedMount(mounts, w.mounts, w.Task.Node == node); isShared {
+			w.Target = m.Target
+			found = append(found, w)
+		}
+	}
+	return found
+}
+
+func (c *Cluster) allWriters() []Writer {
+	if c.writers != nil {
+		return c.writers
+	}
+	c.writers = []Writer{}
+	for _, old := range c.leavingServices() {
+		for _, e := range c.View.TasksOf(old.key) {
+			t, spec := &e.Value, c.View.FindSpec(e.Value.Spec)
+			mayRun := spec != nil && t.Ended.IsZero() && c.View.Nodes.Has(t.Node)
+			if old.hasLeftGit() && mayRun {
+				mounts := data.Mounts(data.StackOfTask(c.View, t), spec, nil)
+				c.writers = append(c.writers, Writer{Task: t, IsRetained: old.isRetained(), mounts: mounts})
+			}
+		}
+	}
+	return c.writers
+}
+
+// TakesName is the filter of DNS. It reports whether a service that runs a revision takes the name of one in another
+// stack that awaits pruning: it has that name, and that stack is deploying the same revision.
+func TakesName(stack *state.Stack, name string, next *manifest.Service, revision manifest.Revision) bool {
+	if next.Name != name {
+		return false
+	}
+	for _, o := range stack.History {
+		if o.Kind != state.Superseded {
+			break
+		}
+		if o.Revision == revision {
+			return true
+		}
+	}
+	return stack.Applied.Revision == revision
+}
