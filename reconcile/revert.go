@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -65,16 +66,15 @@ func (s *stackRun) splitsChange(stable *state.Release) bool {
 	if slices.ContainsFunc(stable.Names(), func(name string) bool { return s.canTakeBack(stable, name) }) {
 		return true
 	}
-	changeOf := func(name string) *Step {
-		step := &Step{}
+	changeOf := func(name string) (fields []manifest.Change) {
 		if old := s.index().spec(stable.Services[name]); old != nil {
-			_, step.Fields = manifest.Compare(old, s.v.ServiceSpec(s.release.Services[name]))
+			_, fields = manifest.Compare(old, s.v.ServiceSpec(s.release.Services[name]))
 		}
-		return step
+		return fields
 	}
 	movesFor := func(server, caller string) bool {
 		before := s.plannedService(server).Baseline
-		return before != nil && movedPort(before.Open, changeOf(server), changeOf(caller)) != ""
+		return before != nil && change.MovedContainerPort(before.Open, changeOf(server), changeOf(caller)) != ""
 	}
 	return slices.ContainsFunc(stillNew(s.v, &s.next), func(kept string) bool {
 		return slices.ContainsFunc(failed, func(back string) bool { return movesFor(kept, back) || movesFor(back, kept) })

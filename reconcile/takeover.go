@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -149,24 +148,4 @@ func (s *serviceRun) inheritedBaseline(hash string) *state.Baseline {
 		}
 	}
 	return nil
-}
-
-// stackStartsBeside reports whether the services of a new stack take over a port or route of a removed stack, and may
-// all run beside it.
-func stackStartsBeside(v *state.View, next []*manifest.Service, removed *state.Stack) bool {
-	takesOver := false
-	for _, e := range v.Services.Below(removed.Name + "/") {
-		old := v.ServiceSpec(e.Value.Target)
-		declarations := &v.ReleaseOf(removed, old.Name, e.Value.Target).Stack
-		if e.Value.Removing || len(data.Mounts(declarations, old, nil)) > 0 {
-			return false
-		}
-		for _, spec := range next {
-			if !spec.Job() && !old.Job() && !startsBeside(spec, old) {
-				return false
-			}
-			takesOver = takesOver || sharesEntrance(spec, old)
-		}
-	}
-	return takesOver
 }
