@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -14,32 +15,15 @@ import (
 func successorOf(v *state.View, old Service, all []Service) *manifest.Service {
 	stackName, name, _ := strings.Cut(old.Key, "/")
 	stack := v.Stacks.Ref(stackName)
-	if stack == nil || stack.Value.Applied == nil {
-		return nil
-	}
-	release := v.Releases.Ref(stack.Value.Applied.Release)
-	if release == nil || release.Value.Services[name] != "" || release.Value.Stack.PruneOff {
+	if stack == nil || !change.DepartureOf(&stack.Value, v.AppliedRelease(&stack.Value), name).AwaitsPruning() {
 		return nil
 	}
 	for _, other := range all {
-		if other.Key != old.Key && other.Manifest.Name == name && isDeploying(&stack.Value, other.Revision) {
+		if other.Key != old.Key && change.TakesName(&stack.Value, name, other.Manifest, other.Revision) {
 			return other.Manifest
 		}
 	}
 	return nil
-}
-
-// isDeploying reports whether a revision is the stack's applied one, or one that it has superseded.
-func isDeploying(stack *state.Stack, revision manifest.Revision) bool {
-	for _, o := range stack.History {
-		if o.Kind != state.Superseded {
-			break
-		}
-		if o.Revision == revision {
-			return true
-		}
-	}
-	return stack.Applied.Revision == revision
 }
 
 // HasMoved reports whether the service's plain name belongs to its successor on a network. Callers prefer their own
