@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -289,59 +288,9 @@ func isOpening(before *state.Baseline, now *state.Sockets) bool {
 		!slices.ContainsFunc(now.Open, func(port string) bool { return !wasOpen(port) })
 }
 
-// revertUnanswered rolls the whole stack back if its revision broke a route and that is safe. The result is that of
-// revertHandover.
-func (s *stackRun) revertUnanswered() bool {
-	stable := s.revertTarget()
-	switch {
-	case stable == nil || s.next.Pinned != nil:
-		return false
-	case isUnfinishedRollback(s.next.Outcome): // it has waited for the failure hook
-		return s.revert(stable, s.next.Outcome.Reason)
-	case !s.answers.isBlamed && !s.splitsChange(stable), s.revertObstacle(stable) != "":
-		return false
-	}
-	if first := s.collectResults().rolledBack; first != nil { // its failure is the cause, and the rest follows it
-		return len(stillNew(s.v, &s.next)) > 0 && s.revert(stable, first.Reason)
-	}
-	return s.revert(stable, s.answers.failure)
-}
-
-// revertObstacle says why the stack must not return to the stable release by itself, or "".
-func (s *stackRun) revertObstacle(stable *state.Release) string {
-	for _, name := range stable.Names() {
-		old := s.index().spec(stable.Services[name])
-		isRemoved := old != nil && s.release.Services[name] == "" && !old.Job()
-		if isRemoved && len(data.Stored(s.v, &stable.Stack, old, nil)) > 0 && !s.canTakeBack(stable, name) {
-			return "the removed service " + name + " had data"
-		}
-	}
-	for _, name := range s.names {
-		svc, oldHash := s.plannedService(name), stable.Services[name]
-		spec, old := s.index().spec(svc.Target), s.index().spec(oldHash)
-		switch {
-		case spec == nil || old == nil || spec.Job() || svc.Target == oldHash:
-		case isScaledToZero(svc, spec) && !isScaledToZero(svc, old):
-			return name + " was scaled to zero"
-		case spec.Update.FailureAction == "":
-			for _, t := range s.v.TasksOf(state.ServiceKey(s.name, name)) {
-				if ranNewImageOnData(s.v, t.Value, oldHash, old) {
-					return "the new image of " + name + " may have migrated local data"
-				}
-				if what := dataAtRisk(s.v, t.Value, oldHash); what != "" && hasAnyNewImage(s.v, t.Value, oldHash) {
-					return "the new image of " + name + " may have migrated " + what
-				}
-			}
-		case spec.Update.FailureAction != manifest.ActionRollback:
-			return name + " has failure_action: " + string(spec.Update.FailureAction)
-		}
-	}
-	return ""
-}
-
 // explainUnanswered adds the next step to the reason of a revision that stalls because clients get no answers.
 func (s *stackRun) explainUnanswered(rolledBack *state.Service) state.Reason {
-	why, stable := s.answers.failure, s.revertTarget()
+	why, stable := s.answers.failure, s.rollbackRelease()
 	if why.ID != ReasonRouteErrors {
 		return why
 	}
@@ -353,8 +302,8 @@ func (s *stackRun) explainUnanswered(rolledBack *state.Service) state.Reason {
 	if rolledBack != nil {
 		why.Message += " after a partial rollback (" + rolledBack.Reason.Message + "); still new: " + state.ListSome(kept)
 	}
-	if s.answers.isBlamed && stable != nil && s.revertObstacle(stable) != "" {
-		why.Message += "; not rolled back, because " + s.revertObstacle(stable)
+	if s.answers.isBlamed && stable != nil && s.rollbackObstacle(s.changeSince(stable)) != "" {
+		why.Message += "; not rolled back, because " + s.rollbackObstacle(s.changeSince(stable))
 	}
 	if others := s.answers.otherSuspects; len(others) > 0 { // no command for one stack is known to help
 		why.Message += "; also changed at that time: " + state.ListSome(others)

@@ -219,10 +219,10 @@ func (s *stackRun) decideRank(rank int) {
 		return
 	case s.entry.Value.Removing:
 		s.removeStack()
-	case s.services != nil && !s.revertHandover():
+	case s.services != nil && !s.rollBackStack(false):
 		s.prune()
 		s.checkRoutes()
-		if !s.revertUnanswered() {
+		if !s.rollBackStack(true) {
 			s.updateOutcome()
 		}
 	}

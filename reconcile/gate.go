@@ -28,7 +28,7 @@ func (s *stackRun) passGate() bool {
 	}
 	isPending := rel != nil && !isUpToDate(*st, w)
 	followsHook := awaitsFailureHook(st) && !w.Removal()
-	willRevert := followsHook && s.revertTarget() != nil
+	willRevert := followsHook && s.rollbackRelease() != nil
 	gated := isPending && (hasAwaitedReturn || followsHook || rel.Stack.Gated() || hasBuilds(s.v, w.Release))
 	frozen := st.Pinned != nil || st.Suspended != nil || suspendedInGit(w)
 	if !gated || frozen || willRevert {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -183,27 +184,6 @@ func mustNotDowngrade(v *state.View, key string, svc *state.Service, target *man
 		migratingData(v, svc, []rollout.Slot{{Tasks: tasksOf(v, key)}}) != ""
 }
 
-// migratedFromRelease reports whether a new service has run a new image on data that a service of
-// the given release wrote to, as happens after a rename.
-func (s *stackRun) migratedFromRelease(name string, target *manifest.Service, old *state.Release) bool {
-	mounts := data.Mounts(&s.release.Stack, target, nil)
-	for _, other := range old.Names() {
-		spec, known := s.spec(old.Services[other])
-		if !known || s.release.Services[other] != "" {
-			continue
-		}
-		if _, shared := data.SharedMount(mounts, data.Mounts(&old.Stack, spec, nil), true); !shared {
-			continue
-		}
-		for _, e := range s.v.TasksOf(state.ServiceKey(s.name, name)) {
-			if ranNewImageOnData(s.v, e.Value, old.Services[other], spec) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // explainPause adds the context and the next command to the reason of a paused rollout.
 func explainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	why, target := svc.Reason, v.Specs.Ref(svc.Target)
@@ -235,12 +215,12 @@ func explainPause(v *state.View, key string, svc *state.Service) state.Reason {
 }
 
 // explainKeptRename adds why a failed, renamed service was not replaced by its predecessor.
-func (s *stackRun) explainKeptRename(why state.Reason, name string, svc *state.Service) state.Reason {
+func (s *stackRun) explainKeptRename(why state.Reason, svc *state.Service) state.Reason {
 	if svc.Stable != "" || s.next.Stable == nil || len(svc.Failed) == 0 {
 		return why
 	}
 	target, stable := s.index().spec(svc.Target), s.index().release(s.next.Stable.Release)
-	if target == nil || stable == nil || !s.migratedFromRelease(name, target, stable) {
+	if target == nil || stable == nil || !hasMigratedPredecessor(s.changeSince(stable), target) {
 		return why
 	}
 	return notRolledBack(why, "rollback "+s.name)
@@ -253,4 +233,30 @@ func notRolledBack(why state.Reason, command string) state.Reason {
 	}
 	why.Message += "; not rolled back, because the new image may have migrated local data: " + next
 	return why
+}
+
+// migratedSince describes the data that a service's new image may have migrated since an old spec, or returns "".
+func migratedSince(v *state.View, key, oldHash string) string {
+	for _, t := range v.TasksOf(key) {
+		if ranNewImageOnData(v, t.Value, oldHash, v.ServiceSpec(oldHash)) {
+			return "local data"
+		}
+		if what := dataAtRisk(v, t.Value, oldHash); what != "" && hasAnyNewImage(v, t.Value, oldHash) {
+			return what
+		}
+	}
+	return ""
+}
+
+// hasMigratedPredecessor reports whether a service has run a new image on the data of a removed one, as happens after
+// a rename.
+func hasMigratedPredecessor(d change.Deployment, next *manifest.Service) bool {
+	for _, old := range d.DataPredecessors(next) {
+		for _, e := range d.View.TasksOf(state.ServiceKey(d.Stack.Name, next.Name)) {
+			if ranNewImageOnData(d.View, e.Value, d.Stable.Services[old.Spec.Name], old.Spec) {
+				return true
+			}
+		}
+	}
+	return false
 }

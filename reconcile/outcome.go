@@ -57,7 +57,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
 				r.stalled = attributed(explainPause(s.v, state.ServiceKey(s.name, name), svc))
-				r.stalled.Reason = s.explainKeptRename(r.stalled.Reason, name, svc)
+				r.stalled.Reason = s.explainKeptRename(r.stalled.Reason, svc)
 			}
 		case succeeded && lacksNode:
 			r.stalled = cmp.Or(r.stalled, attributed(svc.Reason))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -104,7 +105,7 @@ func (s *serviceRun) decideService() {
 // the service does not run yet and may not start.
 func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) bool {
 	held := s.policyDenial().ID != "" || (s.turnOf(s.service) != turnNow && !s.skipsHooks())
-	returning := svc.Removing || (known && wasHandedOver(svc))
+	returning := svc.Removing || (known && change.WasHandedOver(svc))
 	if svc.Along && s.rollbackTrigger(want) == "" {
 		rollout.Retry(svc)
 		s.next.Back = nil // a new failure gets its own reason

@@ -246,7 +246,7 @@ func unlistedServices(v *state.View, s state.Stack, rel state.Release) []Service
 		switch {
 		case e.Value.Removing:
 			why = "it is being removed"
-		case wasHandedOver(&e.Value):
+		case change.WasHandedOver(&e.Value):
 			why = "it was stopped for its successor and is pruned once the other services are ready"
 		case rel.Stack.PruneOff:
 			why = "kept because pruning is off"

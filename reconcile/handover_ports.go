@@ -1,45 +1,16 @@
 package reconcile
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file moves published ports and routes between services without stopping a task first. That is possible because
 // no task binds a published port: its node forwards it, to the service that package endpoints chooses.
-
-// startsBeside reports whether the tasks of next may start while those of old, another service, still run.
-func startsBeside(next, old *manifest.Service) bool {
-	canOverlap := func(s *manifest.Service) bool { return !s.Job() && !s.Single() && s.NetworkMode == "" }
-	return (next.Update.StartFirst || next.BlueGreen != nil) && canOverlap(next) && canOverlap(old)
-}
-
-// sharedPort returns a host port that both services publish, or 0.
-func sharedPort(a, b *manifest.Service) uint16 {
-	keys := make(map[string]bool, len(b.Ports))
-	for _, p := range b.Ports {
-		keys[schedule.PortKey(p)] = true
-	}
-	for _, p := range a.Ports {
-		if p.Published != 0 && keys[schedule.PortKey(p)] {
-			return p.Published
-		}
-	}
-	return 0
-}
-
-// sharesEntrance reports whether two services have a host port or a public route in common.
-func sharesEntrance(a, b *manifest.Service) bool {
-	return sharedPort(a, b) != 0 || slices.ContainsFunc(a.Routes, func(r manifest.Route) bool {
-		return !r.Internal && slices.ContainsFunc(b.Routes, func(o manifest.Route) bool { return o.Match("") == r.Match("") })
-	})
-}
 
 // portDonors returns the services whose host ports the target may take while their tasks still exist.
 func (s *serviceRun) portDonors(target *manifest.Service) []string {
@@ -91,36 +62,6 @@ func (s *serviceRun) swapsPortsWith(holder string, target *manifest.Service) boo
 		}
 	}
 	return slices.Contains(waiting, s.key)
-}
-
-// failedEntranceMove returns the failure of a service whose rollback leaves a host port, a route or a Kubernetes Service
-// with two services or with none. Only a rollback of the whole stack corrects that. Otherwise it returns nil.
-func (s *stackRun) failedEntranceMove(stable *state.Release) *state.Reason {
-	for _, name := range s.names {
-		svc := s.plannedService(name)
-		if svc.Bad == "" {
-			continue
-		}
-		restored := s.v.ServiceSpec(svc.Target)
-		failed := s.v.ServiceSpec(svc.Bad)
-		for _, other := range s.names {
-			before := s.v.ServiceSpec(stable.Services[other])
-			now := s.v.ServiceSpec(s.plannedService(other).Target)
-			tookItsPort := sharedPort(restored, now) != 0 && sharedPort(restored, before) == 0
-			gaveItAnEntrance := sharesEntrance(failed, before) && !sharesEntrance(failed, now)
-			if other != name && (tookItsPort || gaveItAnEntrance || slices.ContainsFunc(before.Frontends, s.isUnserved)) {
-				return stackRollbackReason(name, cmp.Or(svc.BadReason, svc.Reason))
-			}
-		}
-	}
-	return nil
-}
-
-// isUnserved reports whether no service of the stack is to have a frontend.
-func (s *stackRun) isUnserved(f manifest.Frontend) bool {
-	return !slices.ContainsFunc(s.names, func(name string) bool {
-		return s.v.ServiceSpec(s.plannedService(name).Target).Frontend(f.Name) != nil
-	})
 }
 
 // wantedSpec returns the spec that a service is to be updated to. It is nil if that spec failed, or binds its ports on

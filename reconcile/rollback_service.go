@@ -12,7 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file rolls services and stacks back to their stable versions.
+// This file returns one service to its stable spec, alone or together with others. The applied release stays.
 
 // Abort returns the change that rolls a service back at a user's request, and its stack too with
 // rollback: stack. It is empty if there is nothing to abort.

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -148,7 +147,7 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 			s.handedOver = map[string]bool{}
 		}
 		s.handedOver[r.task.ID] = true
-		if !wasHandedOver(&e.Value) && !s.handedOver[r.Service] {
+		if !change.WasHandedOver(&e.Value) && !s.handedOver[r.Service] {
 			s.handedOver[r.Service] = true
 			was := e.Value
 			was.Step, was.Stable, was.StableRevision = state.StepDone, "", manifest.Revision{}
@@ -162,70 +161,6 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 		s.addStep(taskStep(ActStop, CausePrune, &next, next.StopWhy))
 	}
 	return item, len(inWay) > 0
-}
-
-// wasHandedOver reports whether a removed service was stopped for a successor. If it returns to
-// Git, it starts as a new service.
-func wasHandedOver(svc *state.Service) bool { return svc.Step == state.StepDone && svc.Stable == "" }
-
-// revertHandover rolls the whole stack back if a successor failed. The successor has no stable
-// spec, and its predecessor cannot run beside it. The stack follows Git again at the next change.
-// The result reports whether the rest of the stack's decision is left to the next plan.
-func (s *stackRun) revertHandover() bool {
-	stable := s.revertTarget()
-	if stable == nil {
-		return false
-	}
-	if why := s.failedEntranceMove(stable); why != nil && s.next.Pinned == nil && s.revertObstacle(stable) == "" {
-		return s.revert(stable, *why)
-	}
-	for _, name := range s.names {
-		svc := s.plannedService(name)
-		target, known := s.spec(svc.Target)
-		noRollback := !known || target.Job() || target.Update.FailureAction == manifest.ActionPause ||
-			s.isFailureHook(name)
-		if !hasFailed(svc) || noRollback {
-			continue
-		}
-		switch {
-		// only its data moved
-		case svc.Stable == svc.Target && stable.Services[name] == svc.Target &&
-			data.Relocated(&stable.Stack, &s.release.Stack, target) != "":
-		case svc.Stable != "" || !slices.ContainsFunc(stable.Names(), func(other string) bool {
-			return s.handedOverTo(other, stable.Services[other], target)
-		}):
-			continue
-		}
-		if target.Update.FailureAction == "" && s.migratedFromRelease(name, target, stable) {
-			continue
-		}
-		return s.revert(stable, *stackRollbackReason(name, svc.Reason))
-	}
-	return false
-}
-
-// handedOverTo reports whether a removed service gave its data, port or address to next.
-func (s *stackRun) handedOverTo(name, spec string, next *manifest.Service) bool {
-	if _, kept := s.release.Services[name]; kept {
-		return false
-	}
-	e := s.v.Services.Ref(state.ServiceKey(s.name, name))
-	was, known := s.spec(spec)
-	if e == nil || !known {
-		return false
-	}
-	if !wasHandedOver(&e.Value) {
-		return startsBeside(next, was) && sharedPort(next, was) != 0
-	}
-	_, sharesData := data.SharedMount(data.Mounts(s.stackOf(name, spec), was, nil),
-		data.Mounts(&s.release.Stack, next, nil), true)
-	return sharesData || sharedPort(next, was) != 0 ||
-		slices.ContainsFunc(next.Networks, func(at manifest.Attachment) bool {
-			return at.IPv4 != "" &&
-				slices.ContainsFunc(was.Networks, func(o manifest.Attachment) bool {
-					return o.Network == at.Network && o.IPv4 == at.IPv4
-				})
-		})
 }
 
 // blockingTasks returns the outgoing tasks, stopping or not, that keep a task from running on its
