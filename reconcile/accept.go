@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -70,14 +71,9 @@ const (
 	ReasonRenamed   = "stack.renamed"
 	ReasonPolicy    = rollout.ReasonPolicy
 	ReasonBadPolicy = "policy.broken"
-	ReasonRender    = "render.failed"
 	ReasonOwned     = "stack.owned"
 	ReasonVolume    = "volume.owned"
-	ReasonSuspended = "stack.suspended"
-	ReasonPinned    = "stack.pinned"
 	ReasonUpgrade   = "stack.upgrade"
-	ReasonRevision  = "revision"
-	ReasonPruned    = "prune"
 )
 
 // Limits on stored problems keep log entries small, whatever a repository contains.
@@ -267,8 +263,6 @@ func (a *acceptance) now() time.Time {
 	return a.in.Now
 }
 
-func shortCommit(r manifest.Revision) string { return r.Commit[:min(8, len(r.Commit))] }
-
 // prunesVolumes reports whether a removed stack's volumes are deleted with it.
 func (a *acceptance) prunesVolumes(s state.Stack) bool {
 	if s.Applied == nil {
@@ -315,7 +309,7 @@ func (a *acceptance) checkStackOwner(name string) state.Reason {
 	if !ok || e.Value.Source == a.in.Source || e.Value.Removing {
 		return state.Reason{}
 	}
-	return reasonf(ReasonOwned, "stack %s belongs to source %s: rename one of the two stacks", name, e.Value.Source)
+	return plan.Reasonf(ReasonOwned, "stack %s belongs to source %s: rename one of the two stacks", name, e.Value.Source)
 }
 
 // acceptStack plans the effect of the revision on one stack.
@@ -411,7 +405,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 			item = append(a.storeRelease(release, spec), Move(a.v, &next, release, a.now())...)
 			Follow(&next, state.Applied{Revision: a.in.Bundle.Revision, Release: next.Wanted.Release}, a.now())
 		}
-		step.Action, step.Reason = ActAccept, reasonf(ReasonRevision, "deploying %s", cmp.Or(next.Wanted.Trigger.String(), rev.String()))
+		step.Action, step.Reason = ActAccept, plan.Reasonf(ReasonRevision, "deploying %s", cmp.Or(next.Wanted.Trigger.String(), rev.String()))
 	}
 	item = append(item, state.Put(f.Name, entry.Version, next))
 	a.plan.Items = append(a.plan.Items, item)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -23,7 +24,7 @@ func (a *acceptance) approvalReasons(gone []string) []state.Reason {
 	}
 	approve := "gitopsctl approve " + a.in.Source
 	if rev.Commit != "" { // a plan of uncommitted files has no commit
-		approve += " --revision " + shortCommit(rev)
+		approve += " --revision " + plan.ShortCommit(rev)
 	}
 	var why []state.Reason
 	if a.src.Accepted.Commit == "" && !a.src.Yes {
@@ -36,15 +37,15 @@ func (a *acceptance) approvalReasons(gone []string) []state.Reason {
 	switch a.in.Relation {
 	case RelationRewind:
 		why = append(why,
-			reasonf(ReasonRewind,
+			plan.Reasonf(ReasonRewind,
 				"%s is older than the deployed commit %s because %s was moved back",
-				rev, shortCommit(a.src.Accepted), rev.Ref).
+				rev, plan.ShortCommit(a.src.Accepted), rev.Ref).
 				Advise("if this is intended, run `%s`, otherwise push the newer commit again", approve))
 	case RelationUnknown:
 		why = append(why,
-			reasonf(ReasonRewind,
+			plan.Reasonf(ReasonRewind,
 				"cannot determine whether %s is older than the deployed commit %s: "+
-					"the commits between them are missing", rev, shortCommit(a.src.Accepted)).
+					"the commits between them are missing", rev, plan.ShortCommit(a.src.Accepted)).
 				Advise("review `gitopsctl plan`, then run `%s`", approve))
 	}
 	if r, yes := a.checkRename(gone); yes {
@@ -109,7 +110,7 @@ func (a *acceptance) checkChangeBudget() (state.Reason, bool) {
 			}
 		}
 	}
-	return reasonf(ReasonChanges, "the revision changes %d of %d services, more than the changeBudget of %d%%",
+	return plan.Reasonf(ReasonChanges, "the revision changes %d of %d services, more than the changeBudget of %d%%",
 		changed, services, budget), changed*100 > services*budget
 }
 
@@ -126,7 +127,7 @@ func (a *acceptance) checkRename(gone []string) (state.Reason, bool) {
 				if a.prunesVolumes(*old) {
 					fate = "would be deleted with the old stack"
 				}
-				return reasonf(ReasonRenamed,
+				return plan.Reasonf(ReasonRenamed,
 					"stack %s appears to be renamed to %s; its data (including %s) %s, "+
 						"and %s would start empty: keep the old name with `name: %s`",
 					name, newName, vol.Value.Name, fate, newName, name), true
@@ -204,13 +205,13 @@ func (a *acceptance) checkPruneBudget(gone []string) (state.Reason, bool) {
 	}
 	switch {
 	case over(len(gone), stacks):
-		return reasonf(ReasonBudget, "the revision removes %d of %d stacks (%s); %s",
+		return plan.Reasonf(ReasonBudget, "the revision removes %d of %d stacks (%s); %s",
 			len(gone), stacks, strings.Join(gone, ", "), limit(len(gone), stacks)), true
 	case over(lost, services):
-		return reasonf(ReasonBudget, "the revision removes %d of %d services; %s", lost, services, limit(lost, services)), true
+		return plan.Reasonf(ReasonBudget, "the revision removes %d of %d services; %s", lost, services, limit(lost, services)), true
 	}
 	if data, of := a.lostVolumes(gone); over(len(data), of) {
-		return reasonf(ReasonBudget,
+		return plan.Reasonf(ReasonBudget,
 			"the revision deletes %d of %d volumes with their data (%s); %s",
 			len(data), of, strings.Join(data, ", "), limit(len(data), of)), true
 	}

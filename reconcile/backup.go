@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -225,7 +226,7 @@ func (s *stackRun) lockedVolume(target *manifest.Service, slot int) state.Reason
 		for _, key := range hold.Value.Volumes {
 			e, ok := s.v.Volumes.Get(key)
 			if ok && !data.IsOfOtherSlot(e.Value, target.Name, slot) && data.UsesVolume(s.name, target, e.Value) {
-				return reasonf(ReasonNoPlace, "volume %s is locked", e.Value.Name).Advise("see `gitopsctl volume operations`")
+				return plan.Reasonf(ReasonNoPlace, "volume %s is locked", e.Value.Name).Advise("see `gitopsctl volume operations`")
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -146,10 +147,10 @@ func (s *stackRun) buildReason() *state.Reason {
 		e, _ := Builds.Get(s.v, BuildName(s.name, c))
 		switch b := &e.Value; {
 		case b.Phase == BuildFailed:
-			return new(reasonf(ReasonBuildFailed, "the build of %s failed: %s", c.Name, b.Error).
+			return new(plan.Reasonf(ReasonBuildFailed, "the build of %s failed: %s", c.Name, b.Error).
 				Advise("see `gitopsctl build logs %s/%s`", s.name, b.Container))
 		case b.Phase == BuildPending && len(b.Builders(s.v)) == 0:
-			return new(reasonf(ReasonNoBuilder, "%s must be built, but no server has BuildKit", c.Name).
+			return new(plan.Reasonf(ReasonNoBuilder, "%s must be built, but no server has BuildKit", c.Name).
 				Advise("install buildkitd and buildctl in the PATH of gitopsd on a server"))
 		case b.Phase != BuildSucceeded:
 			waiting = append(waiting, c.Name)
@@ -158,7 +159,7 @@ func (s *stackRun) buildReason() *state.Reason {
 	if len(waiting) == 0 {
 		return nil
 	}
-	return new(reasonf(ReasonBuilding, "building %s", strings.Join(waiting, ", ")))
+	return new(plan.Reasonf(ReasonBuilding, "building %s", strings.Join(waiting, ", ")))
 }
 
 // recordBuildPlatforms restricts the wanted services to the platforms that they were built for.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -54,7 +55,7 @@ func (s *serviceRun) rotateCredentials(
 		r.Spare = min(r.Spare, 0)
 	}
 	out := r.Next()
-	s.plan.wakeAt(s.name, out.Wake)
+	s.plan.WakeAt(s.name, out.Wake)
 	svc.Unrotated = out.Problem
 	// A successor without a place must not pause or fail the rollout, so its reason is kept apart.
 	apart, unplaced := *svc, s.unplacedSlots
@@ -65,7 +66,7 @@ func (s *serviceRun) rotateCredentials(
 		s.plan.Steps = append(s.plan.Steps[:steps], slices.DeleteFunc(s.plan.Steps[steps:], func(st Step) bool {
 			return st.Action == ActRefuse
 		})...)
-		svc.Unrotated = cmp.Or(svc.Unrotated, reasonf(rollout.ReasonUnrotated,
+		svc.Unrotated = cmp.Or(svc.Unrotated, plan.Reasonf(rollout.ReasonUnrotated,
 			"a task with new credentials cannot be placed: ").Quote(apart.Reason))
 	}
 	svc.Gen, s.unplacedSlots = apart.Gen, unplaced
@@ -123,7 +124,7 @@ func (b *statusBuilder) addRotation() {
 		if spec != nil && !spec.Value.Service.Job() &&
 			state.CredentialsOf(&t.Task, &t.Report) < b.v.CredentialNeedsOf(&spec.Value.Service).Newest {
 			st.worsen(Progressing)
-			st.Reason = reasonf(rollout.ReasonRotated, "its tasks are getting new credentials")
+			st.Reason = plan.Reasonf(rollout.ReasonRotated, "its tasks are getting new credentials")
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -65,7 +66,7 @@ func (s *serviceRun) decideSchedule(svc *state.Service, target *manifest.Service
 func (r *cronRun) announceSchedule() {
 	why := state.Reason{ID: ReasonScheduled, Message: "the schedule is suspended"}
 	if t := r.svc.Ticks; t != nil && !t.Next.IsZero() {
-		why.Message = "next run at " + r.svc.Ticks.Next.Format(timeLayout)
+		why.Message = "next run at " + r.svc.Ticks.Next.Format(plan.TimeLayout)
 	}
 	r.addStep(Step{Action: ActUpdate, Cause: CauseRevision, Service: r.service, Revision: r.svc.Revision, Reason: why})
 }
@@ -83,7 +84,7 @@ func (r *cronRun) loadRuns() {
 		removed := stops && t.Report.Phase == state.PhaseGone
 		orphaned := r.node(t.Node) == nil && (stops || !t.Report.HasFinished())
 		if removed || orphaned {
-			r.item = append(r.item, deleteTask(r.v, id, t.Version)...)
+			r.item = append(r.item, plan.DeleteTask(r.v, id, t.Version)...)
 			continue
 		}
 		r.tasks = append(r.tasks, t)
@@ -110,12 +111,12 @@ func (r *cronRun) loadRuns() {
 func (r *cronRun) stop(t *rollout.Task, why state.Reason) {
 	t.Desired, t.StopWhy = state.DesiredStop, why
 	r.changed[t.ID] = true
-	r.addStep(taskStep(ActStop, CauseRevision, &t.Task, why))
+	r.addStep(plan.TaskStep(ActStop, CauseRevision, &t.Task, why))
 }
 
 // replaceRun requests a run of the target instead of one that its node has refused to start.
 func (r *cronRun) replaceRun(t *rollout.Task) {
-	r.stop(t, reasonf(rollout.ReasonSuperseded, "superseded by %s before it started", r.svc.Revision))
+	r.stop(t, plan.Reasonf(rollout.ReasonSuperseded, "superseded by %s before it started", r.svc.Revision))
 	if r.svc.Asked == nil && (t.Request != "" || !r.target.Schedule.Suspend) {
 		r.svc.Asked = &state.Asked{Request: t.Request, Why: t.Why}
 	}
@@ -129,7 +130,7 @@ func (r *cronRun) recordEnd(t *rollout.Task) {
 	t.Ended = r.now.Log
 	r.changed[t.ID] = true
 	if hasRunFailed(t.Task, t.Report) {
-		r.addStep(taskStep(ActFinish, CauseHeal, &t.Task, runFailureReason(t.Report)))
+		r.addStep(plan.TaskStep(ActFinish, CauseHeal, &t.Task, runFailureReason(t.Report)))
 	}
 }
 
@@ -148,7 +149,7 @@ func (r *cronRun) cancel(t *rollout.Task, why state.Reason) {
 	}
 	t.End = why
 	r.changed[t.ID] = true
-	r.addStep(taskStep(ActStop, CauseHeal, &t.Task, why))
+	r.addStep(plan.TaskStep(ActStop, CauseHeal, &t.Task, why))
 }
 
 // enforceDeadlines cancels a run that took too long or did not start in time.
@@ -175,11 +176,11 @@ func (r *cronRun) checkStartingDeadline(t *rollout.Task, sched *manifest.Schedul
 		return state.Reason{}
 	}
 	if end := t.Tick.Add(limit); r.now.Wall.Before(end) {
-		r.wakeAtWallTime(end)
+		r.plan.WakeAt(r.name, plan.RecheckAt(r.now, end))
 		return state.Reason{}
 	}
 	if end := t.Made.Add(minStartTime); r.now.Log.Before(end) {
-		r.plan.wakeAt(r.name, end)
+		r.plan.WakeAt(r.name, end)
 		return state.Reason{}
 	}
 	because := t.Report.Reason
@@ -192,11 +193,11 @@ func (r *cronRun) checkStartingDeadline(t *rollout.Task, sched *manifest.Schedul
 // missedRunReason explains why a tick has no run.
 func missedRunReason(tick time.Time, sched *manifest.Schedule, because state.Reason) state.Reason {
 	why := fmt.Sprintf("the run scheduled for %s did not start within its startingDeadline of %s",
-		tick.Format(timeLayout), sched.StartingDeadline)
+		tick.Format(plan.TimeLayout), sched.StartingDeadline)
 	if because.Message != "" {
 		why += ": "
 	}
-	return passOn(ReasonMissed, why, because)
+	return plan.PassOn(ReasonMissed, why, because)
 }
 
 // dueTick returns the tick that should start a run now, or the zero time.
@@ -225,7 +226,7 @@ func (r *cronRun) dueTick() time.Time {
 	case next.IsZero():
 		return next
 	case wall.Before(next):
-		r.wakeAtWallTime(next)
+		r.plan.WakeAt(r.name, plan.RecheckAt(r.now, next))
 		return time.Time{}
 	}
 	last := cal.Last(sched.Cron, sched.TimeZone, wall)
@@ -249,13 +250,8 @@ func (r *cronRun) markTicksHandled(of string, until time.Time) {
 	sched := r.target.Schedule
 	r.svc.Ticks = &state.Ticks{Of: of, Until: until, Next: r.now.Calendar.Next(sched.Cron, sched.TimeZone, until)}
 	if next := r.svc.Ticks.Next; !next.IsZero() {
-		r.wakeAtWallTime(next)
+		r.plan.WakeAt(r.name, plan.RecheckAt(r.now, next))
 	}
-}
-
-// wakeAtWallTime requests another decision at the given wall time.
-func (s *stackRun) wakeAtWallTime(at time.Time) {
-	s.plan.wakeAt(s.name, s.now.Log.Add(max(0, min(at.Sub(s.now.Wall), clockCheckInterval))))
 }
 
 // clearSkipReason clears the reason for a skipped run. A rolled-back service gets a generic failure
@@ -263,7 +259,7 @@ func (s *stackRun) wakeAtWallTime(at time.Time) {
 func (r *cronRun) clearSkipReason() {
 	r.svc.Reason = state.Reason{}
 	if r.svc.Bad != "" {
-		r.svc.Reason = reasonf(rollout.ReasonFailed, "%s failed", r.svc.BadRevision)
+		r.svc.Reason = plan.Reasonf(rollout.ReasonFailed, "%s failed", r.svc.BadRevision)
 	}
 }
 
@@ -273,12 +269,12 @@ func (r *cronRun) startRun(tick time.Time) {
 	r.startPreparedRuns()
 	sched, asked := r.target.Schedule, r.svc.Asked
 	if tick.IsZero() && asked == nil {
-		if isUnschedulable(r.svc.Reason) {
+		if plan.IsUnschedulable(r.svc.Reason) {
 			r.clearSkipReason()
 		}
 		return
 	}
-	why := state.Reason{ID: ReasonTick, Message: "scheduled for " + tick.Format(timeLayout)}
+	why := state.Reason{ID: ReasonTick, Message: "scheduled for " + tick.Format(plan.TimeLayout)}
 	if asked != nil {
 		why, r.run.Request = asked.Why, asked.Request
 	} else {
@@ -288,16 +284,16 @@ func (r *cronRun) startRun(tick time.Time) {
 			if !r.now.Wall.Before(end) {
 				r.markTicksHandled(r.svc.Ticks.Of, tick)
 				var because state.Reason
-				if isUnschedulable(r.svc.Reason) {
+				if plan.IsUnschedulable(r.svc.Reason) {
 					because = r.svc.Reason
 				} else if before := r.activeRun(); before != "" && sched.Concurrency == manifest.ConcurrencyForbid {
-					because = ofTask(before, state.Reason{Message: before + " is still running"})
+					because = plan.OfTask(before, state.Reason{Message: before + " is still running"})
 				}
 				r.svc.Reason = missedRunReason(tick, sched, because)
 				r.addStep(Step{Action: ActRefuse, Service: r.service, Revision: r.svc.Revision, Reason: r.svc.Reason})
 				return
 			}
-			r.wakeAtWallTime(end)
+			r.plan.WakeAt(r.name, plan.RecheckAt(r.now, end))
 		}
 	}
 	slot, busy := r.freeSlot()
@@ -321,10 +317,10 @@ func (r *cronRun) startRun(tick time.Time) {
 		case !r.mayBeRunning(t):
 		case r.isLost(t):
 			r.cancel(t,
-				reasonf(ReasonNodeGone, "%s started without waiting for this run, which was on %s",
+				plan.Reasonf(ReasonNodeGone, "%s started without waiting for this run, which was on %s",
 					id, describeAbsentNode(r.v, t.Node)))
 		case sched.Concurrency == manifest.ConcurrencyReplace:
-			r.cancel(t, reasonf(ReasonReplacedRun, "replaced by %s (concurrency: replace)", id))
+			r.cancel(t, plan.Reasonf(ReasonReplacedRun, "replaced by %s (concurrency: replace)", id))
 		}
 	}
 	if asked != nil {
@@ -354,12 +350,12 @@ func (r *cronRun) reportBlockedSchedule(tick time.Time) {
 		limit = latest
 	}
 	if r.now.Wall.Before(limit) {
-		r.wakeAtWallTime(limit)
+		r.plan.WakeAt(r.name, plan.RecheckAt(r.now, limit))
 		return
 	}
 	run := r.activeRun()
-	r.svc.Reason = ofTask(run, reasonf(ReasonMissed, "the run scheduled for %s has not started, because %s is still "+
-		"running", first.Format(timeLayout), run).Advise("set x-gitops.job.deadline to end runs that hang"))
+	r.svc.Reason = plan.OfTask(run, plan.Reasonf(ReasonMissed, "the run scheduled for %s has not started, because %s is still "+
+		"running", first.Format(plan.TimeLayout), run).Advise("set x-gitops.job.deadline to end runs that hang"))
 	r.addStep(Step{Action: ActRefuse, Service: r.service, Revision: r.svc.Revision, Reason: r.svc.Reason})
 }
 
@@ -413,7 +409,7 @@ func (r *cronRun) startPreparedRuns() {
 		}
 		t.Desired, t.Made = state.DesiredRun, r.now.Log
 		r.changed[t.ID] = true
-		r.addStep(taskStep(ActStart, CauseHeal, &t.Task, t.Why))
+		r.addStep(plan.TaskStep(ActStart, CauseHeal, &t.Task, t.Why))
 	}
 }
 
@@ -429,10 +425,10 @@ func (r *cronRun) trimHistory() {
 			continue
 		}
 		if r.node(t.Node) == nil {
-			r.item = append(r.item, deleteTask(r.v, t.ID, t.Version)...)
+			r.item = append(r.item, plan.DeleteTask(r.v, t.ID, t.Version)...)
 			continue
 		}
-		t.Desired, t.StopWhy = state.DesiredStop, reasonf(ReasonHistory, "the service keeps %s",
+		t.Desired, t.StopWhy = state.DesiredStop, plan.Reasonf(ReasonHistory, "the service keeps %s",
 			state.Count(r.target.Schedule.History, "earlier run"))
 		r.changed[t.ID] = true
 	}

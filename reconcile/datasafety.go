@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -51,7 +52,7 @@ func DataGates(v *state.View, tasks []LocalTask) map[string]state.Reason {
 				if gates == nil {
 					gates = map[string]state.Reason{}
 				}
-				gates[t.Task.ID] = reasonf(rollout.ReasonDataAwaited, "waiting for %s to release %s",
+				gates[t.Task.ID] = plan.Reasonf(rollout.ReasonDataAwaited, "waiting for %s to release %s",
 					other.Task.ID, target)
 				break
 			}

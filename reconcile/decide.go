@@ -16,11 +16,8 @@ import (
 
 // Reasons that Decide gives.
 const (
-	ReasonNoPlace    = "task.unplaced"
 	ReasonNoAddress  = "network.full"
 	ReasonDependency = rollout.ReasonDependency
-	ReasonRolledBack = "rollout.rolledback"
-	ReasonDone       = "rollout.done"
 )
 
 // Decide plans the changes that move the cluster toward the accepted revisions, and when to decide

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -42,7 +43,7 @@ func (s *serviceRun) restartAfterDependencies(svc *state.Service, target *manife
 				svc.Reason = state.Reason{}
 			}
 			s.addStep(Step{Action: ActReplace, Cause: CauseRevision, Service: s.service, Revision: svc.Revision,
-				Reason: reasonf(rollout.ReasonRestart, "dependency %s was replaced (depends_on with restart: true)",
+				Reason: plan.Reasonf(rollout.ReasonRestart, "dependency %s was replaced (depends_on with restart: true)",
 					dep.Service)})
 		}
 		if svc.After == nil {
@@ -64,7 +65,7 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 	stalled := s.policyDenial()
 	for _, dep := range target.DependsOn {
 		if s.dataBlockers[dep.Service].ID != "" && svc.Step != state.StepRollback && svc.Target != svc.Stable {
-			return reasonf(ReasonDependency, "waiting for %s to be updated", dep.Service)
+			return plan.Reasonf(ReasonDependency, "waiting for %s to be updated", dep.Service)
 		}
 		up := s.plannedService(dep.Service)
 		updating := up.Step == state.StepUpdating && !s.isScaledToZero(up)
@@ -73,13 +74,13 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 		switch {
 		case isSettled && s.isOnlyRestarting(svc, target.Name):
 			if !s.isMet(dep) { // the new task could not start
-				return reasonf(ReasonDependency, "waiting for %s to be ready", dep.Service)
+				return plan.Reasonf(ReasonDependency, "waiting for %s to be ready", dep.Service)
 			}
 		case up.Step == state.StepRollback, // the dependent may have to roll back too
 			svc.Step != state.StepRollback && (updating || monitored): // a rollback does not wait for an update
-			return reasonf(ReasonDependency, "waiting for %s to be updated", dep.Service)
+			return plan.Reasonf(ReasonDependency, "waiting for %s to be updated", dep.Service)
 		case up.Step == state.StepPaused:
-			stalled = passOn(converge.ReasonDependedOn, "dependency "+dep.Service+" stalled: ", up.Reason)
+			stalled = plan.PassOn(converge.ReasonDependedOn, "dependency "+dep.Service+" stalled: ", up.Reason)
 		case dep.Condition == manifest.Completed:
 			switch why := s.awaitCompletion(dep.Service, *up); {
 			case why.ID != ReasonDependency:
@@ -91,7 +92,7 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 	}
 	want := s.release.Services[target.Name]
 	if want != "" && want != svc.Target && svc.Target != svc.Stable && stalled.ID == "" {
-		return reasonf(ReasonDependency, "%s is superseded; waiting to deploy %s", svc.Revision, s.next.Applied.Revision)
+		return plan.Reasonf(ReasonDependency, "%s is superseded; waiting to deploy %s", svc.Revision, s.next.Applied.Revision)
 	}
 	return stalled
 }
@@ -165,7 +166,7 @@ func RestartDelay(v *state.View, stack state.Stack, svc state.Service) state.Rea
 		return state.Reason{}
 	}
 	if svc.Hold != "" {
-		return reasonf(ReasonDependency, "it is stopped, or held by a volume operation")
+		return plan.Reasonf(ReasonDependency, "it is stopped, or held by a volume operation")
 	}
 	for key, e := range v.Services.Below(stack.Name + "/") {
 		s.services[key[len(stack.Name)+1:]] = &e.Value
@@ -193,9 +194,9 @@ func (s *stackRun) awaitCompletion(job string, svc state.Service) state.Reason {
 	}
 	switch goesOn, failed := s.jobProgress(job, svc); {
 	case goesOn:
-		return reasonf(ReasonDependency, "waiting for %s to complete", job)
+		return plan.Reasonf(ReasonDependency, "waiting for %s to complete", job)
 	case failed != nil:
-		return passOn(converge.ReasonDependedOn, "dependency "+job+" failed: ", *failed)
+		return plan.PassOn(converge.ReasonDependedOn, "dependency "+job+" failed: ", *failed)
 	}
 	return state.Reason{}
 }

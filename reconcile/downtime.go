@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -74,9 +75,9 @@ func (a *acceptance) takeoverDowntime(stack *manifest.Stack, next *manifest.Serv
 	switch gap := a.revision.GapBetween(task, data.User{Stack: stack.Name, Declarations: stack, Spec: next}); {
 	case gap == "":
 	case gap != change.GapUnready:
-		return reasonf(ReasonDowntime, "%s stops before %s is ready to take over its %s", task.Key(), key, gap)
+		return plan.Reasonf(ReasonDowntime, "%s stops before %s is ready to take over its %s", task.Key(), key, gap)
 	case isBackend && !isAwaitedByCallers(stack, next):
-		return reasonf(ReasonDowntime, "%s replaces %s, and can be called before it is ready", key, task.Key()).
+		return plan.Reasonf(ReasonDowntime, "%s replaces %s, and can be called before it is ready", key, task.Key()).
 			Advise("give it a health check, and its callers depends_on with service_healthy")
 	}
 	return state.Reason{}
@@ -106,14 +107,14 @@ func couplingDowntime(v *state.View, step, other *Step, next, nextPeer *manifest
 		return state.Reason{}
 	}
 	if !sharesNetwork(next, oldPeer) {
-		return reasonf(ReasonDowntime, "%s changes networks, and is cut off from %s until both are updated",
+		return plan.Reasonf(ReasonDowntime, "%s changes networks, and is cut off from %s until both are updated",
 			task.Key(), peerTask.Key())
 	}
 	if report.Sockets == nil {
 		return state.Reason{}
 	}
 	if port := change.MovedContainerPort(report.Sockets.Open, step.Fields, other.Fields); port != "" {
-		return reasonf(ReasonDowntime, "%s appears to leave port %s, so requests from %s can fail until both are updated",
+		return plan.Reasonf(ReasonDowntime, "%s appears to leave port %s, so requests from %s can fail until both are updated",
 			task.Key(), port, peerTask.Key())
 	}
 	return state.Reason{}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -20,7 +21,7 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 	e, known := v.Nodes.Get(node)
 	e.Value.Availability = state.Drained
 	fork := state.Fork(v)
-	if !known || applyToFork(fork, now, state.Item{state.Set(node, e.Value)}) != nil {
+	if !known || plan.ApplyToFork(fork, now, state.Item{state.Set(node, e.Value)}) != nil {
 		return nil
 	}
 	d, _ := dryDecision(fork.View(), now, nil)
@@ -103,7 +104,7 @@ func (d *decision) portWarnings(key string) []state.Reason {
 			continue
 		}
 		if ports := nodeLocalPorts(d.v, key, spec); ports != "" {
-			why := reasonf(ReasonPortMoves, "%s will stop serving %s", d.v.NodeName(t.Value.Node), ports)
+			why := plan.Reasonf(ReasonPortMoves, "%s will stop serving %s", d.v.NodeName(t.Value.Node), ports)
 			if !slices.Contains(out, why) {
 				out = append(out, why)
 			}

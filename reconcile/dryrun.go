@@ -2,9 +2,9 @@ package reconcile
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -97,8 +97,8 @@ func addPlacements(steps []Step, before, after *state.View, now Now) []Step {
 		if after.Nodes.Len() > 1 && s.Action != ActRemove {
 			s.Places, s.Warnings = d.dry.placements(key), d.portWarnings(key)
 		}
-		if moved := s.countMoves(); moved > 0 && s.Action == ActUpdate {
-			s.Action, s.Reason = ActReplace, reasonf(ReasonDisplaced,
+		if moved := countMoves(s); moved > 0 && s.Action == ActUpdate {
+			s.Action, s.Reason = ActReplace, plan.Reasonf(ReasonDisplaced,
 				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
 		}
 	}
@@ -115,7 +115,7 @@ func addPlacements(steps []Step, before, after *state.View, now Now) []Step {
 }
 
 // countMoves counts the tasks that the step of a dry run takes to another node.
-func (s Step) countMoves() (n int) {
+func countMoves(s *Step) (n int) {
 	for _, p := range s.Places {
 		if p.From != "" {
 			n++
@@ -141,17 +141,4 @@ func dryDecision(v *state.View, now Now, late []string) (d *decision, nowhere []
 		}
 	}
 	return d, nowhere
-}
-
-// applyToFork applies items to a fork.
-func applyToFork(s *state.State, now Now, items ...state.Item) error {
-	if len(items) == 0 {
-		return nil
-	}
-	// The size limit of log entries does not apply to a fork.
-	res, err := s.Try(now.Log, items)
-	if err == nil && len(res.Refused) > 0 {
-		err = fmt.Errorf("dry run: %d of %d changes conflict with the cluster state", len(res.Refused), len(items))
-	}
-	return err
 }

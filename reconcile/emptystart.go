@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -36,7 +37,7 @@ func (a *acceptance) checkEmptyStarts(gone []string) (state.Reason, bool) {
 			found = append(found, start.Describe(deleted))
 		}
 	}
-	return reasonf(ReasonStartsEmpty, "the revision would start a service without its data: %s", state.ListSome(found)),
+	return plan.Reasonf(ReasonStartsEmpty, "the revision would start a service without its data: %s", state.ListSome(found)),
 		len(found) > 0
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -133,7 +134,7 @@ func (s *serviceRun) requireListener(t *rollout.Task, svc *state.Service, target
 	wait = min(wait, target.Update.Deadline.Std()/2)
 	if s.dry == nil && !s.hasPassed(t.Since.Add(wait)) {
 		t.Report.Health = state.HealthStarting
-		t.Report.Reason = reasonf(converge.ReasonStarting, "does not listen on a port yet")
+		t.Report.Reason = plan.Reasonf(converge.ReasonStarting, "does not listen on a port yet")
 	}
 }
 
@@ -143,7 +144,7 @@ func requireRunning(t *rollout.Task, svc *state.Service, target *manifest.Servic
 	wasListening := svc.Baseline != nil && len(svc.Baseline.Open) > 0
 	isChecked := svc.Step != state.StepDone && !target.Job() && !target.IgnoresAnswers
 	if wasListening && isChecked && t.Desired == state.DesiredRun && t.Report.Phase == state.PhaseComplete {
-		t.Report.Phase, t.Report.Reason = state.PhaseFailed, reasonf(ReasonStopped, "exited with code 0, although the "+
+		t.Report.Phase, t.Report.Reason = state.PhaseFailed, plan.Reasonf(ReasonStopped, "exited with code 0, although the "+
 			"previous version was a server; keep the program in the foreground, or set `deploy.mode: replicated-job`")
 	}
 }
@@ -176,7 +177,7 @@ func describeClosed(e converge.Entrance, sockets *state.Sockets) state.Reason {
 	case len(sockets.Open) > 0:
 		instead = "listens on " + trim(state.ListSome(sockets.Open))
 	}
-	why := reasonf(ReasonPortClosed, "%s leads to port %s, but the task %s", trim(e.Name), trim(e.Port), instead).
+	why := plan.Reasonf(ReasonPortClosed, "%s leads to port %s, but the task %s", trim(e.Name), trim(e.Port), instead).
 		Advise("%s", fix)
 	why.Cause.Summary = "nothing listens on port " + trim(e.Port)
 	return why
@@ -220,7 +221,7 @@ func (s *serviceRun) checkUpdateDowntime(svc *state.Service, target *manifest.Se
 	isCertain := r.Reason.Cause.Code == state.CauseNeverPassed || svc.Step == state.StepPaused && r.Reason.ID == ReasonPortClosed
 	if isCertain || !isBeingChecked && s.hasPassed(svc.DownSince.Add(startTime(target))) {
 		why := cmp.Or(r.Reason, r.Ended, state.Reason{Message: "it has not started"})
-		svc.Down = reasonf(ReasonDown, "no task is ready since the update began: %s: ", newest.ID).Quote(why)
+		svc.Down = plan.Reasonf(ReasonDown, "no task is ready since the update began: %s: ", newest.ID).Quote(why)
 		svc.Down.Cause = converge.Blame(newest.ID, *r)
 	}
 }
@@ -228,7 +229,7 @@ func (s *serviceRun) checkUpdateDowntime(svc *state.Service, target *manifest.Se
 // hasPassed reports whether a log time has come, and otherwise schedules a decision for it.
 func (s *stackRun) hasPassed(at time.Time) bool {
 	if s.now.Log.Before(at) {
-		s.plan.wakeAt(s.name, at)
+		s.plan.WakeAt(s.name, at)
 		return false
 	}
 	return true
@@ -286,7 +287,7 @@ func (s *serviceRun) checkEntrances(svc *state.Service, target *manifest.Service
 	}
 	switch {
 	case isOutage && isDue:
-		s.answers.failure = cmp.Or(s.answers.failure, ofService(s.service, why.Restate("%s: %s", s.key, why.Message)))
+		s.answers.failure = cmp.Or(s.answers.failure, plan.OfService(s.service, why.Restate("%s: %s", s.key, why.Message)))
 	case isOutage:
 		s.answers.isPending = true
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -17,9 +18,6 @@ import (
 // A global service follows the eligible nodes. Other displaced tasks are replaced with the
 // parallelism and order of update_config; failures count only during a rollout. If no node fits,
 // the task keeps running, unless its node is draining. A slot with local data never moves.
-
-// ReasonDisplaced is given when a task may not stay on its node.
-const ReasonDisplaced = "task.displaced"
 
 // Desired returns how many tasks a service should have: its replicas, one per eligible and
 // reachable node, or zero if it is scheduled.
@@ -201,7 +199,7 @@ func (s *serviceRun) evacuate(
 			continue
 		}
 		if len(s.plan.Steps)-before >= maxMoves {
-			s.plan.wakeAt(s.name, s.now.Log)
+			s.plan.WakeAt(s.name, s.now.Log)
 			break
 		}
 		last := tasks[len(tasks)-1]
@@ -273,7 +271,7 @@ func (s *serviceRun) isBeingReplaced(slot rollout.Slot, target *manifest.Service
 			continue
 		}
 		if end := t.Made.Add(target.Update.Deadline.Std()); s.now.Log.Before(end) {
-			s.plan.wakeAt(s.name, end)
+			s.plan.WakeAt(s.name, end)
 			return true
 		}
 	}
@@ -306,7 +304,7 @@ func (s *serviceRun) stopDrained(tasks []rollout.Task, spare *int, why string) s
 
 func (s *serviceRun) stopDisplaced(t rollout.Task, why string) state.Change {
 	t.Task.Desired, t.Task.StopWhy = state.DesiredStop, state.Reason{ID: ReasonDisplaced, Message: why}
-	s.addStep(taskStep(ActStop, CauseHeal, &t.Task, t.Task.StopWhy))
+	s.addStep(plan.TaskStep(ActStop, CauseHeal, &t.Task, t.Task.StopWhy))
 	return state.Put(t.ID, t.Version, t.Task)
 }
 

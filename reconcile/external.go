@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -40,7 +41,7 @@ func (s *serviceRun) findExternal(spec *manifest.Service) (node string, blocker 
 			}
 		}
 		if len(withDirectory) == 0 && len(candidates) > 0 {
-			return "", reasonf(ReasonVolumeNotFound, "no node that can run %s has the external volume %s", s.key, m.Source).
+			return "", plan.Reasonf(ReasonVolumeNotFound, "no node that can run %s has the external volume %s", s.key, m.Source).
 				Advise("put its data into volumes/%s below the data directory of one node, "+
 					"or create that directory to start empty", m.Source)
 		}

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -52,7 +53,7 @@ func CheckStandbyServers(v *state.View, service string) state.Reason {
 	if !HasFewServers(v) {
 		return state.Reason{}
 	}
-	return reasonf(ReasonFewServers, "%s has a standby, but with fewer than 3 servers the leader is the only voter: "+
+	return plan.Reasonf(ReasonFewServers, "%s has a standby, but with fewer than 3 servers the leader is the only voter: "+
 		"if it is lost, %[1]s is killed on any node, and neither restarts nor fails over until it returns or you run "+
 		"`gitopsd recover` on another server", service).Advise("join servers until there are 3")
 }

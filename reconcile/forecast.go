@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -19,21 +20,21 @@ const ReasonDowntime = "plan.downtime"
 // Forecast is [Preview] for users. It adds the changes that a suspension or a pin holds back, the approval or
 // sync window that each stack would wait for, warnings about downtime, and the ports of new services.
 func Forecast(v *state.View, in Intake, now Now) (Plan, error) {
-	plan, err := Preview(v, in, now)
+	p, err := Preview(v, in, now)
 	if err != nil {
-		return plan, err
+		return p, err
 	}
-	if plan.Steps, err = withHeldChanges(plan.Steps, v, in, now); err != nil {
-		return plan, err
+	if p.Steps, err = withHeldChanges(p.Steps, v, in, now); err != nil {
+		return p, err
 	}
 	a := newAcceptance(v, in, v.Sources.Ref(in.Source).Value)
 	// Approving the whole revision also approves its removals.
-	approvesRemovals := a.isApproved() || slices.ContainsFunc(plan.Steps, func(s Step) bool {
+	approvesRemovals := a.isApproved() || slices.ContainsFunc(p.Steps, func(s Step) bool {
 		return s.Action == ActWait && s.Stack == ""
 	})
 	var steps []Step
 	checked := map[string]bool{}
-	for _, s := range plan.Steps {
+	for _, s := range p.Steps {
 		spec := a.revision.Rendered(s.Stack)
 		if s.Changes() && !checked[s.Stack] && (spec != nil || !approvesRemovals) {
 			checked[s.Stack] = true
@@ -42,33 +43,22 @@ func Forecast(v *state.View, in Intake, now Now) (Plan, error) {
 			}
 		}
 		if spec != nil && s.Service != "" && stopsEveryTask(v, s, spec, spec.Service(s.Service)) {
-			why := reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready", s.Stack, s.Service)
+			why := plan.Reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready", s.Stack, s.Service)
 			if s.Action == ActUpdate {
-				why = reasonf(ReasonDowntime, "%s/%s goes down: it is scaled to 0", s.Stack, s.Service)
+				why = plan.Reasonf(ReasonDowntime, "%s/%s goes down: it is scaled to 0", s.Stack, s.Service)
 			}
 			s.Warnings = append(s.Warnings, why)
 		}
 		if spec != nil {
-			s.Warnings = append(s.Warnings, a.jointDowntime(s, spec, plan.Steps)...)
+			s.Warnings = append(s.Warnings, a.jointDowntime(s, spec, p.Steps)...)
 		}
 		if spec != nil && s.Action == ActCreate && spec.Service(s.Service) != nil {
 			s.Reason.Message += describePorts(spec.Service(s.Service).Ports)
 		}
 		steps = append(steps, s)
 	}
-	plan.Steps = steps
-	return plan, nil
-}
-
-// Changes reports whether the step of a dry run creates, changes or removes something.
-func (s Step) Changes() bool {
-	return slices.Contains([]Action{ActCreate, ActReplace, ActUpdate, ActRemove}, s.Action)
-}
-
-// NeedsApproval reports whether the step waits for `gitopsctl approve`, and not for a resume, a sync window or
-// another stack.
-func (s Step) NeedsApproval() bool {
-	return s.Action == ActWait && state.TraitsOf(s.Reason.ID).EndedBy == state.ByApproval
+	p.Steps = steps
+	return p, nil
 }
 
 // describePorts lists the ports that a new service publishes.
@@ -123,7 +113,7 @@ func withHeldChanges(steps []Step, v *state.View, in Intake, now Now) ([]Step, e
 	}
 	fork := state.Fork(v)
 	if len(resume) > 0 {
-		if err := applyToFork(fork, now, resume); err != nil {
+		if err := plan.ApplyToFork(fork, now, resume); err != nil {
 			return nil, err
 		}
 	}
@@ -166,7 +156,7 @@ func stopsEveryTask(v *state.View, step Step, stack *manifest.Stack, next *manif
 		}
 	}
 	switch {
-	case ready == 0, step.Reason.ID == ReasonDisplaced && step.countMoves() < ready:
+	case ready == 0, step.Reason.ID == ReasonDisplaced && countMoves(&step) < ready:
 		return false
 	case action == ActUpdate:
 		return next.Replicas == 0 && next.Autoscale == nil && !next.IsGlobal()

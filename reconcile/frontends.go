@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -61,7 +62,7 @@ func (s *stackRun) checkFrontend(frontend *state.Stack, e state.Entry[state.Rout
 		return
 	}
 	if s.answers.failure.ID == "" {
-		s.answers.failure = reasonf(ReasonRouteErrors, "route %s of stack %s began to fail during this deployment", e.Value.URL, frontend.Name)
+		s.answers.failure = plan.Reasonf(ReasonRouteErrors, "route %s of stack %s began to fail during this deployment", e.Value.URL, frontend.Name)
 		s.answers.otherSuspects = s.otherSuspects(frontend, e)
 	}
 }

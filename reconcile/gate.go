@@ -4,14 +4,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reasons why an accepted revision is not applied yet. An approval overrides both.
-const (
-	ReasonApproval = "stack.approval"
-	ReasonWindow   = "stack.window"
 )
 
 // passGate applies the wanted release of a gated stack once it is approved or a sync window opens.
@@ -58,7 +53,7 @@ func (s *stackRun) passGate() bool {
 			Cause:    CauseRevision,
 			Source:   st.Source,
 			Revision: w.Revision,
-			Reason:   reasonf(ReasonRevision, "deploying %s", st.Outcome.Change()),
+			Reason:   plan.Reasonf(ReasonRevision, "deploying %s", st.Outcome.Change()),
 		})
 		return true
 	}
@@ -80,7 +75,7 @@ func (s *stackRun) gateReason(rel *state.Release) *state.Reason {
 	}
 	why, opens := closedGate(s.name, &rel.Stack, s.next.Wanted.Revision, s.now)
 	if !opens.IsZero() {
-		s.wakeAtWallTime(opens)
+		s.plan.WakeAt(s.name, plan.RecheckAt(s.now, opens))
 	}
 	return why
 }
@@ -90,14 +85,14 @@ func (s *stackRun) gateReason(rel *state.Release) *state.Reason {
 func closedGate(name string, settings *manifest.Stack, rev manifest.Revision, now Now) (*state.Reason, time.Time) {
 	approve := "`gitopsctl approve " + name + "`"
 	if rev.Commit != "" { // a plan of uncommitted files has no commit
-		approve = fmt.Sprintf("`gitopsctl approve %s --revision %s`", name, shortCommit(rev))
+		approve = fmt.Sprintf("`gitopsctl approve %s --revision %s`", name, plan.ShortCommit(rev))
 	}
 	switch {
 	case settings.Approval:
-		return new(reasonf(ReasonApproval,
+		return new(plan.Reasonf(ReasonApproval,
 			"changes to this stack need approval: review `gitopsctl plan`, then run %s", approve)), time.Time{}
 	case now.Calendar == nil:
-		return new(reasonf(ReasonWindow, "cannot evaluate the sync windows: no calendar is configured")), time.Time{}
+		return new(plan.Reasonf(ReasonWindow, "cannot evaluate the sync windows: no calendar is configured")), time.Time{}
 	}
 	wall := now.Wall.UTC().Round(0)
 	opens := settings.Opens(now.Calendar, wall)
@@ -105,8 +100,8 @@ func closedGate(name string, settings *manifest.Stack, rev manifest.Revision, no
 	case opens.Equal(wall):
 		return nil, time.Time{}
 	case opens.IsZero():
-		return new(reasonf(ReasonWindow, "the sync windows never open").Advise("run %s to deploy now", approve)), time.Time{}
+		return new(plan.Reasonf(ReasonWindow, "the sync windows never open").Advise("run %s to deploy now", approve)), time.Time{}
 	}
-	return new(reasonf(ReasonWindow, "the next sync window opens at %s", opens.Format(timeLayout)).
+	return new(plan.Reasonf(ReasonWindow, "the next sync window opens at %s", opens.Format(plan.TimeLayout)).
 		Advise("run %s to deploy now", approve)), opens
 }

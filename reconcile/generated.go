@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -16,5 +17,5 @@ func (a *acceptance) checkGeneratedValues() (state.Reason, bool) {
 			found = append(found, "in stack "+p.Stack+", "+p.Message)
 		}
 	}
-	return reasonf(ReasonGeneratedLost, "%s", state.ListSome(found)), len(found) > 0
+	return plan.Reasonf(ReasonGeneratedLost, "%s", state.ListSome(found)), len(found) > 0
 }

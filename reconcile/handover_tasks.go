@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -91,10 +92,10 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 		switch {
 		case old.Stack == s.name && (isHandedOver || mayShare):
 		case w.IsRetained:
-			return reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s", old.Key(), w.Target).
+			return plan.Reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s", old.Key(), w.Target).
 				Advise("remove it (see `gitopsctl status %s`), or set x-gitops.shareData", old.Stack)
 		case s.dry == nil: // otherwise it is gone after the plan
-			return reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
+			return plan.Reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
 		}
 	}
 	return state.Reason{}
@@ -155,10 +156,10 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 		}
 		next := r.task
 		next.Desired = state.DesiredStop
-		next.StopWhy = reasonf(ReasonPruned, "removed from Git in %s, and %s needs its ports, data or resources",
+		next.StopWhy = plan.Reasonf(ReasonPruned, "removed from Git in %s, and %s needs its ports, data or resources",
 			s.next.Applied.Revision, t.ID)
 		item = append(item, state.Put(next.ID, r.version, next))
-		s.addStep(taskStep(ActStop, CausePrune, &next, next.StopWhy))
+		s.addStep(plan.TaskStep(ActStop, CausePrune, &next, next.StopWhy))
 	}
 	return item, len(inWay) > 0
 }

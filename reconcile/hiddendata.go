@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -32,7 +33,7 @@ func (a *acceptance) checkHiddenData() (state.Reason, bool) {
 			hidden = append(hidden, mounts...)
 		}
 	}
-	return reasonf(ReasonDataHidden, "repository files would hide the existing data at %s: "+
+	return plan.Reasonf(ReasonDataHidden, "repository files would hide the existing data at %s: "+
 		"remove the files from Git to keep using the data", state.ListSome(hidden)), len(hidden) > 0
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -69,7 +70,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 		switch {
 		case !stopping && isFinishedRun(s.v, t, r.Value):
 		case stopping && r.Value.Phase == state.PhaseGone, s.node(t.Node) == nil:
-			*item = append(*item, deleteTask(s.v, id, e.Version)...)
+			*item = append(*item, plan.DeleteTask(s.v, id, e.Version)...)
 		case !stopping && at >= 0:
 			if target.ContainerFiles == manifest.KeepFiles && !target.Job() && !target.IsGlobal() {
 				stoppedOn := map[int]string{}
@@ -78,7 +79,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 			}
 			t.Desired, t.StopWhy = state.DesiredStop, holds[at].Reason
 			*item = append(*item, state.Put(id, e.Version, t))
-			s.addStep(taskStep(ActStop, CausePerson, &t, t.StopWhy))
+			s.addStep(plan.TaskStep(ActStop, CausePerson, &t, t.StopWhy))
 		}
 	}
 	return true
@@ -157,7 +158,7 @@ func addHoldStatus(v *state.View, st *ServiceStatus) {
 	if st.Health != Degraded && st.Health != Missing {
 		return
 	}
-	blocked := svc.Step == state.StepPaused || isUnschedulable(svc.Reason) || rollout.Awaits(svc.Reason)
+	blocked := svc.Step == state.StepPaused || plan.IsUnschedulable(svc.Reason) || rollout.Awaits(svc.Reason)
 	failing := slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
 		r := t.Report
 		unwell := r.Health == state.HealthUnhealthy || r.Phase == state.PhaseUnknown
@@ -200,10 +201,10 @@ func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now
 		}
 		task, _ := v.Tasks.Get(t.ID)
 		svc.Value.Hold = state.HoldStopped
-		item = append(append(item, state.Set(t.Key(), svc.Value)), deleteTask(v, t.ID, task.Version)...)
+		item = append(append(item, state.Set(t.Key(), svc.Value)), plan.DeleteTask(v, t.ID, task.Version)...)
 	}
 	fork := state.Fork(v)
-	if err := applyToFork(fork, now, item); err != nil {
+	if err := plan.ApplyToFork(fork, now, item); err != nil {
 		return err.Error()
 	}
 	d, _ := dryDecision(fork.View(), now, nil)

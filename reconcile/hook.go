@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -80,7 +81,7 @@ func (s *stackRun) hookResult(name string, svc state.Service) (turn, state.Reaso
 	case goesOn:
 		return turnWaits, state.Reason{}
 	case failed != nil:
-		return turnNever, passOn(ReasonJobFailed, name+" failed: ", *failed)
+		return turnNever, plan.PassOn(ReasonJobFailed, name+" failed: ", *failed)
 	}
 	return turnNow, state.Reason{}
 }

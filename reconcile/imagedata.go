@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -28,7 +29,7 @@ func (s *serviceRun) holdForImageData(svc *state.Service, moves []rollout.Move) 
 	if problem == "" {
 		return moves
 	}
-	s.blockUpdate(reasonf(ReasonImageMovedData, "the new image of %s %s", s.key, problem).
+	s.blockUpdate(plan.Reasonf(ReasonImageMovedData, "the new image of %s %s", s.key, problem).
 		Advise("to start without that data, run `gitopsctl approve %s`", s.name))
 	return slices.DeleteFunc(moves, isHandover)
 }

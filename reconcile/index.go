@@ -11,6 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/tally"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
@@ -517,7 +518,7 @@ func (x *servicesIndex) count(ix *Index, key string, s state.Service, by int) {
 			tally.AddCount(x.ports, p.Published, by)
 		}
 	}
-	if isUnschedulable(s.Reason) || rollout.Awaits(s.Reason) || s.Watches {
+	if plan.IsUnschedulable(s.Reason) || rollout.Awaits(s.Reason) || s.Watches {
 		stack, _, _ := strings.Cut(key, "/")
 		x.watch = x.watch.Add(stack, by)
 	}

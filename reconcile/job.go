@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -18,7 +19,6 @@ const (
 	ReasonMissed      = "job.missed"
 	ReasonReplacedRun = "job.replaced"
 	ReasonJobDeadline = "job.deadline"
-	ReasonJobFailed   = "job.failed"
 	ReasonHistory     = "job.history"
 )
 
@@ -28,8 +28,6 @@ const (
 // again.
 
 const (
-	// clockCheckInterval bounds the wait for a wall time, because clocks can jump.
-	clockCheckInterval = time.Minute
 	// maxAhead is how far handled ticks may be ahead of the wall clock. Anything later came from a
 	// wrong clock and is discarded, unless log time shows that this clock is the slow one.
 	maxAhead = 24 * time.Hour
@@ -158,7 +156,7 @@ func (s *serviceRun) endJobs(
 				return item
 			}
 			if next.End != t.End {
-				s.addStep(taskStep(ActStop, CauseRevision, &t.Task, next.End))
+				s.addStep(plan.TaskStep(ActStop, CauseRevision, &t.Task, next.End))
 			}
 			item = append(item, state.Put(t.ID, t.Version, next))
 		}
@@ -198,10 +196,10 @@ func (s *serviceRun) trimRunHistory() state.Item {
 			continue
 		}
 		if s.node(t.Node) == nil {
-			item = append(item, deleteTask(s.v, t.ID, t.Version)...)
+			item = append(item, plan.DeleteTask(s.v, t.ID, t.Version)...)
 			continue
 		}
-		t.Desired, t.StopWhy = state.DesiredStop, reasonf(ReasonHistory, "the service keeps its last %d runs",
+		t.Desired, t.StopWhy = state.DesiredStop, plan.Reasonf(ReasonHistory, "the service keeps its last %d runs",
 			manifest.DefaultHistory)
 		item = append(item, state.Put(t.ID, t.Version, t.Task))
 	}
@@ -308,10 +306,10 @@ func (s *stackRun) checkJobDeadline(t state.Task, spec *manifest.Service) state.
 		return state.Reason{}
 	}
 	if end := t.Made.Add(limit.Std()); s.now.Log.Before(end) {
-		s.plan.wakeAt(s.name, end)
+		s.plan.WakeAt(s.name, end)
 		return state.Reason{}
 	}
-	return reasonf(ReasonJobDeadline, "exceeded its deadline of %s", limit)
+	return plan.Reasonf(ReasonJobDeadline, "exceeded its deadline of %s", limit)
 }
 
 // hasRunFailed reports whether a run failed. Being replaced by the next run is not a failure.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -85,9 +86,9 @@ func ExpireLeases(v *state.View, stacks []StackStatus, self string, leaderless t
 					svc.Ready = max(0, svc.Ready-1)
 				}
 				t.Report = withUnknownPhase(t.Report,
-					reasonf(converge.ReasonLease, "state unknown: %s kills it unless it reaches a leader", t.NodeName))
+					plan.Reasonf(converge.ReasonLease, "state unknown: %s kills it unless it reaches a leader", t.NodeName))
 				if t.Node == self {
-					t.Report.Phase, t.Report.Reason = state.PhaseWaiting, reasonf(converge.ReasonLease,
+					t.Report.Phase, t.Report.Reason = state.PhaseWaiting, plan.Reasonf(converge.ReasonLease,
 						"%s has killed it, because its lease ended without a leader; it waits for one", t.NodeName)
 				}
 				svc.worsen(Degraded)

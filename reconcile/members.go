@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -72,7 +73,7 @@ func isMassFailure(n, all int) bool { return n >= massFailureMinimum && n*massFa
 
 // Observe plans the node changes that follow from the sightings, of which each node has at most
 // one. It ignores unknown nodes and outdated incarnations. wake is when to call it again, or zero.
-func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time) {
+func Observe(v *state.View, seen []Sighting, now Now) (p Plan, wake time.Time) {
 	later := func(d time.Duration) {
 		if at := now.Log.Add(d); wake.IsZero() || at.Before(wake) {
 			wake = at
@@ -90,8 +91,8 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 			if s.Presence == PresenceAlive && s.Incarnation >= was.Incarnation {
 				back[s.Node] = true
 				e.Value.Gone, e.Value.Incarnation = nil, s.Incarnation
-				plan.addNodeChange(ActReturn, s.Node, e,
-					reasonf(ReasonReturned, "%s is back after %s",
+				addNodeChange(&p, ActReturn, s.Node, e,
+					plan.Reasonf(ReasonReturned, "%s is back after %s",
 						v.NodeName(s.Node), now.Log.Sub(was.Since).Round(time.Second)))
 			}
 		case (s.Presence == PresenceLeft || s.Presence == PresenceUnheard) && s.For < LeftGrace:
@@ -106,7 +107,7 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 				continue
 			}
 			e.Value.Stuck, e.Value.StuckCause = sentence.NotReplicating, state.CauseNotReplicating // the node clears it
-			plan.addNodeChange(ActStuck, s.Node, e, state.Reason{
+			addNodeChange(&p, ActStuck, s.Node, e, state.Reason{
 				ID:      ReasonUnreached,
 				Message: v.NodeName(s.Node) + " gets no new tasks: " + StuckMessage(e.Value.Stuck),
 			})
@@ -131,12 +132,12 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 	for _, s := range went {
 		e, _ := v.Nodes.Get(s.Node)
 		e.Value.Gone = &state.Gone{Since: now.Log, Incarnation: s.Incarnation, Held: held}
-		why := reasonf(ReasonGone, "%s is unreachable", v.NodeName(s.Node))
+		why := plan.Reasonf(ReasonGone, "%s is unreachable", v.NodeName(s.Node))
 		if s.Presence == PresenceLeft {
 			why.Message = fmt.Sprintf("the agent on %s was stopped and did not return within %s",
 				v.NodeName(s.Node), LeftGrace)
 		}
-		plan.addNodeChange(ActGone, s.Node, e, withHoldNotice(v, s.Node, held, why))
+		addNodeChange(&p, ActGone, s.Node, e, withHoldNotice(v, s.Node, held, why))
 	}
 	if held && len(went) > 0 {
 		for _, id := range lately {
@@ -144,14 +145,14 @@ func Observe(v *state.View, seen []Sighting, now Now) (plan Plan, wake time.Time
 			if g := *e.Value.Gone; !g.Held && !g.Confirmed {
 				g.Held = true
 				e.Value.Gone = &g
-				plan.addNodeChange(ActGone, id, e, withHoldNotice(v, id, true, state.Reason{
+				addNodeChange(&p, ActGone, id, e, withHoldNotice(v, id, true, state.Reason{
 					ID:      ReasonGone,
 					Message: v.NodeName(id) + " is also unreachable",
 				}))
 			}
 		}
 	}
-	return plan, wake
+	return p, wake
 }
 
 // withHoldNotice adds the mass failure and its remedy to the reason of a held node.
@@ -159,14 +160,14 @@ func withHoldNotice(v *state.View, id string, held bool, why state.Reason) state
 	if !held {
 		return why
 	}
-	return reasonf(ReasonHeld,
+	return plan.Reasonf(ReasonHeld,
 		"%s. Several nodes failed at once, so their tasks are not rescheduled: bring them back, "+
 			"or run `gitopsctl node confirm-gone %s` if the node is down",
 		why.Message, v.NodeName(id))
 }
 
 // addNodeChange adds the change of a node to a plan.
-func (p *Plan) addNodeChange(what Action, id string, e state.Entry[state.Node], why state.Reason) {
+func addNodeChange(p *Plan, what Action, id string, e state.Entry[state.Node], why state.Reason) {
 	p.Items = append(p.Items, state.Item{state.Put(id, e.Version, e.Value)})
 	p.Steps = append(p.Steps, Step{Action: what, Cause: CauseHeal, Node: id, Reason: why})
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -55,7 +56,7 @@ func (a *acceptance) checkSecondWriters() (state.Reason, bool) {
 		}
 		return paths
 	})
-	return reasonf(ReasonSecondWriter, "several replicas would write to the data at %s, which corrupts a database: "+
+	return plan.Reasonf(ReasonSecondWriter, "several replicas would write to the data at %s, which corrupts a database: "+
 		"set `x-gitops: {shareData: true}` if the program supports that", state.ListSome(found)), len(found) > 0
 }
 
@@ -75,7 +76,7 @@ func (a *acceptance) checkEmptyReplicas() (state.Reason, bool) {
 		}
 		return names
 	})
-	return reasonf(ReasonStartsEmpty, "new replicas would answer without the data of the first, because each gets its own "+
+	return plan.Reasonf(ReasonStartsEmpty, "new replicas would answer without the data of the first, because each gets its own "+
 		"copy of the volume %s", state.ListSome(found)), len(found) > 0
 }
 
@@ -104,7 +105,7 @@ func (a *acceptance) checkMissingSources() (state.Reason, bool) {
 		}
 		return paths
 	})
-	return reasonf(ReasonSourceMissing, "a read-only mount would be empty, because the commit has no files at %s: "+
+	return plan.Reasonf(ReasonSourceMissing, "a read-only mount would be empty, because the commit has no files at %s: "+
 		"correct the mount's path, or restore the files", state.ListSome(found)), len(found) > 0
 }
 

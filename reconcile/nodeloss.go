@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -28,9 +29,6 @@ import (
 // A stuck node keeps running its tasks. A task whose assignment or stop it has not acknowledged
 // counts as lost. So do its exclusive tasks if it does not replicate the log, because they get no
 // leases.
-
-// ReasonNodeGone is given for tasks whose node is gone.
-const ReasonNodeGone = "task.node-gone"
 
 // nodeLoss classifies one service's tasks on lost nodes.
 type nodeLoss struct {
@@ -73,9 +71,6 @@ func isTaskUnacknowledged(v *state.View, t state.Task, r state.Report) bool {
 	return isStuck(v, t.Node) && (stopPending || r.Phase == "")
 }
 
-// timeLayout formats times in messages.
-const timeLayout = "2006-01-02 15:04:05 UTC"
-
 // describeAbsentNode names a node and its state. It omits the time of a loss, because log time lags
 // wall time.
 func describeAbsentNode(v *state.View, id string) string {
@@ -87,7 +82,7 @@ func describeAbsentNode(v *state.View, id string) string {
 		return v.NodeName(id) + ", which is stuck"
 	}
 	if r, ok := v.Removed.Get(id); ok {
-		return fmt.Sprintf("%s, removed from the cluster on %s", v.NodeName(id), r.Value.At.UTC().Format(timeLayout))
+		return fmt.Sprintf("%s, removed from the cluster on %s", v.NodeName(id), r.Value.At.UTC().Format(plan.TimeLayout))
 	}
 	return id + ", no longer in the cluster"
 }
@@ -156,7 +151,7 @@ func (s *serviceRun) classifyLostTasks(
 		if waiting > 1 {
 			who = fmt.Sprintf("%d tasks of %s are not rescheduled", waiting, s.key)
 		}
-		s.loss.why = passOn(says.ID, who+": ", says)
+		s.loss.why = plan.PassOn(says.ID, who+": ", says)
 	}
 	return slots
 }
@@ -199,7 +194,7 @@ func (s *serviceRun) hasStaleMember(svc *state.Service, target *manifest.Service
 		for i := range slot.Tasks {
 			node, _ := s.v.Nodes.Get(slot.Tasks[i].Node)
 			if end := node.At.Add(reportGrace); s.now.Log.Before(end) {
-				s.plan.wakeAt(s.name, end)
+				s.plan.WakeAt(s.name, end)
 				return true
 			}
 		}
@@ -246,7 +241,7 @@ func (s *serviceRun) resolveReturnedTask(slot *rollout.Slot, target *manifest.Se
 		if s.now.Log.Before(trusted) {
 			wake = trusted
 		}
-		s.plan.wakeAt(s.name, wake)
+		s.plan.WakeAt(s.name, wake)
 	case well && !replacement.Report.Ready(): // it serves until the replacement does
 	default:
 		without(original, fmt.Sprintf("replaced by %s while its node was unreachable", replacement.ID))
@@ -258,7 +253,7 @@ func (s *serviceRun) stopDuplicates() state.Item {
 	var item state.Item
 	for _, o := range s.loss.duplicates {
 		o.task.Desired, o.task.StopWhy = state.DesiredStop, state.Reason{ID: ReasonReturned, Message: o.why}
-		s.addStep(taskStep(ActStop, CauseHeal, &o.task.Task, o.task.StopWhy))
+		s.addStep(plan.TaskStep(ActStop, CauseHeal, &o.task.Task, o.task.StopWhy))
 		item = append(item, state.Put(o.task.ID, o.task.Version, o.task.Task))
 	}
 	return item
@@ -303,7 +298,7 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 }
 
 func awaitNodeReason(format string, args ...any) state.Reason {
-	return reasonf(rollout.ReasonAway, format, args...)
+	return plan.Reasonf(rollout.ReasonAway, format, args...)
 }
 
 // replacementBlocker returns why a slot's lost tasks must not be replaced yet, or the zero Reason.
@@ -316,15 +311,15 @@ func (s *stackRun) replacementBlocker(gone []rollout.Task, target *manifest.Serv
 			return awaitNodeReason("%s", describeHeldNodes(s.v)).
 				Advise("Restore the connection, or run `gitopsctl node confirm-gone %s` if the node is down", name)
 		case target.Exclusive && !s.isExclusive(t.Spec):
-			return ofTask(t.ID, awaitNodeReason("%s was created before the service became exclusive and may still run on %s",
+			return plan.OfTask(t.ID, awaitNodeReason("%s was created before the service became exclusive and may still run on %s",
 				t.ID, describeAbsentNode(s.v, t.Node)).Advise("Bring the node back, or run `gitopsctl node rm %s`", name))
 		case target.FixedAddress() && t.Desired != state.DesiredReady: // a prepared task has no address yet
-			return ofTask(t.ID, awaitNodeReason("%s may still hold its fixed address on %s",
+			return plan.OfTask(t.ID, awaitNodeReason("%s may still hold its fixed address on %s",
 				t.ID, describeAbsentNode(s.v, t.Node)).Advise("Bring the node back, or run `gitopsctl node rm %s`", name))
 		}
 		if end := s.leaseExpiry(t.Task); !end.IsZero() {
-			s.plan.wakeAt(s.name, end)
-			return ofTask(t.ID, reasonf(rollout.ReasonLease,
+			s.plan.WakeAt(s.name, end)
+			return plan.OfTask(t.ID, plan.Reasonf(rollout.ReasonLease,
 				"exclusive task %s may still run on %s. It is replaced when its lease expires",
 				t.ID, describeAbsentNode(s.v, t.Node)))
 		}
@@ -345,7 +340,7 @@ func withUnknownPhase(r state.Report, why state.Reason) state.Report {
 func (s *serviceRun) cleanUpLostTasks() state.Item {
 	var item state.Item
 	for _, t := range s.loss.orphaned {
-		item = append(item, deleteTask(s.v, t.ID, t.Version)...)
+		item = append(item, plan.DeleteTask(s.v, t.ID, t.Version)...)
 	}
 	for _, t := range s.loss.replaced {
 		if !s.loss.kept[t.ID] {
@@ -357,9 +352,9 @@ func (s *serviceRun) cleanUpLostTasks() state.Item {
 
 // abandonTask tells a task on a lost node to stop when the node returns.
 func (s *serviceRun) abandonTask(t rollout.Task) state.Item {
-	why := reasonf(ReasonNodeGone, "replaced because it is on %s", describeAbsentNode(s.v, t.Node))
+	why := plan.Reasonf(ReasonNodeGone, "replaced because it is on %s", describeAbsentNode(s.v, t.Node))
 	t.Task.Desired, t.Task.StopWhy = state.DesiredStop, why
-	s.addStep(taskStep(ActStop, CauseHeal, &t.Task, why))
+	s.addStep(plan.TaskStep(ActStop, CauseHeal, &t.Task, why))
 	return state.Item{state.Put(t.ID, t.Version, t.Task)}
 }
 
@@ -371,7 +366,7 @@ func (s *serviceRun) replacementReason(slot int, why state.Reason) state.Reason 
 		return why
 	}
 	last := slices.MaxFunc(lost, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
-	return reasonf(ReasonNodeGone, "replaces %s on %s", last.ID, describeAbsentNode(s.v, last.Node))
+	return plan.Reasonf(ReasonNodeGone, "replaces %s on %s", last.ID, describeAbsentNode(s.v, last.Node))
 }
 
 // reportAwaitedNodes sets the service's reason to the nodes it waits for. Rollout and placement

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -23,7 +24,7 @@ type serviceResults struct {
 func (s *stackRun) collectResults() (r serviceResults) {
 	for _, name := range s.names { // these come first, because the rollouts of their dependents stay pending
 		if why := s.dataBlockers[name]; why.ID != "" && !s.isFailureHook(name) {
-			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: ofService(name, why)}}
+			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: plan.OfService(name, why)}}
 		}
 	}
 	denied, wasStalled := s.policyDenial().ID != "", s.next.Outcome.Kind == state.Stalled
@@ -46,10 +47,10 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		}
 		attributed := func(why state.Reason) *state.Service {
 			out := *svc
-			out.Reason = ofService(name, why)
+			out.Reason = plan.OfService(name, why)
 			return &out
 		}
-		lacksNode := svc.Reason.ID == rollout.ReasonAway || (wasStalled && isUnschedulable(svc.Reason))
+		lacksNode := svc.Reason.ID == rollout.ReasonAway || (wasStalled && plan.IsUnschedulable(svc.Reason))
 		switch {
 		case s.isFailureHook(name):
 		case turn == turnNever:
@@ -94,7 +95,7 @@ func (s *stackRun) awaitsNode(service string) bool {
 func (s *stackRun) failedReload(service string) state.Reason {
 	for id, e := range s.v.TasksOf(state.ServiceKey(s.name, service)) {
 		if r := s.v.Reports.Ref(id); r != nil && r.Value.Reason.ID == converge.ReasonReload && e.Value.Desired == state.DesiredRun {
-			return ofService(service, ofTask(id, passOn(converge.ReasonReload, id+": ", r.Value.Reason)))
+			return plan.OfService(service, plan.OfTask(id, plan.PassOn(converge.ReasonReload, id+": ", r.Value.Reason)))
 		}
 	}
 	return state.Reason{}
@@ -103,7 +104,7 @@ func (s *stackRun) failedReload(service string) state.Reason {
 // stillAwaitsData reports whether a service of the stack waits for a volume to be moved or chosen.
 func (s *stackRun) stillAwaitsData() bool {
 	return len(s.dataBlockers) > 0 ||
-		slices.ContainsFunc(s.names, func(name string) bool { return AwaitsData(s.plannedService(name).Reason) })
+		slices.ContainsFunc(s.names, func(name string) bool { return plan.AwaitsData(s.plannedService(name).Reason) })
 }
 
 // hasPausedService reports whether a rollout of the stack is paused after this plan.
@@ -139,7 +140,7 @@ func (s *stackRun) hasResumed() bool {
 	switch why := s.next.Outcome.Reason; {
 	case s.next.Outcome.Kind != state.Stalled:
 		return false
-	case AwaitsData(why):
+	case plan.AwaitsData(why):
 		return !s.stillAwaitsData()
 	case isRetriedByNode(why):
 		return !s.hasPausedService()
@@ -156,7 +157,7 @@ func isRetriedByNode(why state.Reason) bool {
 func isReasonOutdated(stored, current state.Reason, services serviceResults) bool {
 	hasRollbackFailed := services.stalled != nil && services.stalled.Bad != ""
 	hasNewCause := isRetriedByNode(stored) && current.ID != stored.ID
-	return hasRollbackFailed || hasNewCause || stored.ID == rollout.ReasonAway || AwaitsData(current)
+	return hasRollbackFailed || hasNewCause || stored.ID == rollout.ReasonAway || plan.AwaitsData(current)
 }
 
 // resultOf returns the state of a deployment whose rollouts have ended. It is zero if the outcome stays as it is.
@@ -218,14 +219,14 @@ func (s *stackRun) finish(r result) {
 		Action:   ActFinish,
 		Cause:    CauseRevision,
 		Revision: ended.Revision,
-		Reason:   passOn(cmp.Or(why.ID, ReasonRolledBack), string(ended.Kind)+": ", why),
+		Reason:   plan.PassOn(cmp.Or(why.ID, ReasonRolledBack), string(ended.Kind)+": ", why),
 	})
 }
 
 // stalledByOutage reports whether a Deployed release stalled later for lack of a node. Logs written
 // by older versions record outages this way.
 func stalledByOutage(s *state.Stack) bool {
-	return isStableStalled(s) && (rollout.Awaits(s.Outcome.Reason) || isUnschedulable(s.Outcome.Reason))
+	return isStableStalled(s) && (rollout.Awaits(s.Outcome.Reason) || plan.IsUnschedulable(s.Outcome.Reason))
 }
 
 // isStableStalled reports whether the stack is stalled on the release that was last Deployed.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -91,15 +92,9 @@ func (d *decision) freePort() uint16 {
 	return 0
 }
 
-// isUnschedulable reports whether a reason explains why a task cannot be created.
-func isUnschedulable(why state.Reason) bool { return why.Is(state.ClassUnplaced) }
-
-// AwaitsData reports whether a reason asks an operator to move, choose or provide a volume.
-func AwaitsData(why state.Reason) bool { return why.Is(state.ClassData) }
-
 // isPausedForPlacement reports whether a rollout is paused only because a task cannot be created.
 func isPausedForPlacement(svc *state.Service) bool {
-	return svc.Step == state.StepPaused && isUnschedulable(svc.Reason) && len(svc.Failed) == 0
+	return svc.Step == state.StepPaused && plan.IsUnschedulable(svc.Reason) && len(svc.Failed) == 0
 }
 
 // recordUnplaced records why a slot has no node. It emits one event per change, and keeps the first
@@ -108,7 +103,7 @@ func (s *serviceRun) recordUnplaced(svc *state.Service, slot int, why state.Reas
 	if s.unplacedSlots == nil {
 		s.unplacedSlots = map[int]bool{}
 	}
-	told := len(s.unplacedSlots) > 0 && isUnschedulable(svc.Reason)
+	told := len(s.unplacedSlots) > 0 && plan.IsUnschedulable(svc.Reason)
 	s.unplacedSlots[slot] = true
 	s.noteUnplaced(s.key, slot)
 	lost := len(s.loss.lost[slot]) > 0
@@ -137,7 +132,7 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 		policy = target.Rollback
 	}
 	if end := svc.Started.Add(policy.Deadline.Std()); s.now.Log.Before(end) {
-		s.plan.wakeAt(s.name, end)
+		s.plan.WakeAt(s.name, end)
 		return false
 	}
 	back := (policy.FailureAction == "" || policy.FailureAction == manifest.ActionRollback) && !target.Job()
@@ -145,7 +140,7 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 	updateAtFault := !s.loss.unplaced && svc.Step != state.StepRollback
 	if back && updateAtFault && s.canRollBack(*svc) && s.wouldStableFit(svc) {
 		if moved { // those changes used this spec's disruption budget; roll back in the next plan
-			s.plan.wakeAt(s.name, s.now.Log)
+			s.plan.WakeAt(s.name, s.now.Log)
 			return false
 		}
 		s.rollback(svc)
@@ -227,10 +222,10 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 		return state.Reason{}
 	}
 	if home := s.homeVolume(ask.Spec, slot); home != nil && home.Kind == writtenKind {
-		return passOn(ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
+		return plan.PassOn(ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
 			explainWrittenHome(home, s.v.NodeName(ask.Home)+", which is "+status))
 	}
-	why := reasonf(ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
+	why := plan.Reasonf(ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
 		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status).
 		Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home))
 	if hint := s.relocationHint(s.name, ask.Spec, ask.Home, slot); hint != "" {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -36,7 +37,7 @@ func Preview(v *state.View, in Intake, now Now) (Plan, error) {
 	}
 	in.approved = true
 	first := Accept(fork.View(), in)
-	if err := applyToFork(fork, now, first.Items...); err != nil {
+	if err := plan.ApplyToFork(fork, now, first.Items...); err != nil {
 		return out, err
 	}
 	after := fork.View()
@@ -67,7 +68,7 @@ func Back(v *state.View, stack string, to state.Applied, now Now) ([]Step, error
 	fork := state.Fork(v)
 	e, _ := v.Stacks.Get(stack)
 	Follow(&e.Value, to, now.Log)
-	if err := applyToFork(fork, now, state.Item{state.Set(stack, e.Value)}); err != nil {
+	if err := plan.ApplyToFork(fork, now, state.Item{state.Set(stack, e.Value)}); err != nil {
 		return nil, err
 	}
 	return serviceSteps(v, fork.View(), Step{
@@ -149,7 +150,7 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 		was, ok := before.Specs.Get(svc.Value.Target)
 		if !known || !ok {
 			step.Action = ActCreate
-			step.Reason = reasonf(ReasonRevision, "%s of %s",
+			step.Reason = plan.Reasonf(ReasonRevision, "%s of %s",
 				describeReplicas(&spec.Value.Service, spec.Value.Service.Replicas), spec.Value.Service.Main().Image)
 			step.Reason.Message += describeRoutes(&spec.Value.Service)
 			out = append(out, step)
@@ -160,7 +161,7 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 		svc.Value.Scale = initialScale(svc.Value, &was.Value.Service, &spec.Value.Service)
 		switch dep, freed := follows[name], countReleasedByPartition(before, svc.Value, &spec.Value.Service, s.Stack); {
 		case dep != "" && effect != manifest.Replace:
-			step.Action, step.Reason = ActReplace, reasonf(rollout.ReasonRestart,
+			step.Action, step.Reason = ActReplace, plan.Reasonf(rollout.ReasonRestart,
 				"restarts after its dependency %s is replaced (depends_on with restart: true)", dep)
 		case effect == manifest.Same:
 			relocated := ""
@@ -335,18 +336,6 @@ func describeReplicas(s *manifest.Service, replicas int) string {
 		return fmt.Sprintf("%s (autoscale %d–%d)", state.Count(replicas, "task"), least, most)
 	}
 	return state.Count(replicas, "task")
-}
-
-// Stacks lists the stacks of a plan's steps, each once, sorted.
-func (p *Plan) Stacks() []string {
-	var out []string
-	for _, s := range p.Steps {
-		if s.Stack != "" {
-			out = append(out, s.Stack)
-		}
-	}
-	slices.Sort(out)
-	return slices.Compact(out)
 }
 
 // inPlaceReason is the reason for an update that restarts nothing.

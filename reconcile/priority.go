@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -237,7 +238,7 @@ func (s *serviceRun) evict(task string, target *manifest.Service, room []evictio
 	var item state.Item
 	for _, r := range room {
 		rank, _ := s.rankOf(r.task.Stack, r.task.Service)
-		why := reasonf(ReasonPreempted, "preempted on %s by %s (priority %d); %s has priority %d",
+		why := plan.Reasonf(ReasonPreempted, "preempted on %s by %s (priority %d); %s has priority %d",
 			s.v.NodeName(r.task.Node), task, s.priority(target), r.Service, rank)
 		if r.violatedPolicy != "" {
 			why.Message += fmt.Sprintf(". This violates the update policy of %s, which %s", r.Service, r.violatedPolicy)
@@ -245,7 +246,7 @@ func (s *serviceRun) evict(task string, target *manifest.Service, room []evictio
 		next := r.task
 		next.Desired, next.StopWhy = state.DesiredStop, why
 		item = append(item, state.Put(r.task.ID, r.version, next))
-		s.plan.Steps = append(s.plan.Steps, taskStep(ActStop, CauseHeal, &r.task, why))
+		s.plan.Steps = append(s.plan.Steps, plan.TaskStep(ActStop, CauseHeal, &r.task, why))
 		if s.preempted == nil {
 			s.preempted = map[string]bool{}
 		}
@@ -292,7 +293,7 @@ func (s *serviceRun) awaitsEviction(t rollout.Task, target *manifest.Service) bo
 	spec, ok := s.spec(t.Spec)
 	fits := !ok || s.board().Place(s.recheckRequest(t.Task, spec)).Node != ""
 	if !fits {
-		s.plan.wakeAt(s.name, end)
+		s.plan.WakeAt(s.name, end)
 	}
 	return !fits
 }

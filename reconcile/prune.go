@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -27,7 +28,7 @@ func (s *stackRun) prune() {
 			continue
 		}
 		s.answers.isPruning = s.answers.isPruning || !e.Value.Removing
-		s.removeService(name, reasonf(ReasonPruned, "removed from Git in %s", s.next.Applied.Revision))
+		s.removeService(name, plan.Reasonf(ReasonPruned, "removed from Git in %s", s.next.Applied.Revision))
 	}
 }
 
@@ -37,7 +38,7 @@ func (s *stackRun) deleteStoppedTasks(name string) {
 	for id, t := range s.v.TasksOf(state.ServiceKey(s.name, name)) {
 		if r, _ := s.v.Reports.Get(id); t.Value.Desired == state.DesiredStop && r.Value.Phase == state.PhaseGone &&
 			!s.isItemFull(item) {
-			item = append(item, deleteTask(s.v, id, t.Version)...)
+			item = append(item, plan.DeleteTask(s.v, id, t.Version)...)
 		}
 	}
 	if len(item) > 0 {
@@ -60,7 +61,7 @@ func (s *stackRun) removeService(name string, why state.Reason) bool {
 		r, _ := s.v.Reports.Get(id)
 		switch {
 		case t.Value.Desired == state.DesiredStop && r.Value.Phase == state.PhaseGone, s.node(t.Value.Node) == nil:
-			item = append(item, deleteTask(s.v, id, t.Version)...)
+			item = append(item, plan.DeleteTask(s.v, id, t.Version)...)
 		case t.Value.Desired != state.DesiredStop:
 			left++
 			next := t.Value

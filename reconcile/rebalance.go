@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -13,9 +14,6 @@ import (
 // spread is measured as it will be after all moves in progress. Each move must close a gap of at
 // least two tasks, so rebalancing terminates. Exclusive tasks and tasks with local data never move, and
 // neither does the only task of a stop-first service.
-
-// ReasonRebalanced is given when a task moves for a more even spread.
-const ReasonRebalanced = "task.rebalanced"
 
 // maxRebalance bounds the tasks that move at once, over all services.
 const maxRebalance = 3
@@ -139,7 +137,7 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 		if s.board().Place(ask).Node == "" {
 			continue // no room at the moment
 		}
-		why := reasonf(ReasonRebalanced, "replaces %s: moving to %s from %s spreads the tasks more evenly",
+		why := plan.Reasonf(ReasonRebalanced, "replaces %s: moving to %s from %s spreads the tasks more evenly",
 			t.ID, s.v.NodeName(to), s.v.NodeName(t.Node))
 		if item, none := s.assignTask(svc, target, rollout.Move{
 			Verb:  rollout.Make,

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -38,7 +39,7 @@ func regressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 			continue
 		}
 		last, _ := latestDeployment(s)
-		why := reasonf(ReasonErrorsRose, "route %s worked before %s, and failed %d of %d requests after it",
+		why := plan.Reasonf(ReasonErrorsRose, "route %s worked before %s, and failed %d of %d requests after it",
 			fault.URL, last.Change(), fault.Failed, fault.Requests).Advise("%s", adviseOnErrors(s))
 		why.Cause = causeOfFault(fault)
 		return why
@@ -65,7 +66,7 @@ func unlistedRouteFailure(v *state.View, s *state.Stack, rel *state.Release) sta
 }
 
 func describeFault(fault state.RouteFault) state.Reason {
-	why := reasonf(ReasonRouteErrors, "route %s failed %d of its last %d requests", fault.URL, fault.Failed, fault.Requests)
+	why := plan.Reasonf(ReasonRouteErrors, "route %s failed %d of its last %d requests", fault.URL, fault.Failed, fault.Requests)
 	why.Cause = causeOfFault(fault)
 	return why
 }

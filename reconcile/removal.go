@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -141,7 +142,7 @@ func (a *acceptance) markRetained(s *state.Stack, successors []string) Step {
 		}
 		return Step{}
 	}
-	why := reasonf(ReasonPruneWaiting, "%s is no longer in Git but keeps running: it may have been renamed to %s, "+
+	why := plan.Reasonf(ReasonPruneWaiting, "%s is no longer in Git but keeps running: it may have been renamed to %s, "+
 		"which cannot be deployed", s.Name, state.ListSome(successors)).Advise("fix or remove that stack")
 	s.Wanted = state.Wanted{
 		Revision: a.in.Bundle.Revision,
@@ -165,7 +166,7 @@ func (a *acceptance) markRemoved(s *state.Stack) Step {
 		review.applyTo(&s.Wanted)
 		return Step{Action: ActBlock, Reason: s.Wanted.Reasons[0]}
 	}
-	why := reasonf(ReasonPruned, "removed from Git in %s", rev)
+	why := plan.Reasonf(ReasonPruned, "removed from Git in %s", rev)
 	if rev.Commit == "" { // a plan of uncommitted files
 		why.Message = "no longer in the directory"
 	}

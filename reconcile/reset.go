@@ -3,6 +3,7 @@ package reconcile
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -14,7 +15,7 @@ func ResetRollouts(v *state.View, stack string, now time.Time) (item state.Item)
 		return nil
 	}
 	for id, task := range v.Tasks.Below(stack + "/") {
-		item = append(item, deleteTask(v, id, task.Version)...)
+		item = append(item, plan.DeleteTask(v, id, task.Version)...)
 	}
 	retired, _ := v.Retired.Get(state.RetiredKey)
 	for key, service := range v.Services.Below(stack + "/") {

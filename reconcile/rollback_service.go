@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -53,7 +54,7 @@ func tasksOf(v *state.View, key string) []rollout.Task {
 // stackRollbackReason attributes a stack's rollback to the service that failed.
 func stackRollbackReason(service string, why state.Reason) *state.Reason {
 	why.Cause.Code = state.CauseStackRollback
-	return new(ofService(service, why).Restate("%s: %s", service, why.Message))
+	return new(plan.OfService(service, why).Restate("%s: %s", service, why.Message))
 }
 
 // rollbackReason recovers the cause of a rollback after a placement problem has overwritten it.
@@ -122,7 +123,7 @@ func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
 		if mustNotDowngrade(s.v, s.key, svc, s.index().spec(svc.Target)) {
 			return false
 		}
-		svc.Reason = reasonf(converge.ReasonDependedOn, "dependency %s was rolled back", other)
+		svc.Reason = plan.Reasonf(converge.ReasonDependedOn, "dependency %s was rolled back", other)
 		return true
 	}
 	back := s.entry.Value.Back
@@ -146,7 +147,7 @@ func (s *serviceRun) requestStackRollback(svc *state.Service, target *manifest.S
 	stackCanRollBack := s.release.Stack.RollbackStack && s.next.Back == nil && s.next.Stable != nil
 	if alone && !s.isFailureHook(s.service) && hasFailed(svc) && stackCanRollBack {
 		s.next.Back = stackRollbackReason(s.service, svc.Reason)
-		s.plan.wakeAt(s.name, s.now.Log)
+		s.plan.WakeAt(s.name, s.now.Log)
 	}
 }
 
@@ -195,7 +196,7 @@ func (s *serviceRun) rollback(svc *state.Service) {
 	recordRollbackCause(s.v, svc)
 	rollout.GoBack(svc, from, tasksOf(s.v, s.key), s.now.Log)
 	s.addStep(Step{Action: ActRollback, Cause: CauseRevision, Service: s.service, Revision: svc.Revision, Reason: why})
-	s.plan.wakeAt(s.name, s.now.Log)
+	s.plan.WakeAt(s.name, s.now.Log)
 }
 
 // NotUndone returns a message suffix that names the jobs whose effects a rollback leaves in place,

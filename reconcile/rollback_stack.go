@@ -8,14 +8,12 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file applies the stable release again when the rollback of single services cannot restore a stack.
-
-// ReasonRollingBack is given until the stable release serves again.
-const ReasonRollingBack = "rollout.rolling-back"
 
 // rollbackCause is one reason to return a whole stack to its stable release.
 type rollbackCause struct {
@@ -276,7 +274,7 @@ func describeRollback(id, stack string, o state.Outcome) state.Reason {
 	if o.Trigger.Kind != "" {
 		prefix = fmt.Sprintf("%s was rolled back: ", o.Trigger)
 	}
-	return passOn(id, prefix, o.Reason).Advise("%s", NextStep(stack, o))
+	return plan.PassOn(id, prefix, o.Reason).Advise("%s", NextStep(stack, o))
 }
 
 // NextStep returns the advice for a deployment that was rolled back. It depends on what changed, and on what is to

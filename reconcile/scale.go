@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -53,10 +54,10 @@ func Scale(
 		return Plan{}, out.Memory
 	}
 	stack, name, _ := strings.Cut(key, "/")
-	var plan Plan
+	var p Plan
 	tell := func(id, format string, args ...any) state.Reason {
-		why := reasonf(id, format, args...)
-		plan.Steps = append(plan.Steps, Step{
+		why := plan.Reasonf(id, format, args...)
+		p.Steps = append(p.Steps, Step{
 			Action:   ActScale,
 			Cause:    CauseHeal,
 			Stack:    stack,
@@ -88,8 +89,8 @@ func Scale(
 		next.Started = now.Log
 	}
 	next.Scale = &scale
-	plan.Items = []state.Item{{state.Put(key, e.Version, next)}}
-	return plan, out.Memory
+	p.Items = []state.Item{{state.Put(key, e.Version, next)}}
+	return p, out.Memory
 }
 
 // activePolicy returns the policy with the bounds that its schedule sets now.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -148,7 +149,7 @@ func (s *serviceRun) blockUpdate(why state.Reason) {
 	if s.dataBlockers == nil {
 		s.dataBlockers = map[string]state.Reason{}
 	}
-	s.dataBlockers[s.service] = reasonf(why.ID, "the update waits: ").Quote(why)
+	s.dataBlockers[s.service] = plan.Reasonf(why.ID, "the update waits: ").Quote(why)
 	if s.dry != nil {
 		s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: s.next.Applied.Revision, Reason: why})
 	}
@@ -210,7 +211,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	*svc = out.Service
 	out.Moves = s.holdForImageData(svc, out.Moves)
 	svc.Watches = target.Placement.Rebalance || s.portConflict || s.hasMovablePorts(svc.Ports)
-	s.plan.wakeAt(s.name, out.Wake)
+	s.plan.WakeAt(s.name, out.Wake)
 	if out.Rollback {
 		s.rollback(svc)
 	} else if len(inPlace) == 0 || s.dry != nil { // a plan can write each task only once
@@ -254,7 +255,7 @@ func (s *serviceRun) updateInPlace(
 		s.simulateUpdate(t.Task, target)
 		t.Spec, t.Revision = svc.Target, svc.Revision
 		item = append(item, state.Put(t.ID, t.Version, t.Task))
-		step := taskStep(ActUpdate, CauseRevision, &t.Task, inPlaceReason)
+		step := plan.TaskStep(ActUpdate, CauseRevision, &t.Task, inPlaceReason)
 		step.Fields = fields
 		s.addStep(step)
 	}
@@ -306,7 +307,7 @@ func (s *serviceRun) changeTasks(
 	if len(item) == 0 {
 		item = s.rebalance(svc, target, slots)
 	}
-	if svc.Step == state.StepDone && isUnschedulable(svc.Reason) && len(s.unplacedSlots) == 0 {
+	if svc.Step == state.StepDone && plan.IsUnschedulable(svc.Reason) && len(s.unplacedSlots) == 0 {
 		svc.Reason = s.rollbackReason(*svc)
 	}
 	if target.Job() && s.dry == nil {

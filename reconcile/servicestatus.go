@@ -7,13 +7,11 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// ReasonStopped is given when a task that is not a job exited with code 0 and is not restarted.
-const ReasonStopped = "task.stopped"
 
 // statusBuilder assembles the status of one service.
 type statusBuilder struct {
@@ -120,18 +118,18 @@ func (b *statusBuilder) addTasks(key string) {
 		node, _ := v.Nodes.Get(t.Value.Node)
 		if r.Value.Phase == state.PhaseRunning && r.At.Before(node.Value.Booted) {
 			r.Value.Phase, r.Value.Health = state.PhaseWaiting, state.HealthUnknown
-			r.Value.Reason = reasonf(converge.ReasonLost, "its node rebooted and has not reported on it yet")
+			r.Value.Reason = plan.Reasonf(converge.ReasonLost, "its node rebooted and has not reported on it yet")
 		}
 		nodeLost := node.Version == 0 || node.Value.Gone != nil || isCutOff(v, t.Value.Node)
 		switch {
 		case nodeLost:
 			r.Value = withUnknownPhase(r.Value,
-				reasonf(ReasonNodeGone, "state unknown: it is on %s", describeAbsentNode(v, t.Value.Node)))
+				plan.Reasonf(ReasonNodeGone, "state unknown: it is on %s", describeAbsentNode(v, t.Value.Node)))
 		case isRuntimeDown(v, t.Value.Node):
 			r.Value = withUnknownPhase(r.Value,
-				reasonf(ReasonRuntime, "state unknown: containerd on %s does not answer", v.NodeName(t.Value.Node)))
+				plan.Reasonf(ReasonRuntime, "state unknown: containerd on %s does not answer", v.NodeName(t.Value.Node)))
 		case hasLapsedLease(v, t.Value):
-			r.Value = withUnknownPhase(r.Value, reasonf(converge.ReasonLease,
+			r.Value = withUnknownPhase(r.Value, plan.Reasonf(converge.ReasonLease,
 				"state unknown: %s has stopped renewing its lease, which ends the task", v.NodeName(t.Value.Node)))
 		}
 		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: v.NodeName(t.Value.Node), Since: r.At}
@@ -144,7 +142,7 @@ func (b *statusBuilder) addTasks(key string) {
 		case ts.Earlier:
 		case ts.Desired == state.DesiredStop:
 			if nodeLost && b.svc.Removing {
-				b.problem = reasonf(ReasonNodeGone, "removal is waiting for %s on %s",
+				b.problem = plan.Reasonf(ReasonNodeGone, "removal is waiting for %s on %s",
 					id, describeAbsentNode(v, ts.Node))
 			}
 		case absent && b.target.IsGlobal(): // Desired does not count this node either
@@ -171,13 +169,13 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	if len(t.Report.Drift) > 0 {
 		if st.Drifted++; st.Drifted == 1 {
 			why := converge.DriftReason(t.Report.Drift)
-			b.drift = reasonf(why.ID, "task %d: ", t.Slot).Quote(why)
+			b.drift = plan.Reasonf(why.ID, "task %d: ", t.Slot).Quote(why)
 		}
 	}
 	exited := complete && !b.target.Job()
 	ready := standsIn || (t.Report.Ready() && t.Desired == state.DesiredRun)
 	if id := t.Report.Reason.ID; ready && (id == converge.ReasonCrashLoop || id == converge.ReasonReload) {
-		b.crashLoop = reasonf(id, "task %d: ", t.Slot).Quote(t.Report.Reason)
+		b.crashLoop = plan.Reasonf(id, "task %d: ", t.Slot).Quote(t.Report.Reason)
 	}
 	if t.Report.MemoryKills > 0 {
 		why := converge.MemoryKillsReason(b.target, &t.Report)
@@ -188,7 +186,7 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	}
 	switch {
 	case exited && (wasServer(t, b.target) || replacesWorker(svc, b.target)):
-		b.addProblem(t, reasonf(ReasonStopped, "exited with code 0 and is not restarted").Advise("run `gitopsctl restart %s`, "+
+		b.addProblem(t, plan.Reasonf(ReasonStopped, "exited with code 0 and is not restarted").Advise("run `gitopsctl restart %s`, "+
 			"or set `deploy.mode: replicated-job` if it is meant to exit", t.Key()))
 	case !ready:
 		b.addProblem(t, t.Report.Reason)
@@ -229,10 +227,10 @@ func (b *statusBuilder) addProblem(t *TaskStatus, why state.Reason) {
 	stored := b.svc.Reason
 	causedPause := b.svc.Step == state.StepPaused && !rollout.Awaits(stored) && stored.Task(t.Stack) == t.ID
 	if causedPause && !strings.Contains(stored.Message, why.Message) { // the failure has changed since
-		b.st.Reason = reasonf(why.ID, "%s: ", t.ID).Quote(why)
+		b.st.Reason = plan.Reasonf(why.ID, "%s: ", t.ID).Quote(why)
 		b.st.Reason.Cause = converge.Blame(t.ID, t.Report)
 	}
-	b.problem = cmp.Or(b.problem, reasonf(why.ID, "task %d: ", t.Slot).Quote(why))
+	b.problem = cmp.Or(b.problem, plan.Reasonf(why.ID, "task %d: ", t.Slot).Quote(why))
 }
 
 // chooseReason selects the most useful explanation of the service's state.
@@ -281,7 +279,7 @@ func (b *statusBuilder) notice(spec *state.Spec, awaited state.Reason) (why stat
 		why = partitionNotice(b.st, b.svc, b.target)
 	}
 	if b.st.Asleep {
-		why = reasonf(ReasonAsleep, "asleep; the next request starts it")
+		why = plan.Reasonf(ReasonAsleep, "asleep; the next request starts it")
 	}
 	if b.st.Desired == 0 && b.target.IsGlobal() && !b.svc.Removing {
 		why = cmp.Or(why, explainNoEligibleNode(b.v, spec))
@@ -318,7 +316,7 @@ func drainingTask(v *state.View, st ServiceStatus) state.Reason {
 		spec, _ := v.Specs.Get(t.Spec)
 		if d := spec.Value.Service.Drain; t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseStopping &&
 			len(d.Command) > 0 {
-			return reasonf(ReasonProgress, "%s is running its drain command, which may take up to %s", t.ID, d.Deadline)
+			return plan.Reasonf(ReasonProgress, "%s is running its drain command, which may take up to %s", t.ID, d.Deadline)
 		}
 	}
 	return state.Reason{}
@@ -340,7 +338,7 @@ func partitionNotice(st ServiceStatus, svc state.Service, target *manifest.Servi
 	if n == 0 {
 		return state.Reason{}
 	}
-	return reasonf(rollout.ReasonPartition, "%d of %s kept at %s (partition: %d)",
+	return plan.Reasonf(rollout.ReasonPartition, "%d of %s kept at %s (partition: %d)",
 		n, state.Count(st.Desired, "task"), what, target.Partition)
 }
 
@@ -362,17 +360,17 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 	switch {
 	case svc.Removing:
 		st.worsen(Progressing)
-	case isUnschedulable(svc.Reason), svc.Reason.ID == ReasonMissed:
+	case plan.IsUnschedulable(svc.Reason), svc.Reason.ID == ReasonMissed:
 		st.worsen(Degraded)
 	case again >= 0:
 		t := &st.Tasks[again]
 		st.worsen(Degraded)
-		st.Reason = reasonf(ReasonJobFailed, "run failed and will be retried: ").Quote(t.Report.Reason).
+		st.Reason = plan.Reasonf(ReasonJobFailed, "run failed and will be retried: ").Quote(t.Report.Reason).
 			Advise("see `gitopsctl job logs %s %d`", t.Key(), t.Gen)
 	case waits >= 0:
 		t := &st.Tasks[waits]
 		st.worsen(Degraded)
-		st.Reason = reasonf(t.Report.Reason.ID, "%s cannot start and will be retried: ", t.ID).Quote(t.Report.Reason)
+		st.Reason = plan.Reasonf(t.Report.Reason.ID, "%s cannot start and will be retried: ", t.ID).Quote(t.Report.Reason)
 		st.Reason.Cause = converge.Blame(t.ID, t.Report)
 	case last != nil && hasRunFailed(last.Task, last.Report):
 		st.worsen(Degraded)
@@ -404,7 +402,7 @@ func toWallTime(v *state.View, at time.Time) time.Time {
 
 // canaryStep describes the current step and what it waits for.
 func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *manifest.Service) state.Reason {
-	why := reasonf(rollout.ReasonCanary, "step %d of %d: %d of %d tasks run %s",
+	why := plan.Reasonf(rollout.ReasonCanary, "step %d of %d: %d of %d tasks run %s",
 		svc.Stage+1, len(rollout.Steps(target)), st.Updated, st.Desired, svc.Revision)
 	why.Message += describeShare(&svc, target, st.Tasks)
 	until := rollout.PausedUntil(svc, target)
@@ -414,13 +412,13 @@ func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *mani
 	}
 	switch {
 	case target.BlueGreen != nil && rollout.Steps(target)[svc.Stage].Promote && slices.Contains(svc.Aside, svc.Target):
-		return reasonf(rollout.ReasonPromote, "new version %s is ready and receives no traffic", svc.Revision).
+		return plan.Reasonf(rollout.ReasonPromote, "new version %s is ready and receives no traffic", svc.Revision).
 			Advise("run `gitopsctl promote %s/%s` to switch, or abort to discard it", st.Stack, st.Name)
 	case rollout.Steps(target)[svc.Stage].Promote || waits:
 		why.ID = rollout.ReasonPromote
 		why = why.Advise("run `gitopsctl promote %s/%s` to continue, or abort to roll back", st.Stack, st.Name)
 	case !until.IsZero():
-		at := toWallTime(v, until).UTC().Format(timeLayout)
+		at := toWallTime(v, until).UTC().Format(plan.TimeLayout)
 		older := func(t TaskStatus) bool { return t.Spec != svc.Target && t.Desired == state.DesiredRun }
 		switch last := svc.Stage == len(rollout.Steps(target))-1 && target.BlueGreen != nil; {
 		case !last:
@@ -456,7 +454,7 @@ func serviceHealth(svc state.Service, st ServiceStatus) Health {
 // isScalingOrMoving reports whether the only unready tasks are starting because of autoscaling or a
 // move between nodes.
 func isScalingOrMoving(svc state.Service, st ServiceStatus) bool {
-	blocked := isUnschedulable(svc.Reason) || (st.Completed > 0 && st.Reason.ID != "")
+	blocked := plan.IsUnschedulable(svc.Reason) || (st.Completed > 0 && st.Reason.ID != "")
 	empty := len(st.Tasks) == 0 && st.Autoscale == nil
 	if svc.Step != state.StepDone || blocked || empty {
 		return false

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -37,7 +38,7 @@ func Sleep(v *state.View, key string) Plan {
 	e, _ := v.Services.Get(key)
 	e.Value.Asleep = e.Value.Target
 	idle := v.Specs.Ref(e.Value.Target).Value.Service.Sleep.Idle.Std()
-	return sleepPlan(key, e, reasonf(ReasonAsleep, "scaled to zero after %s without requests", idle))
+	return sleepPlan(key, e, plan.Reasonf(ReasonAsleep, "scaled to zero after %s without requests", idle))
 }
 
 // Wake plans to restore the tasks of a sleeping service. It also clears the mark that an earlier target left.
@@ -46,7 +47,7 @@ func Wake(v *state.View, key string) Plan {
 	if e.Value.Asleep == "" {
 		return Plan{}
 	}
-	why := reasonf(ReasonWoken, "woken by a request")
+	why := plan.Reasonf(ReasonWoken, "woken by a request")
 	if !e.Value.IsAsleep() {
 		why.Message = "woken by an update"
 	}

@@ -57,7 +57,7 @@ func (s *serviceRun) gatherSlots(
 			if end.IsZero() {
 				continue
 			}
-			s.plan.wakeAt(s.name, end)
+			s.plan.WakeAt(s.name, end)
 		}
 		t.Current = t.Restart >= svc.Restart
 		t.Outdated = !t.Current

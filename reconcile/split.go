@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -167,7 +168,7 @@ func ChooseVolume(v *state.View, id string, now Now) (state.Item, string, error)
 		message += "; a service stops and cannot start yet: " + why
 	}
 	for _, t := range leaving {
-		t.Desired, t.StopWhy = state.DesiredStop, reasonf(ReasonVolumeChosen, "the copy of %s on %s was chosen", vol.Name, on)
+		t.Desired, t.StopWhy = state.DesiredStop, plan.Reasonf(ReasonVolumeChosen, "the copy of %s on %s was chosen", vol.Name, on)
 		item = append(item, state.Put(t.ID, v.Tasks.Ref(t.ID).Version, t))
 	}
 	return item, message, nil

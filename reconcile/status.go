@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -180,7 +181,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 			one.Health, one.Step, one.Reason = Healthy, state.StepDone, state.Reason{} // the hook is not needed
 			one.Desired, one.Updated, one.Ready, one.Completed = 0, 0, 0, 0
 		}
-		one.Reason = ofService(svc, one.Reason)
+		one.Reason = plan.OfService(svc, one.Reason)
 		st.Services = append(st.Services, one)
 	}
 	st.Suspended = s.Suspended != nil || suspendedInGit(s.Wanted)
@@ -201,7 +202,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	st.Undecided = st.Sync == OutOfSync && mayFollow && !isUpToDate(s, s.Wanted) || hasChangedSinceRevert(&s)
 	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
 		st.Reasons = append(slices.Clip(st.Reasons),
-			reasonf(ReasonPruned, "no longer in Git; kept because pruning is off"))
+			plan.Reasonf(ReasonPruned, "no longer in Git; kept because pruning is off"))
 	}
 	var own []state.Reason
 	if rel.Stack.HasBackups && isSnapshotAwaited(v, &s) {
@@ -255,7 +256,7 @@ func unlistedServices(v *state.View, s state.Stack, rel state.Release) []Service
 		if st.Step != state.StepPaused {
 			st.Step = state.StepDone // nothing continues its rollout
 		}
-		st.Reason = ofService(name, reasonf(ReasonPruned, "not in %s: %s", s.Applied.Revision, why))
+		st.Reason = plan.OfService(name, plan.Reasonf(ReasonPruned, "not in %s: %s", s.Applied.Revision, why))
 		out = append(out, st)
 	}
 	return out
@@ -337,12 +338,9 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 	case s.Outcome.Kind == state.Deployed:
 		return Synced, why
 	case s.Outcome.Kind == "":
-		return OutOfSync, append(why, reasonf(ReasonProgress, "%s is being rolled out", s.Outcome.Change()))
+		return OutOfSync, append(why, plan.Reasonf(ReasonProgress, "%s is being rolled out", s.Outcome.Change()))
 	case s.Outcome.Kind == state.RolledBack:
 		return OutOfSync, append(why, describeRollback(cmp.Or(s.Outcome.Reason.ID, ReasonRolledBack), s.Name, s.Outcome))
 	}
 	return OutOfSync, append(why, s.Outcome.Reason)
 }
-
-// ReasonProgress is given while a rollout is in progress.
-const ReasonProgress = "rollout.progress"

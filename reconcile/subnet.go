@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -93,7 +94,7 @@ func (s *stackRun) allocateAddress(
 		} else if n.Subnet != "" {
 			fix = "set a larger subnet under ipam.config, then scale its services to 0 and back"
 		}
-		return "", reasonf(ReasonNoAddress, "network %s (%s) has no free address left on %s",
+		return "", plan.Reasonf(ReasonNoAddress, "network %s (%s) has no free address left on %s",
 			where.network, prefix, s.v.NodeName(where.node)).Advise("%s", fix)
 	}
 	if s.v.Format < state.BalancingFormat {
@@ -116,11 +117,11 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 	holder := s.index().addresses().holders[scope(where.node, where.network, n)][addr].Other(service)
 	switch {
 	case holder != "" && !s.goes(holder):
-		return reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
+		return plan.Reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
 			addr, where.network, holder).
 			Advise("restart that service or choose another address")
 	case !address.Contains(prefix, addr):
-		return reasonf(ReasonNoAddress, "fixed address %s is outside subnet %s of network %s on %s",
+		return plan.Reasonf(ReasonNoAddress, "fixed address %s is outside subnet %s of network %s on %s",
 			addr, prefix, where.network, s.v.NodeName(where.node)).
 			Advise("scale the network's services to 0 and back to apply a new subnet")
 	}
@@ -211,10 +212,10 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 	slices.SortFunc(others, address.ByAddress)
 	if n.Subnet != "" {
 		if p, err = netip.ParsePrefix(n.Subnet); err != nil {
-			return p, reasonf(ReasonNoAddress, "network %s: invalid subnet: %v", where.network, err)
+			return p, plan.Reasonf(ReasonNoAddress, "network %s: invalid subnet: %v", where.network, err)
 		}
 		if at := slices.IndexFunc(others, func(o address.Subnet) bool { return o.Overlaps(p) }); at >= 0 {
-			return p, reasonf(ReasonNoAddress, "subnet %s of network %s overlaps %s of network %s on %s",
+			return p, plan.Reasonf(ReasonNoAddress, "subnet %s of network %s overlaps %s of network %s on %s",
 				p, where.network, others[at].Prefix, others[at].Network, d.v.NodeName(where.node)).
 				Advise("change it under ipam.config")
 		}
@@ -228,7 +229,7 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 		case err == nil && (!p.IsValid() || p.Bits() >= have.Bits()):
 			return have, state.Reason{}
 		case !p.IsValid():
-			return p, reasonf(ReasonNoAddress, "network %s has no subnet on %s: the node's block %s is used up by %s",
+			return p, plan.Reasonf(ReasonNoAddress, "network %s has no subnet on %s: the node's block %s is used up by %s",
 				where.network, d.v.NodeName(where.node), block, state.Count(len(others), "network")).
 				Advise("remove unused networks, or add a node with a larger block (--block-bits)")
 		}

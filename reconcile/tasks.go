@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -21,7 +22,7 @@ func (s *stackRun) isItemFull(item state.Item) bool {
 	if len(item) < maxMoves || s.dry != nil {
 		return false
 	}
-	s.plan.wakeAt(s.name, s.now.Log)
+	s.plan.WakeAt(s.name, s.now.Log)
 	return true
 }
 
@@ -34,7 +35,7 @@ func (s *serviceRun) tendTasks(slots []rollout.Slot) state.Item {
 			t := &slot.Tasks[i]
 			item = append(item, s.recordDigests(t, learnt)...)
 			if t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseGone && !s.isItemFull(item) {
-				item = append(item, deleteTask(s.v, t.ID, t.Version)...)
+				item = append(item, plan.DeleteTask(s.v, t.ID, t.Version)...)
 			}
 		}
 	}
@@ -66,7 +67,7 @@ func (s *serviceRun) applyMoves(
 		switch m.Verb {
 		case rollout.Make:
 			if made == maxMoves && s.dry == nil {
-				s.plan.wakeAt(s.name, s.now.Log)
+				s.plan.WakeAt(s.name, s.now.Log)
 				continue
 			}
 			if limit := target.JobLimit.Parallelism; limit > 0 && s.dry == nil &&
@@ -97,7 +98,7 @@ func (s *serviceRun) applyMoves(
 			}
 			t.Task.Desired, t.Task.Made = state.DesiredRun, s.now.Log // its deadline starts now
 			item = append(item, state.Put(t.ID, t.Version, t.Task))
-			s.addStep(taskStep(ActStart, causeOf(t.Why), &t.Task, t.Why))
+			s.addStep(plan.TaskStep(ActStart, causeOf(t.Why), &t.Task, t.Why))
 		case rollout.Done:
 			t.Task.Done = s.now.Log
 			item = append(item, state.Put(t.ID, t.Version, t.Task))
@@ -106,17 +107,8 @@ func (s *serviceRun) applyMoves(
 			t.Task.Desired, t.Task.StopWhy = state.DesiredStop, m.Why
 			item = append(item, state.Put(t.ID, t.Version, t.Task))
 			s.simulateStop(t.Task)
-			s.addStep(taskStep(ActStop, causeOf(m.Why), &t.Task, m.Why))
+			s.addStep(plan.TaskStep(ActStop, causeOf(m.Why), &t.Task, m.Why))
 		}
-	}
-	return item
-}
-
-// deleteTask deletes a task and its report.
-func deleteTask(v *state.View, id string, version uint64) state.Item {
-	item := state.Item{state.Delete[state.Task](id, version)}
-	if r, ok := v.Reports.Get(id); ok {
-		item = append(item, state.Delete[state.Report](id, r.Version))
 	}
 	return item
 }
@@ -247,7 +239,7 @@ func (s *serviceRun) assignTask(
 	id := state.TaskID(s.name, s.service, m.Slot, svc.Gen+1)
 	ports, ok := s.allocateTaskPorts(id, node, target)
 	if !ok {
-		return nil, reasonf(ReasonNoPlace, "%s has no free dynamic port", s.v.NodeName(node))
+		return nil, plan.Reasonf(ReasonNoPlace, "%s has no free dynamic port", s.v.NodeName(node))
 	}
 	addrs, why := s.addresses(node, target, m)
 	if why.ID != "" {
@@ -262,7 +254,7 @@ func (s *serviceRun) assignTask(
 	if svc.Step == state.StepDone && svc.Reason.ID == rollout.ReasonAway { // the slot no longer waits for its node
 		beginRollout(svc, s.now.Log)
 	}
-	if isUnschedulable(svc.Reason) && svc.Bad == "" { // a rolled-back service keeps the cause
+	if plan.IsUnschedulable(svc.Reason) && svc.Bad == "" { // a rolled-back service keeps the cause
 		svc.Reason = state.Reason{}
 	}
 	svc.Gen++
@@ -294,7 +286,7 @@ func (s *serviceRun) assignTask(
 	s.noteCreated(t, target)
 	s.noteWorkCopies(target, node)
 	item := append(s.recordVolumes(node, target, m.Slot), state.PutRef(t.ID, 0, t))
-	st := taskStep(ActCreate, causeOf(m.Why), t, m.Why)
+	st := plan.TaskStep(ActCreate, causeOf(m.Why), t, m.Why)
 	switch {
 	case m.Why.ID == rollout.ReasonUpdate, causeOf(m.Why) == CauseHeal:
 		st.Action = ActReplace

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -80,7 +81,7 @@ func archiveOutcome(s *state.Stack, next state.Outcome) {
 	case stalledByOutage(s), isStableStalled(s) && !isRepeated: // for example, a manual job run failed
 		transition(&last, result{kind: state.Deployed}, last.Ended)
 	case last.Kind == "":
-		why := reasonf(ReasonRevision, "superseded by %s before it was ready", next.Change())
+		why := plan.Reasonf(ReasonRevision, "superseded by %s before it was ready", next.Change())
 		transition(&last, result{kind: state.Superseded, why: why}, next.Started)
 	}
 	s.History = append([]state.Outcome{last}, s.History...)
@@ -129,7 +130,7 @@ func latestDeployment(s *state.Stack) (o state.Outcome, isFromHistory bool) {
 	case isFromHistory && s.Outcome.Kind != "":
 		transition(&o, result{kind: s.Outcome.Kind, why: s.Outcome.Reason, to: o.To}, s.Outcome.Ended)
 	default:
-		why := passOn(ReasonRollingBack, o.Change()+" is being rolled back: ", o.Reason)
+		why := plan.PassOn(ReasonRollingBack, o.Change()+" is being rolled back: ", o.Reason)
 		transition(&o, result{why: why, to: o.To}, time.Time{})
 	}
 	return o, isFromHistory

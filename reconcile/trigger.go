@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -186,7 +187,7 @@ func (a *acceptance) checkFailedValue(old *state.Stack, spec *manifest.Stack, ne
 	if !hasBegunRollback(a.v, old, last) || a.isValueReplaced(old, last, spec) {
 		return nil
 	}
-	return new(reasonf(ReasonValueFailed, "%s was rolled back, and this commit would deploy it again", last.Trigger).
+	return new(plan.Reasonf(ReasonValueFailed, "%s was rolled back, and this commit would deploy it again", last.Trigger).
 		Advise("%s", NextStep(old.Name, last)))
 }
 

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -39,6 +40,6 @@ func (s *serviceRun) checkPublished(svc *state.Service) {
 	}
 	if why.ID != "" {
 		svc.Down = why
-		s.answers.failure = cmp.Or(s.answers.failure, ofService(s.service, why.Restate("%s: %s", s.key, why.Message)))
+		s.answers.failure = cmp.Or(s.answers.failure, plan.OfService(s.service, why.Restate("%s: %s", s.key, why.Message)))
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -155,13 +156,13 @@ func (s *stackRun) cancelVolumeRemovals() (canceled bool) {
 		s.changedVolumes[c.Name], canceled = true, true
 		s.plan.Items = append(s.plan.Items,
 			state.Item{state.Put(c.Name, e.Version, vol), state.FinalSnapshots.Delete(c.Name, request.Version)})
-		s.plan.wakeAt(s.name, s.now.Log)
+		s.plan.WakeAt(s.name, s.now.Log)
 		s.addStep(Step{
 			Action: ActUpdate,
 			Cause:  CauseRevision,
 			Volume: vol.Name,
 			Node:   vol.Node,
-			Reason: reasonf(ReasonRemovalCanceled, "volume %s is kept, because Git uses it again", vol.Name),
+			Reason: plan.Reasonf(ReasonRemovalCanceled, "volume %s is kept, because Git uses it again", vol.Name),
 		})
 	}
 	return canceled
@@ -176,7 +177,7 @@ func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) stat
 			continue
 		}
 		if data.UsesVolume(s.name, target, vol) && (vol.Kind != manifest.MountAnonymous || vol.Slot == slot) {
-			return reasonf(ReasonNoPlace, "volume %s on %s is being deleted, and the task starts afterwards", vol.Name, vol.Node).
+			return plan.Reasonf(ReasonNoPlace, "volume %s on %s is being deleted, and the task starts afterwards", vol.Name, vol.Node).
 				Advise("run `gitopsctl volume forget %s` to stop waiting", vol.Name)
 		}
 	}

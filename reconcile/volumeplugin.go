@@ -3,6 +3,7 @@ package reconcile
 import (
 	"maps"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -21,7 +22,7 @@ func (a *acceptance) checkPluginOptions(spec *manifest.Stack) *state.Reason {
 		for _, was := range applied.Value.Stack.Volumes {
 			if was.Name == vol.Name && !maps.Equal(was.Options, vol.Options) {
 				pos := spec.Origin("volumes." + vol.Key)
-				return new(reasonf(ReasonPluginOptions, "%s:%d: plugin %s cannot change the driver_opts of volume %s; "+
+				return new(plan.Reasonf(ReasonPluginOptions, "%s:%d: plugin %s cannot change the driver_opts of volume %s; "+
 					"revert them, or set another name: for a new volume", pos.File, pos.Line, vol.Driver, vol.Key))
 			}
 		}

@@ -156,12 +156,12 @@ func (s schemas) of(t reflect.Type) object {
 	case kind != reflect.Struct:
 		return object{"type": "integer"}
 	}
-	if s[t.String()] == nil {
+	if s[schemaName(t)] == nil {
 		properties := object{}
-		s[t.String()] = object{"type": "object", "properties": properties}
+		s[schemaName(t)] = object{"type": "object", "properties": properties}
 		s.addFields(properties, t)
 	}
-	return object{"$ref": "#/components/schemas/" + t.String()}
+	return object{"$ref": "#/components/schemas/" + schemaName(t)}
 }
 
 func (s schemas) addFields(properties object, t reflect.Type) {
@@ -458,4 +458,13 @@ func firstValue(t *testing.T, body io.Reader) (v any) {
 	}
 	t.Fatal("the response has no JSON value")
 	return nil
+}
+
+// schemaName returns the name under which Go programs know a type. Package reconcile exports those of its internal
+// packages as aliases.
+func schemaName(t reflect.Type) string {
+	if strings.Contains(t.PkgPath(), "/reconcile/internal/") {
+		return "reconcile." + t.Name()
+	}
+	return t.String()
 }

@@ -1,19 +1,10 @@
-// Package reconcile plans the changes that make the cluster match Git.
-//
-// [Accept] decides which stacks follow a reviewed revision. [Decide] compares the accepted releases
-// with the existing tasks, using package rollout for pacing and package schedule for placement.
-// [Observe] turns gossip observations into node records. [Preview] runs Accept and Decide as a dry
-// run, and [StatusOf] derives a stack's status.
-//
-// A [Plan] is data: steps for users and items for the Raft log. The leader proposes the items and
-// decides again when the log advances or a wake time arrives. It keeps an [Index] between
-// decisions, so that their cost depends on what changed.
-//
-// Everything is a pure function of a View and a time. There are no clocks, goroutines or logging.
-package reconcile
+// Package plan has the result of every decision: steps for users, and items for the Raft log. It also has the reasons
+// that several packages share. Package reconcile exports its types under the same names.
+package plan
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -106,8 +97,8 @@ type Plan struct {
 // Empty reports whether the plan changes nothing.
 func (p *Plan) Empty() bool { return len(p.Items) == 0 }
 
-// wakeAt requests a new decision for a stack no later than the given time.
-func (p *Plan) wakeAt(stack string, at time.Time) {
+// WakeAt requests a new decision for a stack no later than the given time.
+func (p *Plan) WakeAt(stack string, at time.Time) {
 	if at.IsZero() {
 		return
 	}
@@ -169,13 +160,8 @@ func (p *Plan) events(now Now) []state.Item {
 	return out
 }
 
-// reasonf builds a reason with a formatted message.
-func reasonf(id, format string, args ...any) state.Reason {
-	return state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}
-}
-
-// taskStep builds the step for an action on one task.
-func taskStep(action Action, cause Cause, t *state.Task, why state.Reason) Step {
+// TaskStep builds the step for an action on one task.
+func TaskStep(action Action, cause Cause, t *state.Task, why state.Reason) Step {
 	return Step{
 		Action:   action,
 		Cause:    cause,
@@ -186,4 +172,55 @@ func taskStep(action Action, cause Cause, t *state.Task, why state.Reason) Step 
 		Revision: t.Revision,
 		Reason:   why,
 	}
+}
+
+// RecheckAt returns the log time at which to check for a wall time. It is at most a minute ahead, because clocks can
+// jump.
+func RecheckAt(now Now, wall time.Time) time.Time {
+	return now.Log.Add(max(0, min(wall.Sub(now.Wall), time.Minute)))
+}
+
+// Stacks lists the stacks of a plan's steps, each once, sorted.
+func (p *Plan) Stacks() []string {
+	var out []string
+	for _, s := range p.Steps {
+		if s.Stack != "" {
+			out = append(out, s.Stack)
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// Changes reports whether the step of a dry run creates, changes or removes something.
+func (s Step) Changes() bool {
+	return slices.Contains([]Action{ActCreate, ActReplace, ActUpdate, ActRemove}, s.Action)
+}
+
+// NeedsApproval reports whether the step waits for `gitopsctl approve`, and not for a resume, a sync window or
+// another stack.
+func (s Step) NeedsApproval() bool {
+	return s.Action == ActWait && state.TraitsOf(s.Reason.ID).EndedBy == state.ByApproval
+}
+
+// DeleteTask deletes a task and its report.
+func DeleteTask(v *state.View, id string, version uint64) state.Item {
+	item := state.Item{state.Delete[state.Task](id, version)}
+	if r, ok := v.Reports.Get(id); ok {
+		item = append(item, state.Delete[state.Report](id, r.Version))
+	}
+	return item
+}
+
+// ApplyToFork applies items to a fork.
+func ApplyToFork(s *state.State, now Now, items ...state.Item) error {
+	if len(items) == 0 {
+		return nil
+	}
+	// The size limit of log entries does not apply to a fork.
+	res, err := s.Try(now.Log, items)
+	if err == nil && len(res.Refused) > 0 {
+		err = fmt.Errorf("dry run: %d of %d changes conflict with the cluster state", len(res.Refused), len(items))
+	}
+	return err
 }

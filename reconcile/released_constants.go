@@ -1,0 +1,42 @@
+package reconcile
+
+import "github.com/gitopsd/gitopsd/reconcile/internal/plan"
+
+const ActCreate = plan.ActCreate
+const ActReplace = plan.ActReplace
+const ActUpdate = plan.ActUpdate
+const ActStart = plan.ActStart
+const ActStop = plan.ActStop
+const ActRemove = plan.ActRemove
+const ActAccept = plan.ActAccept
+const ActBlock = plan.ActBlock
+const ActFail = plan.ActFail
+const ActWait = plan.ActWait
+const ActRollback = plan.ActRollback
+const ActFinish = plan.ActFinish
+const ActRefuse = plan.ActRefuse
+const ActGone = plan.ActGone
+const ActReturn = plan.ActReturn
+const ActStuck = plan.ActStuck
+const ActScale = plan.ActScale
+const CauseRevision = plan.CauseRevision
+const CauseHeal = plan.CauseHeal
+const CausePrune = plan.CausePrune
+const CausePerson = plan.CausePerson
+const ReasonRevision = plan.ReasonRevision
+const ReasonPruned = plan.ReasonPruned
+const ReasonRender = plan.ReasonRender
+const ReasonSuspended = plan.ReasonSuspended
+const ReasonPinned = plan.ReasonPinned
+const ReasonApproval = plan.ReasonApproval
+const ReasonWindow = plan.ReasonWindow
+const ReasonProgress = plan.ReasonProgress
+const ReasonDone = plan.ReasonDone
+const ReasonRolledBack = plan.ReasonRolledBack
+const ReasonRollingBack = plan.ReasonRollingBack
+const ReasonNoPlace = plan.ReasonNoPlace
+const ReasonNodeGone = plan.ReasonNodeGone
+const ReasonDisplaced = plan.ReasonDisplaced
+const ReasonRebalanced = plan.ReasonRebalanced
+const ReasonStopped = plan.ReasonStopped
+const ReasonJobFailed = plan.ReasonJobFailed
