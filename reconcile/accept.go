@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
@@ -352,8 +353,8 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		}
 		a.claimRoutes(spec, &next.Wanted)
 	}
-	endsRevert := hasChangedSinceRevert(&next) ||
-		WentBack(old) && !hasRevertEntry(&old) && next.Wanted.Release != old.Wanted.Release
+	endsRevert := deployment.HasChangedSinceRevert(&next) ||
+		deployment.WentBack(old) && !deployment.HasRevertEntry(&old) && next.Wanted.Release != old.Wanted.Release
 	if endsRevert {
 		next.Pinned = nil
 	}
@@ -362,9 +363,9 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		next.Waits = nil
 	}
 	held := freezeReason(next, spec)
-	needsGate := spec != nil && (spec.Gated() || spec.HasBuilds() || awaitsFailureHook(&old)) && !a.in.approved
-	gated := held == nil && needsGate && !isUpToDate(old, next.Wanted)
-	if endsRevert && isReturning(&old) && !a.in.approved { // passGate continues when the stable release is back
+	needsGate := spec != nil && (spec.Gated() || spec.HasBuilds() || deployment.AwaitsFailureHook(&old)) && !a.in.approved
+	gated := held == nil && needsGate && !deployment.IsUpToDate(old, next.Wanted)
+	if endsRevert && deployment.IsReturning(&old) && !a.in.approved { // passGate continues when the stable release is back
 		next.Pinned = old.Pinned
 		gated = held == nil
 	}
@@ -378,7 +379,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	if held == nil && next.Wanted.Decision == state.DecisionAccepted {
 		next.AsRendered = compat.IsAsRendered(a.v, &old, next.Wanted.Release, spec, problems)
 	}
-	if unchanged && (waiting || isUpToDate(old, next.Wanted)) {
+	if unchanged && (waiting || deployment.IsUpToDate(old, next.Wanted)) {
 		if next.AsRendered != old.AsRendered {
 			old.AsRendered = true
 			a.plan.Items = append(a.plan.Items, state.Item{state.Put(f.Name, entry.Version, old)})
@@ -397,13 +398,13 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		step.Action, step.Reason = ActWait, *held
 	case gated: // Decide applies it when the gate opens
 		item = a.storeRelease(release, spec)
-	case known && isUpToDate(old, next.Wanted) && acceptedBefore:
+	case known && deployment.IsUpToDate(old, next.Wanted) && acceptedBefore:
 		// Only the findings changed, so the stack is not accepted a second time.
 	default:
 		// a stack that was being removed starts over
 		if next.Applied == nil || next.Applied.Release != next.Wanted.Release || old.Removing {
-			item = append(a.storeRelease(release, spec), Move(a.v, &next, release, a.now())...)
-			Follow(&next, state.Applied{Revision: a.in.Bundle.Revision, Release: next.Wanted.Release}, a.now())
+			item = append(a.storeRelease(release, spec), deployment.RestartRelocated(a.v, &next, release, a.now())...)
+			deployment.Follow(&next, state.Applied{Revision: a.in.Bundle.Revision, Release: next.Wanted.Release}, a.now())
 		}
 		step.Action, step.Reason = ActAccept, plan.Reasonf(ReasonRevision, "deploying %s", cmp.Or(next.Wanted.Trigger.String(), rev.String()))
 	}
@@ -443,10 +444,6 @@ func freezeReason(old state.Stack, spec *manifest.Stack) *state.Reason {
 	return nil
 }
 
-// WentBack reports whether a whole stack was rolled back automatically. It stays on its stable
-// release until Git changes it.
-func WentBack(s state.Stack) bool { return s.Pinned != nil && s.Pinned.ID == ReasonRolledBack }
-
 func sameWanted(a, b state.Wanted) bool {
 	a.Revision, b.Revision = manifest.Revision{}, manifest.Revision{}
 	if !slices.EqualFunc(a.Reasons, b.Reasons, state.Reason.SameAs) {
@@ -454,12 +451,6 @@ func sameWanted(a, b state.Wanted) bool {
 	}
 	a.Reasons = b.Reasons
 	return manifest.Hash(a) == manifest.Hash(b)
-}
-
-// isUpToDate reports whether there is nothing to apply: the wanted release is applied or was not
-// accepted.
-func isUpToDate(s state.Stack, w state.Wanted) bool {
-	return w.Decision != state.DecisionAccepted || s.Applied != nil && s.Applied.Release == w.Release
 }
 
 func firstError(ps []manifest.Problem) string {

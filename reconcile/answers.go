@@ -6,15 +6,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file includes the answers of a stack's routes in its outcome. It works on the whole stack, because the service
 // that breaks a route is often not the one that has it.
-
-// ReasonRouteErrors is given for a route that answers almost only with errors.
-const ReasonRouteErrors = "route.errors"
 
 // AnswerWatch is how long after a deployment the first errors of its routes still count against it.
 const AnswerWatch = 10 * time.Minute
@@ -48,8 +46,6 @@ type answers struct {
 	backends      []*stackRun // those of them whose changes count like the stack's own
 }
 
-func isUnanswered(why state.Reason) bool { return why.Is(state.ClassNoAnswer) }
-
 // checkRoutes adds the errors that the proxies have seen to s.answers, and sets the stack's Down.
 func (s *stackRun) checkRoutes() {
 	o, was := &s.next.Outcome, s.next.Down
@@ -67,7 +63,7 @@ func (s *stackRun) checkRoutes() {
 		return
 	}
 	fault := e.Value
-	s.answers.hasBroken = fault.HasAnswered && (s.beganInDeployment(fault) || isUnrestored(&s.next))
+	s.answers.hasBroken = fault.HasAnswered && (s.beganInDeployment(fault) || deployment.IsUnrestored(&s.next))
 	s.answers.otherSuspects = s.otherSuspects(&s.next, e)
 	hasFailedBackend := s.awaitBackends()
 	if !s.isFailing(e, was.ID != "") {
@@ -81,7 +77,7 @@ func (s *stackRun) checkRoutes() {
 	s.answers.failure = cmp.Or(s.answers.failure, why)
 	wasDeployed := o.Kind == state.Deployed
 	if s.endedWithoutRequests(e) {
-		transition(o, result{}, s.now.Log)
+		deployment.Transition(o, deployment.Result{}, s.now.Log)
 	}
 	_, starting, isRunning := s.lastChange()
 	isUnexplained := isRunning && starting == nil && !hasFailedBackend
@@ -197,7 +193,7 @@ func (s *stackRun) endedWithoutRequests(e state.Entry[state.RouteFault]) bool {
 	if e.Value.IsProven || !s.beganInDeployment(e.Value) || !e.At.Before(o.Ended.Add(AnswerWatch)) {
 		return false
 	}
-	isPartial := o.Kind == state.RolledBack && s.answers.hasBroken && len(stillNew(s.v, &s.next)) > 0
+	isPartial := o.Kind == state.RolledBack && s.answers.hasBroken && len(deployment.StillNew(s.v, &s.next)) > 0
 	return (o.Kind == state.Deployed || isPartial) && !s.hasNewerBackend()
 }
 
@@ -218,16 +214,12 @@ func (s *stackRun) beganInDeployment(fault state.RouteFault) bool {
 func (s *stackRun) newestRouteFault() (newest state.Entry[state.RouteFault], found bool) {
 	for _, e := range trustedFaults(s.v, state.RouteFaults, s.name) {
 		spec := s.index().spec(s.release.Services[e.Value.Service])
-		isChecked := spec != nil && !spec.IgnoresAnswers && !isScaledToZero(s.plannedService(e.Value.Service), spec)
+		isChecked := spec != nil && !spec.IgnoresAnswers && !deployment.IsScaledToZero(s.plannedService(e.Value.Service), spec)
 		if isChecked && !e.At.Before(s.next.Outcome.Started) && e.At.After(newest.At) {
 			newest, found = e, true
 		}
 	}
 	return newest, found
-}
-
-func isScaledToZero(svc *state.Service, spec *manifest.Service) bool {
-	return svc.Replicas(spec) == 0 && !spec.IsGlobal()
 }
 
 // lastChange returns when the stack's tasks last changed, and the spec of an updated service that does not listen on
@@ -251,7 +243,7 @@ func (s *stackRun) lastChange() (at time.Time, starting *manifest.Service, isRun
 	for _, name := range s.names {
 		svc := s.plannedService(name)
 		spec := s.index().spec(svc.Target)
-		if spec == nil || spec.Job() || isScaledToZero(svc, spec) {
+		if spec == nil || spec.Job() || deployment.IsScaledToZero(svc, spec) {
 			continue
 		}
 		isServing := false
@@ -294,8 +286,8 @@ func (s *stackRun) explainUnanswered(rolledBack *state.Service) state.Reason {
 	if why.ID != ReasonRouteErrors {
 		return why
 	}
-	kept := stillNew(s.v, &s.next)
-	if isUnrestored(&s.next) || rolledBack != nil && len(kept) == 0 {
+	kept := deployment.StillNew(s.v, &s.next)
+	if deployment.IsUnrestored(&s.next) || rolledBack != nil && len(kept) == 0 {
 		return why.Restate("%s, even after the rollback, so the cause may be outside the stack", why.Message).
 			Advise("%s, and run `gitopsctl retry %s` once it answers", state.TraitsOf(why.ID).Next(s.name), s.name)
 	}
@@ -309,7 +301,7 @@ func (s *stackRun) explainUnanswered(rolledBack *state.Service) state.Reason {
 		why.Message += "; also changed at that time: " + state.ListSome(others)
 		return why.Advise("see `gitopsctl logs STACK` for each of these stacks, and correct or revert their changes")
 	}
-	return why.Advise("%s", adviseOnErrors(&s.next))
+	return why.Advise("%s", deployment.AdviseOnErrors(&s.next))
 }
 
 // stacksWithChangedRouteFaults returns the stacks whose routes began or ceased to fail after an index, and those

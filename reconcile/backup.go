@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -37,7 +38,7 @@ func AwaitedGate(v *state.View, stack state.Stack) (state.UpdateGate, bool) {
 // Any service counts, because an application migrates its database over the network. A rollback
 // never waits: it must work while the repository is down.
 func isSnapshotAwaited(v *state.View, stack *state.Stack) bool {
-	if !hasProtectedData(v, stack) {
+	if !deployment.HasProtectedData(v, stack) {
 		return false
 	}
 	rel := v.Releases.Ref(stack.Applied.Release)
@@ -46,11 +47,10 @@ func isSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 	pending, rollingBack := false, false
 	for _, name := range rel.Value.Names() {
 		key, want := state.ServiceKey(stack.Name, name), rel.Value.Services[name]
-		spec, hooks := v.Specs.Ref(want), rel.Value.Stack.Hooks
-		if spec == nil || (hooks != nil && hooks.OnFailure == name) {
+		next := v.FindSpec(want)
+		if next == nil || deployment.IsFailureHook(&rel.Value, name) {
 			continue
 		}
-		next := &spec.Value.Service
 		svc, _ := v.Services.Get(key)
 		if updates := svc.Value.Target != want && svc.Value.Bad != want; updates && !isTaken && stack.Pinned == nil {
 			old := v.Specs.Ref(svc.Value.Target)
@@ -62,28 +62,9 @@ func isSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 	return pending || (len(refreshed) > 0 && !rollingBack)
 }
 
-// hasProtectedData reports whether a stack is past its first rollout and has a beforeUpdate policy.
-func hasProtectedData(v *state.View, stack *state.Stack) bool {
-	if isFirst := stack.Stable == nil && len(stack.History) == 0; stack.Applied == nil || isFirst {
-		return false
-	}
-	rel := v.Releases.Ref(stack.Applied.Release)
-	if rel == nil || !rel.Value.Stack.HasBackups || stack.Removing {
-		return false
-	}
-	return slices.ContainsFunc(rel.Value.Names(), func(name string) bool {
-		spec, hooks := v.Specs.Ref(rel.Value.Services[name]), rel.Value.Stack.Hooks
-		if spec == nil || (hooks != nil && hooks.OnFailure == name) {
-			return false
-		}
-		policy := spec.Value.Service.Backup
-		return policy != nil && policy.BeforeUpdate
-	})
-}
-
 // runsNewCode reports whether an update may start another image, or runs a job again.
 func runsNewCode(old, next *manifest.Service) bool {
-	mayChange := isOneTimeJob(next)
+	mayChange := deployment.IsOneTimeJob(next)
 	for i := range next.Containers {
 		c := &next.Containers[i]
 		if was := old.Container(c.Name); was == nil || was.Image != c.Image {

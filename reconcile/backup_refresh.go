@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -96,7 +97,7 @@ func ResolvePendingImages(v *state.View, now time.Time) (items []state.Item) {
 // delaysRefresh reports whether new digests in a stack must wait for a snapshot.
 func delaysRefresh(v *state.View, stack string) bool {
 	e := v.Stacks.Ref(stack)
-	return e != nil && hasProtectedData(v, &e.Value)
+	return e != nil && deployment.HasProtectedData(v, &e.Value)
 }
 
 // hasPendingImage reports whether a refresh of a service is waiting.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -88,7 +89,7 @@ func dataConflict(v *state.View, old, next LocalTask) (string, bool) {
 // describeSafeUpdate describes the replacement of a service's tasks, including any change of
 // strategy that exclusive data forces.
 func describeSafeUpdate(v *state.View, stack *manifest.Stack, spec *manifest.Service, replicas int) string {
-	tasks := tasksOf(v, state.ServiceKey(stack.Name, spec.Name))
+	tasks := deployment.TasksOf(v, state.ServiceKey(stack.Name, spec.Name))
 	e := data.ExclusionOf(NewIndex(v).spec, stack, spec, []rollout.Slot{{Tasks: tasks}})
 	requested := describeStrategy(spec, replicas)
 	if e.Mount.Target == "" {

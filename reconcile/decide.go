@@ -246,13 +246,3 @@ func (s *stackRun) addStep(st Step) {
 	st.Stack = s.name
 	s.plan.Steps = append(s.plan.Steps, st)
 }
-
-// policyDenial returns why policy now denies the applied release, after a policy change or an
-// expired exemption. Running services are still healed, but the rest does not start.
-func (s *stackRun) policyDenial() state.Reason {
-	if w := s.next.Wanted; w.Decision == state.DecisionBlocked && w.Verdict.Deny &&
-		w.Release == s.next.Applied.Release {
-		return w.Reasons[0]
-	}
-	return state.Reason{}
-}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -32,7 +33,7 @@ func (s *serviceRun) restartAfterDependencies(svc *state.Service, target *manife
 		if !known {
 			seen = newest
 		}
-		if newest > seen && s.plannedService(dep.Service).Step == state.StepDone && s.policyDenial().ID == "" {
+		if newest > seen && s.plannedService(dep.Service).Step == state.StepDone && deployment.PolicyDenial(&s.next).ID == "" {
 			seen = newest
 			svc.Restart++
 			svc.Started, svc.Failed = s.now.Log, nil
@@ -62,7 +63,7 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 	if s.awaitsSnapshot {
 		return snapshotAwaited
 	}
-	stalled := s.policyDenial()
+	stalled := deployment.PolicyDenial(&s.next)
 	for _, dep := range target.DependsOn {
 		if s.dataBlockers[dep.Service].ID != "" && svc.Step != state.StepRollback && svc.Target != svc.Stable {
 			return plan.Reasonf(ReasonDependency, "waiting for %s to be updated", dep.Service)

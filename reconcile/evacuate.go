@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -28,7 +29,7 @@ func Desired(v *state.View, stack string, spec *state.Spec) int {
 	key := state.ServiceKey(stack, spec.Service.Name)
 	if !spec.Service.IsGlobal() {
 		svc, _ := v.Services.Get(key)
-		return wantedReplicas(v, &svc.Value, &spec.Service)
+		return deployment.WantedReplicas(v, &svc.Value, &spec.Service)
 	}
 	s := stackRun{decision: &decision{v: v}, name: stack}
 	pins := s.nodeSlots(key, &spec.Service, spec.Platforms)
@@ -57,7 +58,7 @@ func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) [
 		s.slotNodes = s.nodeSlots(s.key, target, s.index().platforms(svc.Target))
 		return state.Keys(s.slotNodes)
 	}
-	out := make([]int, wantedReplicas(s.v, svc, target)+s.canarySlots(svc, target))
+	out := make([]int, deployment.WantedReplicas(s.v, svc, target)+s.canarySlots(svc, target))
 	for i := range out {
 		out[i] = i + 1
 	}
@@ -162,9 +163,6 @@ func causeOf(why state.Reason) Cause {
 	return CauseRevision
 }
 
-// isRollingOut reports whether a rollout is in progress at this step.
-func isRollingOut(step state.Step) bool { return step != state.StepDone && step != state.StepPaused }
-
 // evacuate replaces displaced tasks. It skips the slots in moves, because a plan writes each task
 // only once.
 func (s *serviceRun) evacuate(
@@ -211,7 +209,7 @@ func (s *serviceRun) evacuate(
 		isIdleDrained := aside(tasks[0]) && s.isDraining(tasks[0].Node)
 		switch drains := s.isDraining(last.Node); {
 		// a rollout paused after the switch leaves its old task behind
-		case !displaced && !isRollingOut(svc.Step) && isIdleDrained:
+		case !displaced && !deployment.IsRollingOut(svc.Step) && isIdleDrained:
 			item = append(item, s.stopDisplaced(tasks[0], "receives no traffic, and "+s.displaced[tasks[0].ID]))
 			continue
 		case !displaced: // a drain waits for the replacement only until its deadline
@@ -221,7 +219,7 @@ func (s *serviceRun) evacuate(
 						last.ID+" is not ready "+target.Update.Deadline.String()+" after it was created")...)
 			}
 			continue
-		case isRollingOut(svc.Step), !last.Current && !drains: // left to the rollout or the user
+		case deployment.IsRollingOut(svc.Step), !last.Current && !drains: // left to the rollout or the user
 		case last.Report.Ready() && batchFull:
 			continue
 		case s.dry == nil && rollout.Full(slot.Tasks): // wait for a stopping task

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -25,7 +26,7 @@ func HasStopped(v *state.View, t state.Task, now Now) (stopped bool, at time.Tim
 	r, _ := v.Reports.Get(t.ID)
 	d := decision{v: v, now: now}
 	switch {
-	case v.Nodes.Ref(t.Node) == nil, r.Value.Phase == state.PhaseGone, isFinishedRun(v, t, r.Value):
+	case v.Nodes.Ref(t.Node) == nil, r.Value.Phase == state.PhaseGone, deployment.IsFinishedRun(v, t, r.Value):
 		return true, at
 	case !d.isExclusive(t.Spec), !IsNodeLost(v, t.Node) && !isTaskUnacknowledged(v, t, r.Value):
 		return false, at

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -100,7 +101,7 @@ func withHeldChanges(steps []Step, v *state.View, in Intake, now Now) ([]Step, e
 	var resume state.Item
 	for name, e := range v.Stacks.All() {
 		s := e.Value
-		if WentBack(s) && s.Suspended == nil { // any change in Git ends this pin
+		if deployment.WentBack(s) && s.Suspended == nil { // any change in Git ends this pin
 			continue
 		}
 		if why := freezeReason(s, nil); why != nil && s.Source == in.Source {
@@ -139,7 +140,7 @@ func pendingGate(v *state.View, s Step, spec *manifest.Stack, now Now) *state.Re
 	if spec == nil || !spec.Gated() {
 		return nil
 	}
-	why, _ := closedGate(s.Stack, spec, s.Revision, now)
+	why, _ := deployment.ClosedGate(s.Stack, spec, s.Revision, now)
 	return why
 }
 
@@ -149,7 +150,7 @@ func stopsEveryTask(v *state.View, step Step, stack *manifest.Stack, next *manif
 	if next == nil || next.Job() || (action != ActReplace && action != ActUpdate) {
 		return false
 	}
-	tasks, ready := tasksOf(v, state.ServiceKey(stack.Name, next.Name)), 0
+	tasks, ready := deployment.TasksOf(v, state.ServiceKey(stack.Name, next.Name)), 0
 	for _, t := range tasks {
 		if t.Desired == state.DesiredRun && t.Report.Ready() {
 			ready++

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -91,7 +92,7 @@ func unprovenSince(s *state.Stack) time.Time {
 func (s *stackRun) otherSuspects(frontend *state.Stack, fault state.Entry[state.RouteFault]) (names []string) {
 	for name, e := range s.v.Stacks.All() {
 		other := &e.Value
-		if name == s.name || !isSuspect(other, fault) || WentBack(*other) {
+		if name == s.name || !isSuspect(other, fault) || deployment.WentBack(*other) {
 			continue
 		}
 		if name == frontend.Name || slices.Contains(s.index().routed.Frontends(s.v, other), frontend.Name) {

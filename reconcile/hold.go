@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -15,45 +16,9 @@ import (
 
 // This file keeps services stopped while a [state.Hold] covers them.
 
-// HoldsOn returns the holds that cover a service.
-func HoldsOn(v *state.View, stack, service string) []state.Hold {
-	if v.Records.Len() == 0 { // called for every service, so avoid building a key
-		return nil
-	}
-	var holds []state.Hold
-	for _, e := range state.Holds.Below(v, stack+"/") {
-		if e.Value.Covers(service) {
-			holds = append(holds, e.Value)
-		}
-	}
-	return holds
-}
-
-// UnstoppedTasks returns the tasks that a hold selects and that may still run, including those on
-// unreachable nodes.
-func UnstoppedTasks(v *state.View, stack string, hold state.Hold) []state.Task {
-	var tasks []state.Task
-	for id, e := range v.Tasks.Below(stack + "/") {
-		r, _ := v.Reports.Get(id)
-		if hold.Stops(e.Value) && r.Value.Phase != state.PhaseGone && !isFinishedRun(v, e.Value, r.Value) {
-			tasks = append(tasks, e.Value)
-		}
-	}
-	return tasks
-}
-
-// isFinishedRun reports whether a task has a result that a hold must keep.
-func isFinishedRun(v *state.View, t state.Task, r state.Report) bool {
-	spec := v.Specs.Ref(t.Spec)
-	if spec == nil || !r.HasFinished() {
-		return false
-	}
-	return r.Phase == state.PhaseComplete || spec.Value.Service.Job()
-}
-
 // applyHolds appends the changes that stop a held service, and reports whether it is held.
 func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, item *state.Item) bool {
-	holds := HoldsOn(s.v, s.name, s.service)
+	holds := deployment.HoldsOn(s.v, s.name, s.service)
 	if len(holds) == 0 || s.dry != nil { // a plan shows what happens after the release
 		s.resumeAfterHold(svc, target)
 		return false
@@ -68,7 +33,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 		stopping := t.Desired == state.DesiredStop
 		at := slices.IndexFunc(holds, func(h state.Hold) bool { return h.Stops(t) })
 		switch {
-		case !stopping && isFinishedRun(s.v, t, r.Value):
+		case !stopping && deployment.IsFinishedRun(s.v, t, r.Value):
 		case stopping && r.Value.Phase == state.PhaseGone, s.node(t.Node) == nil:
 			*item = append(*item, plan.DeleteTask(s.v, id, e.Version)...)
 		case !stopping && at >= 0:
@@ -90,7 +55,7 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 	if svc.Hold == "" {
 		return
 	}
-	if svc.Hold == state.HoldStopped && isRollingOut(svc.Step) {
+	if svc.Hold == state.HoldStopped && deployment.IsRollingOut(svc.Step) {
 		svc.Started = s.now.Log
 	}
 	returned := map[int]bool{}
@@ -108,17 +73,7 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 // skipsHooks reports whether the service takes its pinned spec without waiting for its turn.
 func (s *serviceRun) skipsHooks() bool {
 	return s.next.Pinned != nil && !s.isFailureHook(s.service) &&
-		slices.ContainsFunc(HoldsOn(s.v, s.name, s.service), func(h state.Hold) bool { return h.SkipHooks })
-}
-
-// isRollingBackData reports whether a rollback of the stack also restores its data.
-func isRollingBackData(v *state.View, stack string) bool {
-	for _, e := range state.Holds.Below(v, stack+"/") {
-		if e.Value.SkipHooks {
-			return true
-		}
-	}
-	return false
+		slices.ContainsFunc(deployment.HoldsOn(s.v, s.name, s.service), func(h state.Hold) bool { return h.SkipHooks })
 }
 
 // stacksWithChangedHolds returns the stacks whose holds, update gates, pending images or standby covers
@@ -143,7 +98,7 @@ func addHoldStatus(v *state.View, st *ServiceStatus) {
 		st.worsen(Progressing)
 		st.Step = state.StepUpdating
 	}
-	if holds := HoldsOn(v, st.Stack, st.Name); len(holds) > 0 {
+	if holds := deployment.HoldsOn(v, st.Stack, st.Name); len(holds) > 0 {
 		st.Health, st.Reason = Suspended, holds[0].Reason
 		return
 	}
@@ -176,7 +131,7 @@ func awaitsStoppedDependency(v *state.View, st *ServiceStatus, svc state.Service
 	if spec == nil || !slices.ContainsFunc(st.Tasks, isGated) {
 		return false
 	}
-	isHeld := func(dep manifest.Dependency) bool { return len(HoldsOn(v, st.Stack, dep.Service)) > 0 }
+	isHeld := func(dep manifest.Dependency) bool { return len(deployment.HoldsOn(v, st.Stack, dep.Service)) > 0 }
 	if slices.ContainsFunc(spec.Value.Service.DependsOn, isHeld) {
 		return true
 	}

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -31,7 +32,7 @@ func (s *stackRun) turnOf(name string) turn {
 	case h == nil || s.dry != nil:
 		return turnNow
 	case name == h.OnFailure:
-		if hasRolloutFailed(&s.entry.Value) {
+		if deployment.HasRolloutFailed(&s.entry.Value) {
 			return turnNow
 		}
 		return turnNever
@@ -47,11 +48,6 @@ func (s *stackRun) turnOf(name string) turn {
 		return turnNow
 	}
 	return s.rolloutResult(h.PreDeploy)
-}
-
-// hasRolloutFailed reports whether the applied release failed, which triggers the onFailure hook.
-func hasRolloutFailed(s *state.Stack) bool {
-	return s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Stalled && !stalledByOutage(s)
 }
 
 // rolloutResult returns turnNow if a service reached the release's spec, and turnNever if it failed
@@ -94,9 +90,4 @@ func (s *stackRun) dependsOn(name, other string) bool {
 	})
 }
 
-// isFailureHook reports whether a service is the onFailure hook, whose result does not affect the
-// outcome.
-func (s *stackRun) isFailureHook(name string) bool {
-	h := s.release.Stack.Hooks
-	return h != nil && name == h.OnFailure
-}
+func (s *stackRun) isFailureHook(name string) bool { return deployment.IsFailureHook(&s.release, name) }

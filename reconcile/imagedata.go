@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -54,7 +55,7 @@ func findMovedImageData(v *state.View, stack *state.Stack, key string, svc *stat
 	if v.ServiceSpec(svc.Target).Job() { // no old task keeps serving from that data
 		return rollout.Task{}, ""
 	}
-	tasks := tasksOf(v, key)
+	tasks := deployment.TasksOf(v, key)
 	for _, next := range tasks {
 		if next.Spec != svc.Target || next.Desired != state.DesiredReady || next.Report.Phase != state.PhaseCreated {
 			continue

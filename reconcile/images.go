@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -232,12 +233,12 @@ func refresh(v *state.View, stack string, refs []ImageRef, now time.Time, delay 
 		if len(tags) > 0 && !delay && !v.Specs.Ref(e.Value.Target).Value.Service.Job() {
 			restarted = append(restarted, tags...)
 			e.Value.Restart++
-			beginRollout(&e.Value, now)
+			deployment.BeginRollout(&e.Value, now)
 		}
 		items = append(items, append(item, state.Put(key, e.Version, e.Value)))
 	}
 	if len(items) > 0 {
-		items[0] = append(items[0], recordMovedTags(v, stack, restarted, now)...)
+		items[0] = append(items[0], deployment.RecordMovedTags(v, stack, restarted, now)...)
 	}
 	if delay && len(changed) > 0 {
 		changed = append(changed, snapshotAwaited.Message)

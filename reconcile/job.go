@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -45,27 +46,10 @@ func (s *serviceRun) prepareJob(svc *state.Service) {
 	}
 	if svc.Asked != nil {
 		s.run.Request = svc.Asked.Request
-		if IsSpared(s.v, svc) {
+		if deployment.IsSpared(s.v, svc) {
 			svc.Instead = ""
 		}
 	}
-}
-
-// IsSpared reports whether a job was rolled back from a version without replicas, such as an install hook after an
-// upgrade. No task can stand in for its earlier run, so it has none.
-func IsSpared(v *state.View, svc *state.Service) bool {
-	if svc.Instead == "" {
-		return false
-	}
-	from := v.Specs.Ref(svc.Instead)
-	return from != nil && from.Value.Service.Mode == manifest.ReplicatedJob && from.Value.Service.Replicas == 0
-}
-
-func wantedReplicas(v *state.View, svc *state.Service, spec *manifest.Service) int {
-	if IsSpared(v, svc) {
-		return 0
-	}
-	return svc.Replicas(spec)
 }
 
 // completedBefore reports whether a pinned stack returns to a job spec that has already completed.
@@ -74,7 +58,7 @@ func wantedReplicas(v *state.View, svc *state.Service, spec *manifest.Service) i
 func (s *serviceRun) completedBefore(svc state.Service, want string) bool {
 	was, _ := s.spec(svc.Target)
 	next, _ := s.spec(want)
-	if s.entry.Value.Pinned == nil || !isOneTimeJob(next) || !isOneTimeJob(was) {
+	if s.entry.Value.Pinned == nil || !deployment.IsOneTimeJob(next) || !deployment.IsOneTimeJob(was) {
 		return false
 	}
 	for _, t := range s.v.TasksOf(s.key) {
@@ -121,7 +105,7 @@ func (s *stackRun) cancelReason(svc *state.Service, t state.Task) state.Reason {
 	case svc.Instead == "" || t.Spec != svc.Instead || t.End.ID != "":
 	case svc.Reason.ID == rollout.ReasonAborted, svc.Bad != "" && isUnstarted:
 		return svc.Reason
-	case pinned != nil && svc.Bad == "" && (isUnstarted || !WentBack(s.entry.Value)):
+	case pinned != nil && svc.Bad == "" && (isUnstarted || !deployment.WentBack(s.entry.Value)):
 		return *pinned
 	}
 	return state.Reason{}
@@ -292,10 +276,6 @@ func runOneJob(
 		}
 	}
 	return state.Item{state.Put(key, e.Version, next)}, key + " is starting", nil
-}
-
-func isOneTimeJob(spec *manifest.Service) bool {
-	return spec != nil && spec.Job() && spec.Schedule == nil
 }
 
 // checkJobDeadline returns a reason if a task has exceeded the job's deadline, counted from when it

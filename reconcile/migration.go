@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -165,7 +166,7 @@ func hasAnyNewImage(v *state.View, t state.Task, stable string) bool {
 
 // warnOfChangedData returns the end of a rollback's message if the failed version has run with access to data.
 func warnOfChangedData(v *state.View, key string, svc *state.Service) string {
-	for _, t := range tasksOf(v, key) {
+	for _, t := range deployment.TasksOf(v, key) {
 		if t.Spec == svc.Target && hasStarted(&t) {
 			if what := dataAtRisk(v, t.Task, svc.Stable); what != "" {
 				return "; the new version ran and may have changed " + what
@@ -181,7 +182,7 @@ func mustNotDowngrade(v *state.View, key string, svc *state.Service, target *man
 		return false
 	}
 	return svc.Reason.ID == rollout.ReasonMigrating || mayHaveMigrated(v, key, svc) ||
-		migratingData(v, svc, []rollout.Slot{{Tasks: tasksOf(v, key)}}) != ""
+		migratingData(v, svc, []rollout.Slot{{Tasks: deployment.TasksOf(v, key)}}) != ""
 }
 
 // explainPause adds the context and the next command to the reason of a paused rollout.

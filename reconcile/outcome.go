@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -27,7 +28,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: plan.OfService(name, why)}}
 		}
 	}
-	denied, wasStalled := s.policyDenial().ID != "", s.next.Outcome.Kind == state.Stalled
+	denied, wasStalled := deployment.PolicyDenial(&s.next).ID != "", s.next.Outcome.Kind == state.Stalled
 	isHeldBack := false // a service does not start because of a failure
 	for _, name := range s.names {
 		svc, want := s.plannedService(name), s.release.Services[name]
@@ -121,17 +122,17 @@ func (s *stackRun) updateOutcome() {
 	services := s.collectResults()
 	if services.pending {
 		if s.hasResumed() {
-			transition(o, result{}, s.now.Log)
+			deployment.Transition(o, deployment.Result{}, s.now.Log)
 		}
 		return
 	}
 	r := s.resultOf(services)
 	switch {
-	case r.kind == "":
-	case r.kind != o.Kind || isUnfinishedRollback(*o):
+	case r.Kind == "":
+	case r.Kind != o.Kind || deployment.IsUnfinishedRollback(*o):
 		s.finish(r)
-	case isReasonOutdated(o.Reason, r.why, services) && r.why.Message != "":
-		transition(o, r, s.now.Log)
+	case isReasonOutdated(o.Reason, r.Why, services) && r.Why.Message != "":
+		deployment.Transition(o, r, s.now.Log)
 	}
 }
 
@@ -161,7 +162,7 @@ func isReasonOutdated(stored, current state.Reason, services serviceResults) boo
 }
 
 // resultOf returns the state of a deployment whose rollouts have ended. It is zero if the outcome stays as it is.
-func (s *stackRun) resultOf(r serviceResults) result {
+func (s *stackRun) resultOf(r serviceResults) deployment.Result {
 	kind := s.next.Outcome.Kind
 	isOpen := kind == "" || kind == state.Stalled // a later outage changes the health, not the result
 	// A rollback cannot be expected to repair what did not work before.
@@ -172,42 +173,42 @@ func (s *stackRun) resultOf(r serviceResults) result {
 		why.ID = cmp.Or(why.ID, rollout.ReasonPaused)
 		why.Message = cmp.Or(why.Message, "a rollout is paused and has not recovered")
 		if isOutage := r.stalled.Step == state.StepDone || rollout.Awaits(why); isOutage && !isOpen {
-			return result{}
+			return deployment.Result{}
 		}
-		return result{kind: state.Stalled, why: why}
+		return deployment.Result{Kind: state.Stalled, Why: why}
 	case r.denied:
-		return result{kind: state.Stalled, why: s.policyDenial()}
+		return deployment.Result{Kind: state.Stalled, Why: deployment.PolicyDenial(&s.next)}
 	case needsAnswers && s.answers.failure.ID != "":
-		return result{kind: state.Stalled, why: s.explainUnanswered(r.rolledBack)}
+		return deployment.Result{Kind: state.Stalled, Why: s.explainUnanswered(r.rolledBack)}
 	case needsAnswers && s.answers.isPending:
-		return result{}
+		return deployment.Result{}
 	case r.rolledBack != nil:
 		return s.rollbackResult(r.rolledBack)
 	}
-	return result{kind: state.Deployed}
+	return deployment.Result{Kind: state.Deployed}
 }
 
-func (s *stackRun) rollbackResult(svc *state.Service) result {
-	r := result{kind: state.RolledBack, why: svc.Reason, to: svc.Revision}
+func (s *stackRun) rollbackResult(svc *state.Service) deployment.Result {
+	r := deployment.Result{Kind: state.RolledBack, Why: svc.Reason, To: svc.Revision}
 	stable := s.next.Stable
 	if stable == nil {
 		return r
 	}
-	r.why.Message += NotUndone(s.v, s.name, s.next.Applied.Release, stable.Release)
+	r.Why.Message += deployment.NotUndone(s.v, s.name, s.next.Applied.Release, stable.Release)
 	release, _ := s.v.Releases.Get(stable.Release)
 	if slices.ContainsFunc(s.names, func(name string) bool { return release.Value.Services[name] == svc.Target }) {
-		r.to = stable.Revision // the service's own revision is that of its last change
+		r.To = stable.Revision // the service's own revision is that of its last change
 	}
 	return r
 }
 
 // finish stores the result of the applied revision and emits its event.
-func (s *stackRun) finish(r result) {
-	transition(&s.next.Outcome, r, s.now.Log)
+func (s *stackRun) finish(r deployment.Result) {
+	deployment.Transition(&s.next.Outcome, r, s.now.Log)
 	ended := s.next.Outcome
-	if r.kind == state.Deployed {
+	if r.Kind == state.Deployed {
 		s.next.Stable = s.next.Applied
-		if endRollback(&s.next, state.RolledBack, s.now.Log) {
+		if deployment.EndRollback(&s.next, state.RolledBack, s.now.Log) {
 			ended = s.next.History[0]
 		}
 	}
@@ -221,15 +222,4 @@ func (s *stackRun) finish(r result) {
 		Revision: ended.Revision,
 		Reason:   plan.PassOn(cmp.Or(why.ID, ReasonRolledBack), string(ended.Kind)+": ", why),
 	})
-}
-
-// stalledByOutage reports whether a Deployed release stalled later for lack of a node. Logs written
-// by older versions record outages this way.
-func stalledByOutage(s *state.Stack) bool {
-	return isStableStalled(s) && (rollout.Awaits(s.Outcome.Reason) || plan.IsUnschedulable(s.Outcome.Reason))
-}
-
-// isStableStalled reports whether the stack is stalled on the release that was last Deployed.
-func isStableStalled(s *state.Stack) bool {
-	return s.Outcome.Kind == state.Stalled && s.Applied != nil && s.Stable != nil && *s.Applied == *s.Stable
 }

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -154,29 +153,6 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 		svc.Reason.ID = rollout.ReasonAway // resumes when there is room or the node returns
 	}
 	return true
-}
-
-// Move returns the changes that restart unchanged services whose data has a new location in the
-// release. Otherwise tasks would switch locations one by one, whenever they happened to restart.
-func Move(v *state.View, stack *state.Stack, to state.Release, now time.Time) state.Item {
-	if stack.Applied == nil {
-		return nil
-	}
-	var item state.Item
-	for _, name := range to.Names() {
-		e, ok := v.Services.Get(state.ServiceKey(stack.Name, name))
-		spec, known := v.Specs.Get(to.Services[name])
-		specChanged := !ok || !known || e.Value.Target != to.Services[name]
-		if specChanged || spec.Value.Service.Job() ||
-			data.Relocated(&v.ReleaseOf(stack, name, e.Value.Target).Stack, &to.Stack, &spec.Value.Service) == "" {
-			continue
-		}
-		next := e.Value
-		next.Restart++
-		next.Step, next.Started, next.Failed = state.StepUpdating, now, nil
-		item = append(item, state.Put(state.ServiceKey(stack.Name, name), e.Version, next))
-	}
-	return item
 }
 
 // placePreferringCurrent places a replacement on the node of the task it replaces, if it fits there.

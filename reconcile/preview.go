@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -67,7 +68,7 @@ func Preview(v *state.View, in Intake, now Now) (Plan, error) {
 func Back(v *state.View, stack string, to state.Applied, now Now) ([]Step, error) {
 	fork := state.Fork(v)
 	e, _ := v.Stacks.Get(stack)
-	Follow(&e.Value, to, now.Log)
+	deployment.Follow(&e.Value, to, now.Log)
 	if err := plan.ApplyToFork(fork, now, state.Item{state.Set(stack, e.Value)}); err != nil {
 		return nil, err
 	}
@@ -158,7 +159,7 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 		}
 		effect, fields := manifest.Compare(&was.Value.Service, &spec.Value.Service)
 		step.Fields = fields
-		svc.Value.Scale = initialScale(svc.Value, &was.Value.Service, &spec.Value.Service)
+		svc.Value.Scale = deployment.InitialScale(svc.Value, &was.Value.Service, &spec.Value.Service)
 		switch dep, freed := follows[name], countReleasedByPartition(before, svc.Value, &spec.Value.Service, s.Stack); {
 		case dep != "" && effect != manifest.Replace:
 			step.Action, step.Reason = ActReplace, plan.Reasonf(rollout.ReasonRestart,

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -86,7 +87,7 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 	immovable := target.Exclusive || target.Job() || target.IsGlobal()
 	unsettled := svc.Step != state.StepDone || svc.Bad != "" || svc.Reason.ID != ""
 	if !target.Placement.Rebalance || immovable || unsettled || s.dry != nil ||
-		s.policyDenial().ID != "" {
+		deployment.PolicyDenial(&s.next).ID != "" {
 		return nil
 	}
 	first := s.startsFirst(target)

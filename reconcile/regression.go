@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -38,9 +39,9 @@ func regressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 		if spec == nil || spec.Value.Service.IgnoresAnswers || !fault.Deployment.Equal(s.Outcome.Started) {
 			continue
 		}
-		last, _ := latestDeployment(s)
+		last, _ := deployment.Latest(s)
 		why := plan.Reasonf(ReasonErrorsRose, "route %s worked before %s, and failed %d of %d requests after it",
-			fault.URL, last.Change(), fault.Failed, fault.Requests).Advise("%s", adviseOnErrors(s))
+			fault.URL, last.Change(), fault.Failed, fault.Requests).Advise("%s", deployment.AdviseOnErrors(s))
 		why.Cause = causeOfFault(fault)
 		return why
 	}
@@ -73,15 +74,6 @@ func describeFault(fault state.RouteFault) state.Reason {
 
 func causeOfFault(fault state.RouteFault) state.Cause {
 	return state.Cause{Service: fault.Service, Summary: fmt.Sprintf("%d of %d requests failed", fault.Failed, fault.Requests)}
-}
-
-// adviseOnErrors returns the next step for a deployment that keeps running although a route fails.
-func adviseOnErrors(s *state.Stack) string {
-	advice := state.TraitsOf(ReasonRouteErrors).Next(s.Name) + ", and " + correctionOf(s.Name, s.Outcome.Trigger)
-	if len(s.History) > 0 && s.Outcome.Trigger.Kind == "" && !WentBack(*s) {
-		advice += " or run `gitopsctl rollback " + s.Name + "`"
-	}
-	return advice
 }
 
 // failingSince returns the log time of the first errors of a stack's failing routes.

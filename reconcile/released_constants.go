@@ -40,3 +40,5 @@ const ReasonDisplaced = plan.ReasonDisplaced
 const ReasonRebalanced = plan.ReasonRebalanced
 const ReasonStopped = plan.ReasonStopped
 const ReasonJobFailed = plan.ReasonJobFailed
+
+const ReasonRouteErrors = plan.ReasonRouteErrors

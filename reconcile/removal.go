@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -158,7 +159,7 @@ func (a *acceptance) markRetained(s *state.Stack, successors []string) Step {
 // markRemoved starts the removal of a stack, unless policy, a suspension or a gate delays it.
 func (a *acceptance) markRemoved(s *state.Stack) Step {
 	rev := a.in.Bundle.Revision
-	if WentBack(*s) {
+	if deployment.WentBack(*s) {
 		s.Pinned = nil
 	}
 	if review := a.in.Reviews[s.Name]; review.Deny {

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -24,6 +25,6 @@ func ResetRollouts(v *state.View, stack string, now time.Time) (item state.Item)
 	}
 	next := e.Value
 	next.Stable, next.History = nil, nil
-	Follow(&next, *next.Applied, now)
+	deployment.Follow(&next, *next.Applied, now)
 	return append(item, state.Put(state.RetiredKey, retired.Version, retired.Value), state.Put(stack, e.Version, next))
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -22,39 +23,21 @@ func Abort(v *state.View, stack, service string, why state.Reason, now time.Time
 	st, _ := v.Stacks.Get(stack)
 	e, _ := v.Services.Get(key)
 	target, known := v.Specs.Get(e.Value.Target)
-	if !known || e.Value.Bad != "" || st.Value.Applied == nil || !canRollBack(NewIndex(v), st.Value, e.Value) {
+	if !known || e.Value.Bad != "" || st.Value.Applied == nil || !deployment.CanRollBack(v, &st.Value, &e.Value) {
 		return nil
 	}
 	if e.Value.Step != state.StepPaused {
 		e.Value.Reason = why
 	}
-	recordRollbackCause(v, &e.Value)
+	deployment.RecordRollbackCause(v, &e.Value)
 	e.Value.Reason = why
-	rollout.GoBack(&e.Value, &target.Value.Service, tasksOf(v, key), now)
+	rollout.GoBack(&e.Value, &target.Value.Service, deployment.TasksOf(v, key), now)
 	item := state.Item{state.Put(key, e.Version, e.Value)}
 	if rel, _ := v.Releases.Get(st.Value.Applied.Release); rel.Value.Stack.RollbackStack && st.Value.Back == nil {
-		st.Value.Back = stackRollbackReason(service, why)
+		st.Value.Back = deployment.StackRollbackReason(service, why)
 		item = append(item, state.Put(stack, st.Version, st.Value))
 	}
 	return item
-}
-
-// tasksOf returns a service's tasks on reachable nodes, with their reports.
-func tasksOf(v *state.View, key string) []rollout.Task {
-	var out []rollout.Task
-	for _, e := range v.TasksOf(key) {
-		if n := v.Nodes.Ref(e.Value.Node); n != nil && n.Value.Gone == nil {
-			r, _ := v.Reports.Get(e.Value.ID)
-			out = append(out, rollout.Task{Task: e.Value, Version: e.Version, Report: r.Value, Since: r.At})
-		}
-	}
-	return out
-}
-
-// stackRollbackReason attributes a stack's rollback to the service that failed.
-func stackRollbackReason(service string, why state.Reason) *state.Reason {
-	why.Cause.Code = state.CauseStackRollback
-	return new(plan.OfService(service, why).Restate("%s: %s", service, why.Message))
 }
 
 // rollbackReason recovers the cause of a rollback after a placement problem has overwritten it.
@@ -73,12 +56,7 @@ func (s *serviceRun) rollbackReason(svc state.Service) state.Reason {
 }
 
 func (s *stackRun) canRollBack(svc state.Service) bool {
-	return canRollBack(s.index(), s.entry.Value, svc)
-}
-
-// canRollBack reports whether a service has a different stable spec that policy still allows.
-func canRollBack(ix *Index, stack state.Stack, svc state.Service) bool {
-	return svc.Stable != "" && svc.Stable != svc.Target && stack.Banned == nil && ix.spec(svc.Stable) != nil
+	return deployment.CanRollBack(s.v, &s.entry.Value, &svc)
 }
 
 // wouldStableFit reports whether a rollback would help an unplaced slot: the stable spec does not
@@ -145,8 +123,8 @@ func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
 func (s *serviceRun) requestStackRollback(svc *state.Service, target *manifest.Service) {
 	alone := target.Job() || svc.Stable == "" && target.Update.FailureAction != manifest.ActionPause
 	stackCanRollBack := s.release.Stack.RollbackStack && s.next.Back == nil && s.next.Stable != nil
-	if alone && !s.isFailureHook(s.service) && hasFailed(svc) && stackCanRollBack {
-		s.next.Back = stackRollbackReason(s.service, svc.Reason)
+	if alone && !s.isFailureHook(s.service) && deployment.HasFailed(svc) && stackCanRollBack {
+		s.next.Back = deployment.StackRollbackReason(s.service, svc.Reason)
 		s.plan.WakeAt(s.name, s.now.Log)
 	}
 }
@@ -174,7 +152,7 @@ func (s *stackRun) rollbackTrigger(spec string) string {
 			}
 		}
 		want := s.release.Services[name]
-		failed := svc.Target == want && hasFailed(svc)
+		failed := svc.Target == want && deployment.HasFailed(svc)
 		if !svc.Along && (svc.Bad == want || failed) {
 			return name
 		}
@@ -190,54 +168,13 @@ func (s *serviceRun) rollback(svc *state.Service) {
 	}
 	why := svc.Reason
 	if s.release.Stack.RollbackStack && s.next.Back == nil {
-		s.next.Back = stackRollbackReason(s.service, why)
+		s.next.Back = deployment.StackRollbackReason(s.service, why)
 	}
 	from, _ := s.spec(svc.Target)
-	recordRollbackCause(s.v, svc)
-	rollout.GoBack(svc, from, tasksOf(s.v, s.key), s.now.Log)
+	deployment.RecordRollbackCause(s.v, svc)
+	rollout.GoBack(svc, from, deployment.TasksOf(s.v, s.key), s.now.Log)
 	s.addStep(Step{Action: ActRollback, Cause: CauseRevision, Service: s.service, Revision: svc.Revision, Reason: why})
 	s.plan.WakeAt(s.name, s.now.Log)
-}
-
-// NotUndone returns a message suffix that names the jobs whose effects a rollback leaves in place,
-// or "" if none ran.
-func NotUndone(v *state.View, stack, from, to string) string {
-	if isRollingBackData(v, stack) {
-		return ""
-	}
-	was, _ := v.Releases.Get(from)
-	next, _ := v.Releases.Get(to)
-	var did []string
-	for _, name := range was.Value.Names() {
-		if h := was.Value.Stack.Hooks; h != nil && name == h.OnFailure { // it only reacted to the failure
-			continue
-		}
-		hash := was.Value.Services[name]
-		spec, ok := v.Specs.Get(hash)
-		if !ok || !isOneTimeJob(&spec.Value.Service) || next.Value.Services[name] == hash {
-			continue
-		}
-		for id, t := range v.TasksOf(state.ServiceKey(stack, name)) {
-			r, _ := v.Reports.Get(id)
-			isWithdrawn := t.Value.End.ID != "" && t.Value.Done.IsZero() && r.Value.Phase == state.PhaseFailed &&
-				r.Value.StartedUnix == 0 && r.Value.Ended.ID == ""
-			if t.Value.Spec == hash && r.Value.Attempt > 0 && t.Value.Desired != state.DesiredReady && !isWithdrawn {
-				did = append(did, name)
-				break
-			}
-		}
-	}
-	if len(did) == 0 {
-		return ""
-	}
-	return "; changes made by " + strings.Join(did, " and ") + " are not undone"
-}
-
-// recordRollbackCause keeps the service's current reason, which a failing rollback would overwrite.
-func recordRollbackCause(v *state.View, svc *state.Service) {
-	if v.Format >= state.DataSafetyFormat {
-		svc.BadReason = svc.Reason
-	}
 }
 
 // rollBackWithOthers rolls the service back if another service's failure requires it.
@@ -245,10 +182,7 @@ func (s *serviceRun) rollBackWithOthers(svc *state.Service) bool {
 	if !s.prepareJointRollback(svc) {
 		return false
 	}
-	svc.Along = !hasFailed(svc) // otherwise it failed itself
+	svc.Along = !deployment.HasFailed(svc) // otherwise it failed itself
 	s.rollback(svc)
 	return true
 }
-
-// hasFailed reports whether a rollout is paused because tasks failed.
-func hasFailed(svc *state.Service) bool { return svc.Step == state.StepPaused && len(svc.Failed) > 0 }

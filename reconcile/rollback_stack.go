@@ -2,13 +2,12 @@ package reconcile
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -74,7 +73,7 @@ func (s *stackRun) changeSince(stable *state.Release) change.Deployment {
 func (s *stackRun) findStrandedEntrance(d change.Deployment) *state.Reason {
 	for _, name := range s.names {
 		if svc := s.plannedService(name); svc.Bad != "" && d.StrandsEntrance(name, s.plannedService) {
-			return stackRollbackReason(name, cmp.Or(svc.BadReason, svc.Reason))
+			return deployment.StackRollbackReason(name, cmp.Or(svc.BadReason, svc.Reason))
 		}
 	}
 	return nil
@@ -86,7 +85,7 @@ func (s *stackRun) findFailedSuccessor(d change.Deployment) *state.Reason {
 	for _, name := range s.names {
 		svc := s.plannedService(name)
 		target, isKnown := s.spec(svc.Target)
-		if !isKnown || !hasFailed(svc) || s.isFailureHook(name) {
+		if !isKnown || !deployment.HasFailed(svc) || s.isFailureHook(name) {
 			continue
 		}
 		if target.Job() || target.Update.FailureAction == manifest.ActionPause {
@@ -97,7 +96,7 @@ func (s *stackRun) findFailedSuccessor(d change.Deployment) *state.Reason {
 		isSuccessor := svc.Stable == "" && d.HasTakenOver(target)
 		mayHaveMigrated := target.Update.FailureAction == "" && hasMigratedPredecessor(d, target)
 		if (isRelocated || isSuccessor) && !mayHaveMigrated {
-			return stackRollbackReason(name, svc.Reason)
+			return deployment.StackRollbackReason(name, svc.Reason)
 		}
 	}
 	return nil
@@ -105,7 +104,7 @@ func (s *stackRun) findFailedSuccessor(d change.Deployment) *state.Reason {
 
 // findAnnouncedRollback continues a rollback that has waited for the failure hook.
 func (s *stackRun) findAnnouncedRollback(change.Deployment) *state.Reason {
-	if !isUnfinishedRollback(s.next.Outcome) {
+	if !deployment.IsUnfinishedRollback(s.next.Outcome) {
 		return nil
 	}
 	return new(s.next.Outcome.Reason)
@@ -118,7 +117,7 @@ func (s *stackRun) findSplitChange(d change.Deployment) *state.Reason {
 		return nil
 	}
 	first := s.collectResults().rolledBack
-	if first == nil || len(stillNew(s.v, &s.next)) == 0 {
+	if first == nil || len(deployment.StillNew(s.v, &s.next)) == 0 {
 		return nil
 	}
 	return &first.Reason
@@ -157,7 +156,7 @@ func (s *stackRun) splitsServices(d change.Deployment) bool {
 		before := s.plannedService(server).Baseline
 		return before != nil && change.MovedContainerPort(before.Open, changesOf(server), changesOf(caller)) != ""
 	}
-	return slices.ContainsFunc(stillNew(s.v, &s.next), func(kept string) bool {
+	return slices.ContainsFunc(deployment.StillNew(s.v, &s.next), func(kept string) bool {
 		return slices.ContainsFunc(failed, func(back string) bool { return movesFor(kept, back) || movesFor(back, kept) })
 	})
 }
@@ -176,7 +175,7 @@ func (s *stackRun) rollbackObstacle(d change.Deployment) string {
 		isUpdated := spec != nil && old != nil && svc.Target != oldHash
 		switch {
 		case !isUpdated || spec.Job():
-		case isScaledToZero(svc, spec) && !isScaledToZero(svc, old):
+		case deployment.IsScaledToZero(svc, spec) && !deployment.IsScaledToZero(svc, old):
 			return name + " was scaled to zero"
 		case spec.Update.FailureAction == "":
 			if what := migratedSince(s.v, state.ServiceKey(s.name, name), oldHash); what != "" {
@@ -198,7 +197,7 @@ func canTakeBack(d change.Deployment, old data.User) bool {
 // returnTo applies the stable release again, until the next change.
 func (s *stackRun) returnTo(stable *state.Release, why state.Reason) {
 	to := s.next.Stable
-	restarts := Move(s.v, &s.next, *stable, s.now.Log)
+	restarts := deployment.RestartRelocated(s.v, &s.next, *stable, s.now.Log)
 	isAlreadyWritten := func(c state.Change) bool {
 		planned := s.plannedService(strings.TrimPrefix(c.Key, s.name+"/"))
 		return !s.v.Services.Ref(c.Key).Value.Equal(state.ForFormat(planned, s.v.Format))
@@ -207,91 +206,18 @@ func (s *stackRun) returnTo(stable *state.Release, why state.Reason) {
 		return
 	}
 	o := &s.next.Outcome
-	if !isUnfinishedRollback(*o) {
-		why.Message += NotUndone(s.v, s.name, s.next.Applied.Release, to.Release)
-		transition(o, result{kind: state.RolledBack, why: why, to: to.Revision, isUnfinished: true}, s.now.Log)
+	if !deployment.IsUnfinishedRollback(*o) {
+		why.Message += deployment.NotUndone(s.v, s.name, s.next.Applied.Release, to.Release)
+		deployment.Transition(o, deployment.Result{Kind: state.RolledBack, Why: why, To: to.Revision, IsUnfinished: true}, s.now.Log)
 		s.addStep(Step{Action: ActRollback, Cause: CauseRevision, Revision: to.Revision, Reason: why})
 	}
 	hooks := s.release.Stack.Hooks
-	mayRunHook := hooks != nil && hooks.OnFailure != "" && s.policyDenial().ID == ""
+	mayRunHook := hooks != nil && hooks.OnFailure != "" && deployment.PolicyDenial(&s.next).ID == ""
 	if mayRunHook && s.rolloutResult(hooks.OnFailure) == turnWaits { // the failed release's hook runs first
 		return
 	}
-	pinned := describeRollback(ReasonRolledBack, s.name, *o)
+	pinned := deployment.DescribeRollback(ReasonRolledBack, s.name, *o)
 	s.relocations = restarts
-	beginDeployment(&s.next, *to, state.Trigger{}, s.now.Log)
+	deployment.Begin(&s.next, *to, state.Trigger{}, s.now.Log)
 	s.next.Pinned = &pinned
-}
-
-// isUnrestored reports whether the stack was reverted, and its stable release has not served since.
-func isUnrestored(s *state.Stack) bool {
-	return WentBack(*s) && len(s.History) > 0 && isUnfinishedRollback(s.History[0])
-}
-
-// isReturning reports whether the stack is on its way back to the stable release. A new change waits for that.
-func isReturning(s *state.Stack) bool { return isUnrestored(s) && s.Outcome.Kind == "" }
-
-// awaitsFailureHook reports whether the stack starts its way back once its failure hook has run. A new change waits
-// for both.
-func awaitsFailureHook(s *state.Stack) bool { return isUnfinishedRollback(s.Outcome) && !s.Removing }
-
-// hasChangedSinceRevert reports whether a reverted stack has accepted a release other than the one that failed.
-func hasChangedSinceRevert(s *state.Stack) bool {
-	isAccepted := s.Wanted.Decision == state.DecisionAccepted
-	return WentBack(*s) && isAccepted && hasRevertEntry(s) && s.Wanted.Release != s.History[0].Release
-}
-
-// hasRevertEntry reports whether the history starts with the deployment that was reverted. Releases up to 0.4.0 wrote
-// no entry if only a value had changed.
-func hasRevertEntry(s *state.Stack) bool {
-	if len(s.History) == 0 || s.History[0].Kind != state.RolledBack {
-		return false
-	}
-	return s.History[0].Ended.IsZero() || s.Pinned != nil && s.Pinned.Cause == s.History[0].Reason.Cause
-}
-
-// stillNew returns the services that run a spec of the applied release which the stable one lacks. Jobs are left out.
-func stillNew(v *state.View, s *state.Stack) (names []string) {
-	if s.Stable == nil {
-		return nil
-	}
-	applied, _ := v.Releases.Get(s.Applied.Release)
-	stable, _ := v.Releases.Get(s.Stable.Release)
-	for _, name := range applied.Value.Names() {
-		hash := applied.Value.Services[name]
-		svc, _ := v.Services.Get(state.ServiceKey(s.Name, name))
-		spec, _ := v.Specs.Get(hash)
-		if svc.Value.Target == hash && hash != stable.Value.Services[name] && !spec.Value.Service.Job() {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-// describeRollback describes a RolledBack outcome.
-func describeRollback(id, stack string, o state.Outcome) state.Reason {
-	prefix := fmt.Sprintf("%s was rolled back to %s: ", o.Revision, o.To)
-	if o.Trigger.Kind != "" {
-		prefix = fmt.Sprintf("%s was rolled back: ", o.Trigger)
-	}
-	return plan.PassOn(id, prefix, o.Reason).Advise("%s", NextStep(stack, o))
-}
-
-// NextStep returns the advice for a deployment that was rolled back. It depends on what changed, and on what is to
-// blame for the failure.
-func NextStep(stack string, o state.Outcome) string {
-	retry := "run `gitopsctl retry " + stack + "`"
-	traits := state.TraitsOf(o.Reason.ID)
-	switch {
-	case o.Trigger.IsValue():
-		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
-	case o.Reason.ID == ReasonRouteErrors:
-		return traits.Next(stack) + ", and push a fix; if the commit is right, " + retry +
-			"; if the errors are intended, set `x-gitops: {rollout: {checkAnswers: false}}`"
-	case traits.Fault == state.FaultUnknown:
-		return "push a fix, or " + retry + " if the commit is right"
-	case traits.Fault == state.FaultOutside, traits.Fault == state.FaultCluster:
-		return "push a fix, or remove the cause and " + retry
-	}
-	return "push a fix to try again"
 }

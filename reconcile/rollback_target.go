@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -32,8 +33,8 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 // stack in one item with the returned changes.
 func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message string, now time.Time) state.Item {
 	rel, _ := v.Releases.Get(to.Release)
-	item := Move(v, stack, rel.Value, now)
-	Follow(stack, to, now)
+	item := deployment.RestartRelocated(v, stack, rel.Value, now)
+	deployment.Follow(stack, to, now)
 	stack.Pinned = &state.Reason{ID: ReasonPinned, Message: message}
 	return item
 }

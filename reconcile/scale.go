@@ -125,13 +125,3 @@ func (s *serviceRun) isScaledBackUp(target *manifest.Service, slot int) bool {
 	}
 	return true
 }
-
-// initialScale returns the scaling state for a new spec. A service that has never been scaled
-// starts from its current replica count.
-func initialScale(svc state.Service, was, next *manifest.Service) *state.Scale {
-	sameStart := was.Autoscale != nil && was.Replicas == next.Replicas
-	if svc.Scale != nil || next.Autoscale == nil || was.IsGlobal() || sameStart {
-		return svc.Scale
-	}
-	return &state.Scale{Count: was.Replicas}
-}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -105,7 +106,7 @@ func (s *serviceRun) decideService() {
 // selectTarget points the service at the wanted spec if its rollout may start. It returns false if
 // the service does not run yet and may not start.
 func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) bool {
-	held := s.policyDenial().ID != "" || (s.turnOf(s.service) != turnNow && !s.skipsHooks())
+	held := deployment.PolicyDenial(&s.next).ID != "" || (s.turnOf(s.service) != turnNow && !s.skipsHooks())
 	returning := svc.Removing || (known && change.WasHandedOver(svc))
 	if svc.Along && s.rollbackTrigger(want) == "" {
 		rollout.Retry(svc)
@@ -118,7 +119,7 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 	case held && svc.Target != want: // keep healing the current spec
 	case !known:
 		*svc = state.Service{Target: want, Revision: revision, Gen: s.retired, Baseline: s.inheritedBaseline(want)}
-		beginRollout(svc, s.now.Log)
+		deployment.BeginRollout(svc, s.now.Log)
 	case returning:
 		*svc = state.Service{
 			Target:   want,
@@ -127,7 +128,7 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 			Gen:      svc.Gen,
 			Ticks:    suspendedTicks(svc.Ticks),
 		}
-		beginRollout(svc, s.now.Log)
+		deployment.BeginRollout(svc, s.now.Log)
 	case svc.Target != want && svc.Bad != want:
 		if why := s.checkUpdate(svc, want); why.ID != "" {
 			s.blockUpdate(why)
@@ -138,7 +139,7 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		rollout.Retry(svc)
 		svc.Revision = revision
 		if svc.Step != state.StepDone {
-			beginRollout(svc, s.now.Log)
+			deployment.BeginRollout(svc, s.now.Log)
 		}
 	}
 	return true
@@ -159,8 +160,8 @@ func (s *serviceRun) blockUpdate(why state.Reason) {
 func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 	old, next := s.index().spec(svc.Target), s.index().spec(want)
 	if old != nil && next != nil {
-		svc.Scale = initialScale(*svc, old, next)
-		s.answers.isPruning = s.answers.isPruning || isScaledToZero(svc, next) && !isScaledToZero(svc, old)
+		svc.Scale = deployment.InitialScale(*svc, old, next)
+		s.answers.isPruning = s.answers.isPruning || deployment.IsScaledToZero(svc, next) && !deployment.IsScaledToZero(svc, old)
 	}
 	if svc.Step == state.StepDone { // an unfinished rollout shows nothing about what should work
 		svc.Baseline = s.currentBaseline(s.key)
@@ -168,15 +169,15 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 	last, alreadyRan := cmp.Or(svc.Instead, svc.Target), s.completedBefore(*svc, want)
 	svc.Target, svc.Revision, svc.Instead = want, s.next.Applied.Revision, ""
 	rollout.Retry(svc)
-	beginRollout(svc, s.now.Log)
+	deployment.BeginRollout(svc, s.now.Log)
 	svc.Stage, svc.StageAt, svc.Metrics, svc.Asked, svc.Halted = 0, time.Time{}, nil, nil, nil
-	if isOneTimeJob(next) && !alreadyRan {
+	if deployment.IsOneTimeJob(next) && !alreadyRan {
 		if _, failed := s.lastRun(s.key, last); failed {
 			svc.Restart++ // even an in-place change retries a failed job
 		}
 	}
 	// The stack returns to a version that has served. That needs no canary, and must not fall back to the failed one.
-	if WentBack(s.next) && next != nil && !next.Job() {
+	if deployment.WentBack(s.next) && next != nil && !next.Job() {
 		svc.Stable, svc.StableRevision, svc.Aside = want, svc.Revision, nil
 	}
 	if alreadyRan && last != want {
@@ -197,7 +198,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	withSuccessors, inPlace := s.gatherSlots(*svc, target)
 	slots := rollout.HideSuccessors(withSuccessors)
 	if svc.Step == state.StepDone && hasSkippedSlot(slots) {
-		beginRollout(svc, s.now.Log)
+		deployment.BeginRollout(svc, s.now.Log)
 	}
 	item = s.updateInPlace(svc, target, inPlace, append(item, s.cleanUpLostTasks()...))
 	migrated := !target.Job() && mayHaveMigrated(s.v, s.key, svc)
@@ -280,10 +281,10 @@ func (s *serviceRun) stepRollout(
 		Migrating:      func() string { return migratingData(s.v, svc, slots) },
 		Now:            s.now.Log,
 	}
-	in.Target.Replicas = wantedReplicas(s.v, svc, target)
+	in.Target.Replicas = deployment.WantedReplicas(s.v, svc, target)
 	in.SkipOverlappingSteps()
 	if s.dry != nil { // a dry run replaces everything at once
-		in.Target.Update.Parallelism, in.Target.Rollback.Parallelism, in.Hold = 0, 0, s.policyDenial()
+		in.Target.Update.Parallelism, in.Target.Rollback.Parallelism, in.Hold = 0, 0, deployment.PolicyDenial(&s.next)
 		in.Target.Canary, in.Target.BlueGreen, in.Dry = nil, nil, true
 		return rollout.Next(in)
 	}
@@ -315,11 +316,6 @@ func (s *serviceRun) changeTasks(
 		item = append(item, s.trimRunHistory()...)
 	}
 	return item
-}
-
-// beginRollout starts a new rollout of the service's target.
-func beginRollout(svc *state.Service, now time.Time) {
-	svc.Step, svc.Started, svc.Failed = state.StepUpdating, now, nil
 }
 
 func (s *serviceRun) reportRolloutEnd(svc state.Service) {

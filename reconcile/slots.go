@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -113,7 +114,7 @@ func (s *serviceRun) markDisplaced(t *rollout.Task, svc *state.Service, target *
 		servesUntilSwitch := isBlueGreenActive(*svc, target) && t.Spec == svc.Stable
 		replacesWhilePaused := svc.Step == state.StepPaused &&
 			(svc.Reason.ID == rollout.ReasonLeaving || servesUntilSwitch)
-		t.Displaced = isRollingOut(svc.Step) || replacesWhilePaused
+		t.Displaced = deployment.IsRollingOut(svc.Step) || replacesWhilePaused
 		t.Current = t.Current && !t.Displaced
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -155,7 +156,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	}
 	s := e.Value
 	src, _ := v.Sources.Get(s.Source)
-	latest, _ := latestDeployment(&s)
+	latest, _ := deployment.Latest(&s)
 	st := StackStatus{
 		Name:     name,
 		Source:   s.Source,
@@ -166,7 +167,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 		Down:     s.Down,
 	}
 	if latest.Kind == state.RolledBack {
-		st.StillNew = stillNew(v, &s)
+		st.StillNew = deployment.StillNew(v, &s)
 	}
 	var rel state.Release
 	if s.Applied != nil {
@@ -177,14 +178,14 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 		one := serviceStatus(v, s, svc, rel.Services[svc])
 		addHoldStatus(v, &one)
 		addUndoneStatus(v, &one)
-		if h := rel.Stack.Hooks; h != nil && svc == h.OnFailure && !hasRolloutFailed(&s) {
+		if deployment.IsFailureHook(&rel, svc) && !deployment.HasRolloutFailed(&s) {
 			one.Health, one.Step, one.Reason = Healthy, state.StepDone, state.Reason{} // the hook is not needed
 			one.Desired, one.Updated, one.Ready, one.Completed = 0, 0, 0, 0
 		}
 		one.Reason = plan.OfService(svc, one.Reason)
 		st.Services = append(st.Services, one)
 	}
-	st.Suspended = s.Suspended != nil || suspendedInGit(s.Wanted)
+	st.Suspended = s.Suspended != nil || deployment.SuspendedInGit(s.Wanted)
 	if st.Down.ID == "" {
 		st.Down = unlistedRouteFailure(v, &s, &rel)
 	}
@@ -199,7 +200,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	}
 	st.Sync, st.Reasons = syncOf(s, src.Value)
 	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || IsBuilding(&s))
-	st.Undecided = st.Sync == OutOfSync && mayFollow && !isUpToDate(s, s.Wanted) || hasChangedSinceRevert(&s)
+	st.Undecided = st.Sync == OutOfSync && mayFollow && !deployment.IsUpToDate(s, s.Wanted) || deployment.HasChangedSinceRevert(&s)
 	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
 		st.Reasons = append(slices.Clip(st.Reasons),
 			plan.Reasonf(ReasonPruned, "no longer in Git; kept because pruning is off"))
@@ -262,11 +263,6 @@ func unlistedServices(v *state.View, s state.Stack, rel state.Release) []Service
 	return out
 }
 
-func suspendedInGit(w state.Wanted) bool {
-	return w.Decision == state.DecisionAccepted &&
-		slices.ContainsFunc(w.Reasons, func(r state.Reason) bool { return r.ID == ReasonSuspended })
-}
-
 // Statuses returns the status of every stack, sorted by name.
 func Statuses(v *state.View) []StackStatus {
 	out := make([]StackStatus, 0, v.Stacks.Len())
@@ -318,8 +314,8 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 		return Failed, []state.Reason{*src.Trouble}
 	case s.Wanted.Decision == state.DecisionBlocked:
 		return Blocked, s.Wanted.Reasons
-	case isUnrestored(&s), isUnfinishedRollback(s.Outcome):
-		latest, _ := latestDeployment(&s)
+	case deployment.IsUnrestored(&s), deployment.IsUnfinishedRollback(s.Outcome):
+		latest, _ := deployment.Latest(&s)
 		return OutOfSync, []state.Reason{latest.Reason}
 	case s.Pinned != nil:
 		return OutOfSync, append([]state.Reason{*s.Pinned}, goes...)
@@ -340,7 +336,7 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 	case s.Outcome.Kind == "":
 		return OutOfSync, append(why, plan.Reasonf(ReasonProgress, "%s is being rolled out", s.Outcome.Change()))
 	case s.Outcome.Kind == state.RolledBack:
-		return OutOfSync, append(why, describeRollback(cmp.Or(s.Outcome.Reason.ID, ReasonRolledBack), s.Name, s.Outcome))
+		return OutOfSync, append(why, deployment.DescribeRollback(cmp.Or(s.Outcome.Reason.ID, ReasonRolledBack), s.Name, s.Outcome))
 	}
 	return OutOfSync, append(why, s.Outcome.Reason)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -252,7 +253,7 @@ func (s *serviceRun) assignTask(
 		}
 	}
 	if svc.Step == state.StepDone && svc.Reason.ID == rollout.ReasonAway { // the slot no longer waits for its node
-		beginRollout(svc, s.now.Log)
+		deployment.BeginRollout(svc, s.now.Log)
 	}
 	if plan.IsUnschedulable(svc.Reason) && svc.Bad == "" { // a rolled-back service keeps the cause
 		svc.Reason = state.Reason{}

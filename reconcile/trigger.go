@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -18,16 +19,9 @@ const ReasonValueFailed = "value.failed"
 // editBatch is how far apart edits of variables may be to count as one change.
 const editBatch = 10 * time.Second
 
-func newTrigger(kind state.TriggerKind, names []string) state.Trigger {
-	if len(names) == 0 {
-		return state.Trigger{}
-	}
-	return state.Trigger{Kind: kind, Names: strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", ")}
-}
-
 // triggerOf returns what, other than a commit, has given the stack this release.
 func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release string) state.Trigger {
-	last, _ := latestDeployment(old)
+	last, _ := deployment.Latest(old)
 	switch {
 	case release == old.Wanted.Release:
 		return old.Wanted.Trigger
@@ -48,7 +42,7 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		if !isReverted || len(changedSecrets(&before, spec)) == 0 {
 			return state.Trigger{}
 		}
-		for _, o := range Deployments(*old) { // the oldest one, because a rollback deploys that release again
+		for _, o := range deployment.All(*old) { // the oldest one, because a rollback deploys that release again
 			if o.Release == old.Stable.Release {
 				editedAfter = o.Started
 			}
@@ -65,20 +59,20 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 			secrets = append(secrets, use.secret)
 		}
 	}
-	trigger := newTrigger(state.TriggerValues, services)
+	trigger := deployment.NewTrigger(state.TriggerValues, services)
 	variables := latestEdits(variableEdits(a.v, old), editedAfter)
 	switch {
 	case slices.ContainsFunc(secrets, a.isSetByUser):
-		trigger = newTrigger(state.TriggerSecret, secrets)
+		trigger = deployment.NewTrigger(state.TriggerSecret, secrets)
 	case len(variables) > 0:
-		trigger = newTrigger(state.TriggerVariable, variables)
+		trigger = deployment.NewTrigger(state.TriggerVariable, variables)
 	case isNewCommit: // it has changed an encrypted file
 		return state.Trigger{}
 	case len(secrets) > 0:
-		trigger = newTrigger(state.TriggerValues, append(services, secrets...))
+		trigger = deployment.NewTrigger(state.TriggerValues, append(services, secrets...))
 	}
 	if last.Kind != state.Deployed && last.Trigger.Kind == trigger.Kind && trigger.Kind != "" { // both are on trial
-		return newTrigger(trigger.Kind, append(trigger.List(), last.Trigger.List()...))
+		return deployment.NewTrigger(trigger.Kind, append(trigger.List(), last.Trigger.List()...))
 	}
 	return trigger
 }
@@ -179,7 +173,7 @@ func latestEdits(edits map[string]time.Time, after time.Time) []string {
 
 // checkFailedValue returns a reason if a commit would deploy a value that was rolled back.
 func (a *acceptance) checkFailedValue(old *state.Stack, spec *manifest.Stack, next state.Wanted) *state.Reason {
-	last, _ := latestDeployment(old)
+	last, _ := deployment.Latest(old)
 	isAccepted := old.Wanted.Decision == state.DecisionAccepted && old.Wanted.Release == next.Release
 	if !last.Trigger.IsValue() || next.Trigger.Kind != "" || isAccepted || old.Stable == nil {
 		return nil
@@ -188,7 +182,7 @@ func (a *acceptance) checkFailedValue(old *state.Stack, spec *manifest.Stack, ne
 		return nil
 	}
 	return new(plan.Reasonf(ReasonValueFailed, "%s was rolled back, and this commit would deploy it again", last.Trigger).
-		Advise("%s", NextStep(old.Name, last)))
+		Advise("%s", deployment.NextStep(old.Name, last)))
 }
 
 // hasBegunRollback reports whether the stack or one of its services has given up its latest deployment.
@@ -212,35 +206,4 @@ func (a *acceptance) isValueReplaced(s *state.Stack, failed state.Outcome, spec 
 	bad, _ := a.v.Rendered(failed.Release)
 	dropped := changedSecrets(spec, &bad)
 	return slices.ContainsFunc(changedSecrets(&stable, &bad), func(use secretUse) bool { return slices.Contains(dropped, use) })
-}
-
-// correctionOf returns the advice that corrects a change.
-func correctionOf(stack string, t state.Trigger) string {
-	switch t.Kind {
-	case state.TriggerSecret:
-		name := t.Names
-		if len(t.List()) > 1 {
-			name = "NAME"
-		}
-		return "set another value, or run `gitopsctl secret revert " + name + "`"
-	case state.TriggerVariable:
-		return "set another value, or run `gitopsctl var revert --stack " + stack + " " + strings.Join(t.List(), " ") + "`"
-	case state.TriggerValues:
-		return "correct the value where it is stored"
-	case state.TriggerImage:
-		return "push a working image and run `gitopsctl refresh " + stack + "`, or commit another tag"
-	}
-	return "push a fix"
-}
-
-// recordMovedTags starts a deployment for tags that lead to new images. During another deployment they are part of it.
-func recordMovedTags(v *state.View, stack string, images []string, now time.Time) state.Item {
-	e, _ := v.Stacks.Get(stack)
-	s := e.Value
-	isSettled := s.Outcome.Kind == state.Deployed || s.Outcome.Trigger.Kind == state.TriggerImage
-	if len(images) == 0 || !isSettled || s.Pinned != nil || v.Format < state.TriggersFormat {
-		return nil
-	}
-	beginDeployment(&s, *s.Applied, newTrigger(state.TriggerImage, images), now)
-	return state.Item{state.Put(stack, e.Version, s)}
 }

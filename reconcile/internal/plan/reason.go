@@ -21,6 +21,7 @@ const (
 	ReasonDone        = "rollout.done"         // it has succeeded
 	ReasonRolledBack  = "rollout.rolledback"   // it was undone
 	ReasonRollingBack = "rollout.rolling-back" // the stable release does not serve again yet
+	ReasonRouteErrors = "route.errors"         // a route answers almost only with errors
 	ReasonNoPlace     = "task.unplaced"        // a task fits on no node
 	ReasonNodeGone    = "task.node-gone"       // its node is gone
 	ReasonDisplaced   = "task.displaced"       // it may not stay on its node

@@ -1,0 +1,105 @@
+package deployment
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// DescribeRollback describes a RolledBack outcome.
+func DescribeRollback(id, stack string, o state.Outcome) state.Reason {
+	prefix := fmt.Sprintf("%s was rolled back to %s: ", o.Revision, o.To)
+	if o.Trigger.Kind != "" {
+		prefix = fmt.Sprintf("%s was rolled back: ", o.Trigger)
+	}
+	return plan.PassOn(id, prefix, o.Reason).Advise("%s", NextStep(stack, o))
+}
+
+// NextStep returns the advice for a deployment that was rolled back. It depends on what changed, and on what is to
+// blame for the failure.
+func NextStep(stack string, o state.Outcome) string {
+	retry := "run `gitopsctl retry " + stack + "`"
+	traits := state.TraitsOf(o.Reason.ID)
+	switch {
+	case o.Trigger.IsValue():
+		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
+	case o.Reason.ID == plan.ReasonRouteErrors:
+		return traits.Next(stack) + ", and push a fix; if the commit is right, " + retry +
+			"; if the errors are intended, set `x-gitops: {rollout: {checkAnswers: false}}`"
+	case traits.Fault == state.FaultUnknown:
+		return "push a fix, or " + retry + " if the commit is right"
+	case traits.Fault == state.FaultOutside, traits.Fault == state.FaultCluster:
+		return "push a fix, or remove the cause and " + retry
+	}
+	return "push a fix to try again"
+}
+
+// correctionOf returns the advice that corrects a change.
+func correctionOf(stack string, t state.Trigger) string {
+	switch t.Kind {
+	case state.TriggerSecret:
+		name := t.Names
+		if len(t.List()) > 1 {
+			name = "NAME"
+		}
+		return "set another value, or run `gitopsctl secret revert " + name + "`"
+	case state.TriggerVariable:
+		return "set another value, or run `gitopsctl var revert --stack " + stack + " " + strings.Join(t.List(), " ") + "`"
+	case state.TriggerValues:
+		return "correct the value where it is stored"
+	case state.TriggerImage:
+		return "push a working image and run `gitopsctl refresh " + stack + "`, or commit another tag"
+	}
+	return "push a fix"
+}
+
+// AdviseOnErrors returns the next step for a deployment that keeps running although a route fails.
+func AdviseOnErrors(s *state.Stack) string {
+	advice := state.TraitsOf(plan.ReasonRouteErrors).Next(s.Name) + ", and " + correctionOf(s.Name, s.Outcome.Trigger)
+	if len(s.History) > 0 && s.Outcome.Trigger.Kind == "" && !WentBack(*s) {
+		advice += " or run `gitopsctl rollback " + s.Name + "`"
+	}
+	return advice
+}
+
+// NotUndone returns a message suffix that names the jobs whose effects a rollback leaves in place,
+// or "" if none ran.
+func NotUndone(v *state.View, stack, from, to string) string {
+	if isRollingBackData(v, stack) {
+		return ""
+	}
+	was, _ := v.Releases.Get(from)
+	next, _ := v.Releases.Get(to)
+	var did []string
+	for _, name := range was.Value.Names() {
+		if IsFailureHook(&was.Value, name) { // it only reacted to the failure
+			continue
+		}
+		hash := was.Value.Services[name]
+		spec, ok := v.Specs.Get(hash)
+		if !ok || !IsOneTimeJob(&spec.Value.Service) || next.Value.Services[name] == hash {
+			continue
+		}
+		for id, t := range v.TasksOf(state.ServiceKey(stack, name)) {
+			r, _ := v.Reports.Get(id)
+			isWithdrawn := t.Value.End.ID != "" && t.Value.Done.IsZero() && r.Value.Phase == state.PhaseFailed &&
+				r.Value.StartedUnix == 0 && r.Value.Ended.ID == ""
+			if t.Value.Spec == hash && r.Value.Attempt > 0 && t.Value.Desired != state.DesiredReady && !isWithdrawn {
+				did = append(did, name)
+				break
+			}
+		}
+	}
+	if len(did) == 0 {
+		return ""
+	}
+	return "; changes made by " + strings.Join(did, " and ") + " are not undone"
+}
+
+// StackRollbackReason attributes a stack's rollback to the service that failed.
+func StackRollbackReason(service string, why state.Reason) *state.Reason {
+	why.Cause.Code = state.CauseStackRollback
+	return new(plan.OfService(service, why).Restate("%s: %s", service, why.Message))
+}

@@ -1,0 +1,49 @@
+package deployment
+
+import "github.com/gitopsd/gitopsd/reconcile/state"
+
+// HoldsOn returns the holds that cover a service.
+func HoldsOn(v *state.View, stack, service string) []state.Hold {
+	if v.Records.Len() == 0 { // called for every service, so avoid building a key
+		return nil
+	}
+	var holds []state.Hold
+	for _, e := range state.Holds.Below(v, stack+"/") {
+		if e.Value.Covers(service) {
+			holds = append(holds, e.Value)
+		}
+	}
+	return holds
+}
+
+// UnstoppedTasks returns the tasks that a hold selects and that may still run, including those on
+// unreachable nodes.
+func UnstoppedTasks(v *state.View, stack string, hold state.Hold) []state.Task {
+	var tasks []state.Task
+	for id, e := range v.Tasks.Below(stack + "/") {
+		r, _ := v.Reports.Get(id)
+		if hold.Stops(e.Value) && r.Value.Phase != state.PhaseGone && !IsFinishedRun(v, e.Value, r.Value) {
+			tasks = append(tasks, e.Value)
+		}
+	}
+	return tasks
+}
+
+// IsFinishedRun reports whether a task has a result that a hold must keep.
+func IsFinishedRun(v *state.View, t state.Task, r state.Report) bool {
+	spec := v.Specs.Ref(t.Spec)
+	if spec == nil || !r.HasFinished() {
+		return false
+	}
+	return r.Phase == state.PhaseComplete || spec.Value.Service.Job()
+}
+
+// isRollingBackData reports whether a rollback of the stack also restores its data.
+func isRollingBackData(v *state.View, stack string) bool {
+	for _, e := range state.Holds.Below(v, stack+"/") {
+		if e.Value.SkipHooks {
+			return true
+		}
+	}
+	return false
+}

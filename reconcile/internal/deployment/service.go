@@ -1,0 +1,104 @@
+package deployment
+
+import (
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// BeginRollout starts a new rollout of the service's target.
+func BeginRollout(svc *state.Service, now time.Time) {
+	svc.Step, svc.Started, svc.Failed = state.StepUpdating, now, nil
+}
+
+// IsRollingOut reports whether a rollout is in progress at this step.
+func IsRollingOut(step state.Step) bool { return step != state.StepDone && step != state.StepPaused }
+
+// HasFailed reports whether a rollout is paused because tasks failed.
+func HasFailed(svc *state.Service) bool { return svc.Step == state.StepPaused && len(svc.Failed) > 0 }
+
+// CanRollBack reports whether a service has a different stable spec that policy still allows.
+func CanRollBack(v *state.View, stack *state.Stack, svc *state.Service) bool {
+	hasOtherSpec := svc.Stable != "" && svc.Stable != svc.Target
+	return hasOtherSpec && stack.Banned == nil && v.Specs.Has(svc.Stable)
+}
+
+// RecordRollbackCause keeps the service's current reason, which a failing rollback would overwrite.
+func RecordRollbackCause(v *state.View, svc *state.Service) {
+	if v.Format >= state.DataSafetyFormat {
+		svc.BadReason = svc.Reason
+	}
+}
+
+// RestartRelocated returns the changes that restart unchanged services whose data has a new location in the
+// release. Otherwise tasks would switch locations one by one, whenever they happened to restart.
+func RestartRelocated(v *state.View, stack *state.Stack, to state.Release, now time.Time) state.Item {
+	if stack.Applied == nil {
+		return nil
+	}
+	var item state.Item
+	for _, name := range to.Names() {
+		e, ok := v.Services.Get(state.ServiceKey(stack.Name, name))
+		spec, known := v.Specs.Get(to.Services[name])
+		specChanged := !ok || !known || e.Value.Target != to.Services[name]
+		if specChanged || spec.Value.Service.Job() ||
+			data.Relocated(&v.ReleaseOf(stack, name, e.Value.Target).Stack, &to.Stack, &spec.Value.Service) == "" {
+			continue
+		}
+		next := e.Value
+		next.Restart++
+		next.Step, next.Started, next.Failed = state.StepUpdating, now, nil
+		item = append(item, state.Put(state.ServiceKey(stack.Name, name), e.Version, next))
+	}
+	return item
+}
+
+func IsOneTimeJob(spec *manifest.Service) bool {
+	return spec != nil && spec.Job() && spec.Schedule == nil
+}
+
+// IsSpared reports whether a job was rolled back from a version without replicas, such as an install hook after an
+// upgrade. No task can stand in for its earlier run, so it has none.
+func IsSpared(v *state.View, svc *state.Service) bool {
+	if svc.Instead == "" {
+		return false
+	}
+	from := v.Specs.Ref(svc.Instead)
+	return from != nil && from.Value.Service.Mode == manifest.ReplicatedJob && from.Value.Service.Replicas == 0
+}
+
+func WantedReplicas(v *state.View, svc *state.Service, spec *manifest.Service) int {
+	if IsSpared(v, svc) {
+		return 0
+	}
+	return svc.Replicas(spec)
+}
+
+func IsScaledToZero(svc *state.Service, spec *manifest.Service) bool {
+	return svc.Replicas(spec) == 0 && !spec.IsGlobal()
+}
+
+// InitialScale returns the scaling state for a new spec. A service that has never been scaled
+// starts from its current replica count.
+func InitialScale(svc state.Service, was, next *manifest.Service) *state.Scale {
+	sameStart := was.Autoscale != nil && was.Replicas == next.Replicas
+	if svc.Scale != nil || next.Autoscale == nil || was.IsGlobal() || sameStart {
+		return svc.Scale
+	}
+	return &state.Scale{Count: was.Replicas}
+}
+
+// TasksOf returns a service's tasks on reachable nodes, with their reports.
+func TasksOf(v *state.View, key string) []rollout.Task {
+	var out []rollout.Task
+	for _, e := range v.TasksOf(key) {
+		if n := v.Nodes.Ref(e.Value.Node); n != nil && n.Value.Gone == nil {
+			r, _ := v.Reports.Get(e.Value.ID)
+			out = append(out, rollout.Task{Task: e.Value, Version: e.Version, Report: r.Value, Since: r.At})
+		}
+	}
+	return out
+}

@@ -1,0 +1,144 @@
+package deployment
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// WentBack reports whether a whole stack was rolled back automatically. It stays on its stable
+// release until Git changes it.
+func WentBack(s state.Stack) bool { return s.Pinned != nil && s.Pinned.ID == plan.ReasonRolledBack }
+
+// IsUnrestored reports whether the stack was reverted, and its stable release has not served since.
+func IsUnrestored(s *state.Stack) bool {
+	return WentBack(*s) && len(s.History) > 0 && IsUnfinishedRollback(s.History[0])
+}
+
+// IsReturning reports whether the stack is on its way back to the stable release. A new change waits for that.
+func IsReturning(s *state.Stack) bool { return IsUnrestored(s) && s.Outcome.Kind == "" }
+
+// AwaitsFailureHook reports whether the stack starts its way back once its failure hook has run. A new change waits
+// for both.
+func AwaitsFailureHook(s *state.Stack) bool { return IsUnfinishedRollback(s.Outcome) && !s.Removing }
+
+// HasChangedSinceRevert reports whether a reverted stack has accepted a release other than the one that failed.
+func HasChangedSinceRevert(s *state.Stack) bool {
+	isAccepted := s.Wanted.Decision == state.DecisionAccepted
+	return WentBack(*s) && isAccepted && HasRevertEntry(s) && s.Wanted.Release != s.History[0].Release
+}
+
+// HasRevertEntry reports whether the history starts with the deployment that was reverted. Releases up to 0.4.0 wrote
+// no entry if only a value had changed.
+func HasRevertEntry(s *state.Stack) bool {
+	if len(s.History) == 0 || s.History[0].Kind != state.RolledBack {
+		return false
+	}
+	return s.History[0].Ended.IsZero() || s.Pinned != nil && s.Pinned.Cause == s.History[0].Reason.Cause
+}
+
+// StillNew returns the services that run a spec of the applied release which the stable one lacks. Jobs are left out.
+func StillNew(v *state.View, s *state.Stack) (names []string) {
+	if s.Stable == nil {
+		return nil
+	}
+	applied, _ := v.Releases.Get(s.Applied.Release)
+	stable, _ := v.Releases.Get(s.Stable.Release)
+	for _, name := range applied.Value.Names() {
+		hash := applied.Value.Services[name]
+		svc, _ := v.Services.Get(state.ServiceKey(s.Name, name))
+		spec, _ := v.Specs.Get(hash)
+		if svc.Value.Target == hash && hash != stable.Value.Services[name] && !spec.Value.Service.Job() {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// HasRolloutFailed reports whether the applied release failed, which triggers the onFailure hook.
+func HasRolloutFailed(s *state.Stack) bool {
+	return s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Stalled && !stalledByOutage(s)
+}
+
+// stalledByOutage reports whether a Deployed release stalled later for lack of a node. Logs written
+// by older versions record outages this way.
+func stalledByOutage(s *state.Stack) bool {
+	return isStableStalled(s) && (rollout.Awaits(s.Outcome.Reason) || plan.IsUnschedulable(s.Outcome.Reason))
+}
+
+// isStableStalled reports whether the stack is stalled on the release that was last Deployed.
+func isStableStalled(s *state.Stack) bool {
+	return s.Outcome.Kind == state.Stalled && s.Applied != nil && s.Stable != nil && *s.Applied == *s.Stable
+}
+
+func isUnanswered(why state.Reason) bool { return why.Is(state.ClassNoAnswer) }
+
+// IsUpToDate reports whether there is nothing to apply: the wanted release is applied or was not
+// accepted.
+func IsUpToDate(s state.Stack, w state.Wanted) bool {
+	return w.Decision != state.DecisionAccepted || s.Applied != nil && s.Applied.Release == w.Release
+}
+
+func SuspendedInGit(w state.Wanted) bool {
+	return w.Decision == state.DecisionAccepted &&
+		slices.ContainsFunc(w.Reasons, func(r state.Reason) bool { return r.ID == plan.ReasonSuspended })
+}
+
+// PolicyDenial returns why policy now denies the applied release, after a policy change or an
+// expired exemption. Running services are still healed, but the rest does not start.
+func PolicyDenial(s *state.Stack) state.Reason {
+	w := &s.Wanted
+	if isDenied := w.Decision == state.DecisionBlocked && w.Verdict.Deny; isDenied && w.Release == s.Applied.Release {
+		return w.Reasons[0]
+	}
+	return state.Reason{}
+}
+
+// IsFailureHook reports whether a service is the onFailure hook, whose result does not affect the outcome.
+func IsFailureHook(rel *state.Release, name string) bool {
+	return rel.Stack.Hooks != nil && name == rel.Stack.Hooks.OnFailure
+}
+
+// HasProtectedData reports whether a stack is past its first rollout and has a beforeUpdate policy.
+func HasProtectedData(v *state.View, stack *state.Stack) bool {
+	isFirst := stack.Stable == nil && len(stack.History) == 0
+	rel := v.AppliedRelease(stack)
+	if isFirst || stack.Removing || rel == nil || !rel.Stack.HasBackups {
+		return false
+	}
+	return slices.ContainsFunc(rel.Names(), func(name string) bool {
+		policy := v.ServiceSpec(rel.Services[name]).Backup
+		return policy != nil && policy.BeforeUpdate && !IsFailureHook(rel, name)
+	})
+}
+
+// ClosedGate returns what an unapproved change of a gated stack waits for, or nil, and the wall time at which
+// that wait ends by itself.
+func ClosedGate(name string, settings *manifest.Stack, rev manifest.Revision, now plan.Now) (*state.Reason, time.Time) {
+	approve := "`gitopsctl approve " + name + "`"
+	if rev.Commit != "" { // a plan of uncommitted files has no commit
+		approve = fmt.Sprintf("`gitopsctl approve %s --revision %s`", name, plan.ShortCommit(rev))
+	}
+	switch {
+	case settings.Approval:
+		return new(plan.Reasonf(plan.ReasonApproval,
+			"changes to this stack need approval: review `gitopsctl plan`, then run %s", approve)), time.Time{}
+	case now.Calendar == nil:
+		return new(plan.Reasonf(plan.ReasonWindow, "cannot evaluate the sync windows: no calendar is configured")), time.Time{}
+	}
+	wall := now.Wall.UTC().Round(0)
+	opens := settings.Opens(now.Calendar, wall)
+	switch {
+	case opens.Equal(wall):
+		return nil, time.Time{}
+	case opens.IsZero():
+		return new(plan.Reasonf(plan.ReasonWindow, "the sync windows never open").Advise("run %s to deploy now", approve)), time.Time{}
+	}
+	return new(plan.Reasonf(plan.ReasonWindow, "the next sync window opens at %s", opens.Format(plan.TimeLayout)).
+		Advise("run %s to deploy now", approve)), opens
+}
