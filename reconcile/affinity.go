@@ -45,24 +45,13 @@ func (s *serviceRun) claimedNodes(target *manifest.Service) (out map[string][]st
 				nodes = append(nodes, home)
 			}
 		}
-		if eligible := s.matchingNodes(other); len(nodes) == 0 && len(eligible) == 1 && s.v.Nodes.Len() > 1 {
+		if eligible := s.ix.nodes.MatchingNodes(other); len(nodes) == 0 && len(eligible) == 1 && s.v.Nodes.Len() > 1 {
 			nodes = eligible
 		}
 		if out == nil {
 			out = map[string][]string{}
 		}
 		out[name] = nodes
-	}
-	return out
-}
-
-// matchingNodes returns the nodes that meet a service's constraints.
-func (d *decision) matchingNodes(spec *manifest.Service) (out []string) {
-	constraints, _ := manifest.ParseConstraints(spec.Placement.Constraints) // validated when it was rendered
-	for id := range d.v.Nodes.All() {
-		if manifest.Unmet(constraints, &d.node(id).Facts) == nil {
-			out = append(out, id)
-		}
 	}
 	return out
 }
@@ -84,7 +73,7 @@ func (s *serviceRun) yieldsTo(target *manifest.Service, name string) bool {
 		if len(spec.Placement.Affinity) > 0 {
 			return 1
 		}
-		return -len(s.matchingNodes(spec))
+		return -len(s.ix.nodes.MatchingNodes(spec))
 	}
 	own, others := tie(target), tie(other)
 	return own < others || own == others && s.service > name

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -312,10 +313,10 @@ func planStackBuilds(v *state.View, stack string) (items []state.Item) {
 // server's, which can build it without emulation.
 func buildPlatform(v *state.View, spec *manifest.Service) (platform string) {
 	constraints, _ := manifest.ParseConstraints(spec.Placement.Constraints) // validated on rendering
-	ix, best := NewIndex(v), -1
+	cache, best := nodes.NewCache(v), -1
 	for id, e := range v.Nodes.All() {
 		score := 0
-		if manifest.Unmet(constraints, &ix.node(id).Facts) == nil {
+		if manifest.Unmet(constraints, &cache.Get(id).Facts) == nil {
 			score += 2
 		}
 		if isLiveServer(&e.Value) {

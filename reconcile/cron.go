@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -185,7 +186,7 @@ func (r *cronRun) checkStartingDeadline(t *rollout.Task, sched *manifest.Schedul
 	}
 	because := t.Report.Reason
 	if r.isNodeAbsent(t.Node) {
-		because = state.Reason{Message: "it was on " + describeAbsentNode(r.v, t.Node)}
+		because = state.Reason{Message: "it was on " + nodes.DescribeAbsent(r.v, t.Node)}
 	}
 	return missedRunReason(t.Tick, sched, because)
 }
@@ -318,7 +319,7 @@ func (r *cronRun) startRun(tick time.Time) {
 		case r.isLost(t):
 			r.cancel(t,
 				plan.Reasonf(ReasonNodeGone, "%s started without waiting for this run, which was on %s",
-					id, describeAbsentNode(r.v, t.Node)))
+					id, nodes.DescribeAbsent(r.v, t.Node)))
 		case sched.Concurrency == manifest.ConcurrencyReplace:
 			r.cancel(t, plan.Reasonf(ReasonReplacedRun, "replaced by %s (concurrency: replace)", id))
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -70,7 +71,7 @@ func (a *acceptance) emptyStarts(next *manifest.Stack) (out []data.EmptyStart) {
 // locator returns the data locator for the view, creating it if needed.
 func (a *acceptance) locator() *data.Locator {
 	if a.located == nil {
-		a.located = (&decision{v: a.v}).locator()
+		a.located = data.NewLocator(a.v, nodes.NewCache(a.v), nil)
 	}
 	return a.located
 }

@@ -3,10 +3,10 @@ package reconcile
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -20,42 +20,10 @@ import (
 // parallelism and order of update_config; failures count only during a rollout. If no node fits,
 // the task keeps running, unless its node is draining. A slot with local data never moves.
 
-// Desired returns how many tasks a service should have: its replicas, one per eligible and
-// reachable node, or zero if it is scheduled.
-func Desired(v *state.View, stack string, spec *state.Spec) int {
-	if spec.Service.Schedule != nil {
-		return 0
-	}
-	key := state.ServiceKey(stack, spec.Service.Name)
-	if !spec.Service.IsGlobal() {
-		svc, _ := v.Services.Get(key)
-		return deployment.WantedReplicas(v, &svc.Value, &spec.Service)
-	}
-	s := stackRun{decision: &decision{v: v}, name: stack}
-	pins := s.nodeSlots(key, &spec.Service, spec.Platforms)
-	maps.DeleteFunc(pins, func(_ int, node string) bool { return s.isNodeAbsent(node) })
-	return len(pins)
-}
-
-// explainNoEligibleNode returns a reason if no node is eligible for a global service. That is not
-// an error, but it may reveal a mistyped constraint.
-func explainNoEligibleNode(v *state.View, spec *state.Spec) state.Reason {
-	d := &decision{v: v}
-	var nodes []*schedule.Node
-	for id := range v.Nodes.All() {
-		nodes = append(nodes, d.node(id))
-	}
-	why := schedule.TermsOf(&spec.Service, spec.Platforms).Refusal(nodes)
-	if why == "" {
-		return state.Reason{}
-	}
-	return state.Reason{ID: ReasonNoPlace, Message: why}
-}
-
 // slotNumbers returns the slots that the service should have.
 func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) []int {
 	if target.IsGlobal() {
-		s.slotNodes = s.nodeSlots(s.key, target, s.index().platforms(svc.Target))
+		s.slotNodes = s.ix.nodes.GlobalSlots(s.name, target, s.index().platforms(svc.Target))
 		return state.Keys(s.slotNodes)
 	}
 	out := make([]int, deployment.WantedReplicas(s.v, svc, target)+s.canarySlots(svc, target))
@@ -65,86 +33,9 @@ func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) [
 	return out
 }
 
-// nodeSlots assigns a slot to each eligible node: the slot of its task, else the slot whose data it
-// holds, else the lowest free one. A paused or lost node keeps its task and gets no new one. A
-// finished task is not recreated because its node changed.
-func (s *stackRun) nodeSlots(key string, target *manifest.Service, platforms []string) map[int]string {
-	terms := schedule.TermsOf(target, platforms).For(key)
-	eligible := map[string]bool{}
-	for id := range s.v.Nodes.All() {
-		eligible[id] = terms.Eligible(s.node(id))
-	}
-	newest := map[int]state.Task{}
-	for _, e := range s.v.TasksOf(key) {
-		t := e.Value
-		r, _ := s.v.Reports.Get(t.ID)
-		if n := s.node(t.Node); n != nil &&
-			(n.Availability.Keeps() || n.Availability == schedule.Gone || r.Value.HasFinished()) {
-			eligible[t.Node] = eligible[t.Node] || t.Desired != state.DesiredStop
-		}
-		if was, ok := newest[t.Slot]; !ok || was.Gen < t.Gen {
-			newest[t.Slot] = t
-		}
-	}
-	out, has := map[int]string{}, map[string]bool{}
-	slots := slices.SortedFunc(maps.Keys(newest), func(a, b int) int {
-		return cmp.Or(cmp.Compare(stopRank(newest[a]), stopRank(newest[b])), cmp.Compare(a, b))
-	})
-	for _, slot := range slots {
-		if id := newest[slot].Node; eligible[id] && !has[id] {
-			out[slot], has[id] = id, true
-		}
-	}
-	data := s.slotData(target)
-	next := 1
-	for id := range s.v.Nodes.All() {
-		if !eligible[id] || has[id] {
-			continue
-		}
-		slot := 0
-		for _, n := range state.Keys(data) {
-			if _, taken := newest[n]; data[n] == id && !taken && slot == 0 {
-				slot = n
-			}
-		}
-		for ; slot == 0; next++ {
-			_, taken := newest[next]
-			if _, other := data[next]; !taken && !other {
-				slot = next
-			}
-		}
-		out[slot] = id
-	}
-	return out
-}
-
-func stopRank(t state.Task) int {
-	if t.Desired == state.DesiredStop {
-		return 1
-	}
-	return 0
-}
-
-// slotData maps each slot to the node that holds its anonymous volumes.
-func (s *stackRun) slotData(target *manifest.Service) map[int]string {
-	out := map[int]string{}
-	for i := range target.Containers {
-		prefix := s.name + "/" + target.Containers[i].Name + "."
-		for id := range s.v.Nodes.All() {
-			for _, e := range s.v.Volumes.Below(state.VolumeKey(id, manifest.MountAnonymous, prefix)) {
-				if e.Value.Service == target.Name {
-					out[e.Value.Slot] = id
-				}
-			}
-		}
-	}
-	return out
-}
-
 // displacementReason returns why the service's tasks must leave a node, or "".
 func (s *serviceRun) displacementReason(target *manifest.Service, n *schedule.Node) string {
-	unconstrained := n != nil && n.Availability == schedule.Active && len(target.Placement.Constraints) == 0
-	if n == nil || n.Availability == schedule.Gone || unconstrained {
+	if !nodes.MayDisplace(n, target) {
 		return ""
 	}
 	if s.constraints == nil {

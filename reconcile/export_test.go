@@ -78,8 +78,8 @@ func (ix *Index) Differs() string {
 	for _, hash := range state.Keys(ix.releases) {
 		check("release", ix.releases[hash], fresh.release(hash))
 	}
-	for _, id := range state.Keys(ix.hosts) {
-		check("node", ix.hosts[id], fresh.node(id))
+	for _, id := range reflect.ValueOf(ix.nodes).Elem().FieldByName("hosts").MapKeys() {
+		check("node", ix.nodes.Get(id.String()), fresh.nodes.Get(id.String()))
 	}
 	return strings.Join(out, "\n")
 }

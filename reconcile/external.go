@@ -25,7 +25,7 @@ func (s *serviceRun) findExternal(spec *manifest.Service) (node string, blocker 
 		var withData, withDirectory []string
 		candidates = nil
 		for id := range s.v.Nodes.All() {
-			if s.isNodeAbsent(id) || !s.meetsConstraints(spec, id) {
+			if s.isNodeAbsent(id) || !s.ix.nodes.MeetsConstraints(spec, id) {
 				continue
 			}
 			candidates = append(candidates, id)

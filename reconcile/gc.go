@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -90,7 +92,7 @@ func Collect(v *state.View) Plan {
 		return e.Value.Removing != nil && !v.Nodes.Has(e.Value.Node)
 	})
 	collectCopyRecords(&p, v)
-	p.Items = append(p.Items, (&decision{v: v}).locator().CollectPruned()...)
+	p.Items = append(p.Items, data.NewLocator(v, nodes.NewCache(v), nil).CollectPruned()...)
 	deleteUnused(&p, v.Releases, func(key string) bool { return !releases[key] })
 	deleteUnused(&p, v.Specs, func(key string) bool { return !specs[key] })
 	deleteUnused(&p, v.Images, func(key string) bool { return len(key) < hashLen || !specs[key[:hashLen]] })

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -65,7 +66,7 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 		}
 	}
 	svc.Hold = state.HoldResuming
-	if len(returned) >= Desired(s.v, s.name, s.index().entry(svc.Target)) {
+	if len(returned) >= nodes.Desired(s.v, s.name, s.index().entry(svc.Target)) {
 		svc.Hold, svc.StoppedOn = "", nil
 	}
 }
@@ -173,9 +174,4 @@ func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now
 		}
 	}
 	return ""
-}
-
-// CheckConstraints returns why a service's constraints exclude a node, or "".
-func CheckConstraints(v *state.View, spec *manifest.Service, node string) string {
-	return new(serviceRun).displacementReason(spec, NewIndex(v).node(node))
 }

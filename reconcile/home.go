@@ -18,22 +18,10 @@ const (
 	ReasonVolumeSplit  = data.ReasonVolumeSplit
 )
 
-// dataCluster implements [data.Cluster].
-type dataCluster struct{ d *decision }
-
-func (c dataCluster) Volumes() *data.Index                       { return c.d.index().volumeIndex() }
-func (c dataCluster) Spec(hash string) (*manifest.Service, bool) { return c.d.spec(hash) }
-func (c dataCluster) Applied(s state.Stack) *state.Release       { return c.d.index().applied(s) }
-func (c dataCluster) Hostname(node string) string                { return c.d.hostname(node) }
-
-func (c dataCluster) MeetsConstraints(spec *manifest.Service, node string) bool {
-	return c.d.meetsConstraints(spec, node)
-}
-
 // locator returns the decision's data locator, creating it if needed.
 func (d *decision) locator() *data.Locator {
 	if d.located == nil {
-		d.located = data.NewLocator(d.v, dataCluster{d})
+		d.located = data.NewLocator(d.v, d.ix.nodes, d.ix.volumeIndex)
 	}
 	return d.located
 }
@@ -74,7 +62,7 @@ func (s *serviceRun) checkUpdate(svc *state.Service, want string) state.Reason {
 		return state.Reason{}
 	}
 	if spec.IsGlobal() {
-		nodes := s.nodeSlots(s.key, spec, s.index().platforms(want))
+		nodes := s.ix.nodes.GlobalSlots(s.name, spec, s.index().platforms(want))
 		for _, slot := range state.Keys(nodes) {
 			if why := s.localData().CheckGlobalCopy(spec, nodes[slot], len(nodes)); why.ID != "" {
 				return why
@@ -170,23 +158,4 @@ func (s *serviceRun) chooseForGroup(ask schedule.Ask, linked []data.User, slot i
 		}
 	}
 	return ""
-}
-
-// meetsConstraints reports whether a node is in the cluster and matches a service's constraints.
-func (d *decision) meetsConstraints(spec *manifest.Service, node string) bool {
-	n := d.node(node)
-	if n == nil {
-		return false
-	}
-	active := *n
-	active.Availability = schedule.Active
-	return schedule.TermsOf(spec, nil).Unfit(&active) == ""
-}
-
-// hostname returns the value of node.hostname for a node.
-func (d *decision) hostname(id string) string {
-	if n := d.node(id); n != nil {
-		return n.Facts.Hostname
-	}
-	return d.v.NodeName(id)
 }

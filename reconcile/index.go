@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"iter"
 	"maps"
 	"net/netip"
@@ -11,13 +10,13 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/tally"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -32,8 +31,7 @@ import (
 type Index struct {
 	v *state.View
 
-	hosts    map[string]*schedule.Node
-	teams    *team.Settings // see barredStacks
+	nodes    *nodes.Cache
 	specs    lookups[state.Spec]
 	releases lookups[state.Release]
 
@@ -49,12 +47,12 @@ type Index struct {
 }
 
 // NewIndex makes an index of a view.
-func NewIndex(v *state.View) *Index { return &Index{v: v} }
+func NewIndex(v *state.View) *Index { return &Index{v: v, nodes: nodes.NewCache(v)} }
 
 // Advance moves the index to a newer view of the same state, or resets it if that is not possible.
 func (ix *Index) Advance(v *state.View) {
-	if ix.v == nil || v.Index < ix.v.Index || ix.needsRebuild(v) {
-		*ix = Index{v: v}
+	if ix.v == nil || v.Index < ix.v.Index || !ix.nodes.Advance(v) || ix.hasOutdatedLookups(v) {
+		*ix = *NewIndex(v)
 		return
 	}
 	was := ix.v
@@ -96,12 +94,8 @@ func (ix *Index) Advance(v *state.View) {
 	}
 }
 
-// needsRebuild reports whether the changes up to v are unknown or cannot be applied incrementally.
-func (ix *Index) needsRebuild(v *state.View) bool {
-	nodes, complete := v.Since(ix.v.Index, "nodes")
-	if !complete || len(nodes) > 0 || ix.hasOldBarredStacks(v) {
-		return true
-	}
+// hasOutdatedLookups reports whether a cached spec or release differs in v.
+func (ix *Index) hasOutdatedLookups(v *state.View) bool {
 	specs, _ := v.Since(ix.v.Index, "specs")
 	releases, _ := v.Since(ix.v.Index, "releases")
 	return ix.specs.outdated(v.Specs, specs) || ix.releases.outdated(v.Releases, releases)
@@ -197,7 +191,7 @@ func (ix *Index) taskIndex() *tasksIndex {
 			quotas[name] = q
 		}
 	}
-	ix.tasks = &tasksIndex{schedule.NewBoard(ix.nodes(), schedule.Options{Quotas: quotas}), map[string]int{}}
+	ix.tasks = &tasksIndex{schedule.NewBoard(ix.nodes.All(), schedule.Options{Quotas: quotas}), map[string]int{}}
 	for _, t := range ix.v.Tasks.All() {
 		ix.tasks.count(ix, t.Value, 1)
 	}
@@ -252,54 +246,6 @@ func (ix *Index) countTask(v *state.View, t state.Task, by int) {
 	if ix.addrs != nil {
 		ix.addrs.count(v, t, by)
 	}
-}
-
-// node returns the scheduler's view of a node, or nil.
-func (ix *Index) node(id string) *schedule.Node {
-	if n, ok := ix.hosts[id]; ok {
-		return n
-	}
-	e, ok := ix.v.Nodes.Get(id)
-	if !ok {
-		return nil
-	}
-	n := &schedule.Node{Name: e.Value.Name, CPU: e.Value.CPU, Memory: e.Value.Memory, Generic: e.Value.Generic}
-	n.Facts = manifest.Facts{
-		ID:           id,
-		Hostname:     cmp.Or(e.Value.Hostname, e.Value.Name, id),
-		Addr:         e.Value.Addr,
-		Worker:       e.Value.Role == state.RoleWorker,
-		Platform:     e.Value.Platform,
-		Labels:       e.Value.Labels,
-		EngineLabels: e.Value.EngineLabels,
-	}
-	n.Barred = ix.barredStacks(team.Node{Name: n.Name, Facts: &n.Facts})
-	if e.Value.Stuck != "" {
-		n.Availability = schedule.Stuck
-	}
-	switch e.Value.Availability { // the operator's setting takes precedence
-	case state.Paused:
-		n.Availability = schedule.Paused
-	case state.Drained:
-		n.Availability = schedule.Drains
-	}
-	if e.Value.Gone != nil || e.Value.Joining() { // a joining node cannot run tasks yet
-		n.Availability = schedule.Gone
-	}
-	if ix.hosts == nil {
-		ix.hosts = map[string]*schedule.Node{}
-	}
-	ix.hosts[id] = n
-	return n
-}
-
-// nodes returns the scheduler's view of all nodes.
-func (ix *Index) nodes() []schedule.Node {
-	nodes := make([]schedule.Node, 0, ix.v.Nodes.Len())
-	for id := range ix.v.Nodes.All() {
-		nodes = append(nodes, *ix.node(id))
-	}
-	return nodes
 }
 
 // addressIndex is the addresses that tasks hold.

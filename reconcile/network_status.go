@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -116,7 +117,7 @@ func OverlayFaults(v *state.View) []OverlayFault {
 	var out []OverlayFault
 	for from, n := range v.Nodes.All() {
 		for _, to := range n.Value.Unreachable {
-			if isOverlayPeerLive(v, from) && isOverlayPeerLive(v, to) && canConfigureOverlay(v, from, to) {
+			if isOverlayPeerLive(v, from) && isOverlayPeerLive(v, to) && nodes.CanConfigureOverlay(v, from, to) {
 				out = append(out, OverlayFault{v.NodeName(from), v.NodeName(to), describeOverlayFault(v, from, to)})
 			}
 		}
@@ -129,7 +130,7 @@ func OverlayChanges(v *state.View, node string, unreachable []string) []state.Re
 	stored, _ := v.Nodes.Get(node)
 	var out []state.Reason
 	for _, id := range unreachable {
-		if !slices.Contains(stored.Value.Unreachable, id) && canConfigureOverlay(v, node, id) {
+		if !slices.Contains(stored.Value.Unreachable, id) && nodes.CanConfigureOverlay(v, node, id) {
 			out = append(out, describeOverlayFault(v, node, id))
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -52,41 +54,6 @@ func (d *decision) isNodeAbsent(id string) bool { return isAbsent(d.node(id)) }
 
 func isAbsent(n *schedule.Node) bool { return n == nil || n.Availability == schedule.Gone }
 
-// isStuck reports whether a node cannot carry out its assignments.
-func isStuck(v *state.View, id string) bool {
-	e := v.Nodes.Ref(id) // called for every task, so avoid a copy
-	return e != nil && e.Value.Stuck != ""
-}
-
-// isCutOff reports whether a live node does not replicate the log. Its reports are stale and it
-// gets no leases.
-func isCutOff(v *state.View, id string) bool {
-	e := v.Nodes.Ref(id)
-	return e != nil && e.Value.StuckBy() == state.CauseNotReplicating
-}
-
-// isTaskUnacknowledged reports whether a stuck node has not confirmed a task's assignment or stop.
-func isTaskUnacknowledged(v *state.View, t state.Task, r state.Report) bool {
-	stopPending := t.Desired == state.DesiredStop && r.Phase != state.PhaseGone
-	return isStuck(v, t.Node) && (stopPending || r.Phase == "")
-}
-
-// describeAbsentNode names a node and its state. It omits the time of a loss, because log time lags
-// wall time.
-func describeAbsentNode(v *state.View, id string) string {
-	e, known := v.Nodes.Get(id)
-	if known && e.Value.Gone != nil {
-		return v.NodeName(id) + ", which is unreachable"
-	}
-	if known && e.Value.Stuck != "" {
-		return v.NodeName(id) + ", which is stuck"
-	}
-	if r, ok := v.Removed.Get(id); ok {
-		return fmt.Sprintf("%s, removed from the cluster on %s", v.NodeName(id), r.Value.At.UTC().Format(plan.TimeLayout))
-	}
-	return id + ", no longer in the cluster"
-}
-
 // classifyLostTasks decides for each slot whether to replace its lost tasks or wait. gone holds
 // those tasks by slot.
 func (s *serviceRun) classifyLostTasks(
@@ -94,7 +61,7 @@ func (s *serviceRun) classifyLostTasks(
 ) []rollout.Slot {
 	if s.slotNodes != nil { // a global service ignores lost and stuck nodes
 		return slices.DeleteFunc(slots, func(slot rollout.Slot) bool {
-			return !slot.Extra && (s.isNodeAbsent(s.slotNodes[slot.Number]) || isStuck(s.v, s.slotNodes[slot.Number]))
+			return !slot.Extra && (s.isNodeAbsent(s.slotNodes[slot.Number]) || nodes.IsStuck(s.v, s.slotNodes[slot.Number]))
 		})
 	}
 	waiting, first, says := 0, 0, state.Reason{}
@@ -103,7 +70,7 @@ func (s *serviceRun) classifyLostTasks(
 		if slot.Extra { // a surplus slot is not waited for
 			for i := range slot.Tasks {
 				if t := &slot.Tasks[i]; s.isNodeAbsent(t.Node) {
-					t.Report = withUnknownPhase(t.Report, state.Reason{})
+					t.Report = nodes.WithUnknownPhase(t.Report, state.Reason{})
 				}
 			}
 			continue
@@ -129,7 +96,7 @@ func (s *serviceRun) classifyLostTasks(
 		switch {
 		case why.ID != "":
 			for _, t := range away {
-				t.Report = withUnknownPhase(t.Report, state.Reason{})
+				t.Report = nodes.WithUnknownPhase(t.Report, state.Reason{})
 				slot.Tasks = append(slot.Tasks, t)
 			}
 			if slot.Away = !serves; slot.Away {
@@ -268,14 +235,14 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 	}
 	absent := s.isNodeAbsent(vol.Node)
 	runsElsewhere := absent && here
-	nodeWorks := !absent && !isStuck(s.v, vol.Node)
+	nodeWorks := !absent && !nodes.IsStuck(s.v, vol.Node)
 	if runsElsewhere || nodeWorks {
 		return state.Reason{}
 	}
 	if vol.Kind == writtenKind {
-		return explainWrittenHome(vol, describeAbsentNode(s.v, vol.Node))
+		return explainWrittenHome(vol, nodes.DescribeAbsent(s.v, vol.Node))
 	}
-	out := fmt.Sprintf("its data (%s %s) is on %s", vol.Kind, vol.Name, describeAbsentNode(s.v, vol.Node))
+	out := fmt.Sprintf("its data (%s %s) is on %s", vol.Kind, vol.Name, nodes.DescribeAbsent(s.v, vol.Node))
 	if !absent {
 		return awaitNodeReason("%s", out).Advise("See `gitopsctl node ls` for the node's problem")
 	}
@@ -308,32 +275,23 @@ func (s *stackRun) replacementBlocker(gone []rollout.Task, target *manifest.Serv
 		name := s.v.NodeName(t.Node)
 		switch {
 		case e.Value.Gone != nil && e.Value.Gone.Held:
-			return awaitNodeReason("%s", describeHeldNodes(s.v)).
+			return awaitNodeReason("%s", nodes.DescribeHeld(s.v)).
 				Advise("Restore the connection, or run `gitopsctl node confirm-gone %s` if the node is down", name)
-		case target.Exclusive && !s.isExclusive(t.Spec):
+		case target.Exclusive && !lease.IsExclusive(s.v, t.Spec):
 			return plan.OfTask(t.ID, awaitNodeReason("%s was created before the service became exclusive and may still run on %s",
-				t.ID, describeAbsentNode(s.v, t.Node)).Advise("Bring the node back, or run `gitopsctl node rm %s`", name))
+				t.ID, nodes.DescribeAbsent(s.v, t.Node)).Advise("Bring the node back, or run `gitopsctl node rm %s`", name))
 		case target.FixedAddress() && t.Desired != state.DesiredReady: // a prepared task has no address yet
 			return plan.OfTask(t.ID, awaitNodeReason("%s may still hold its fixed address on %s",
-				t.ID, describeAbsentNode(s.v, t.Node)).Advise("Bring the node back, or run `gitopsctl node rm %s`", name))
+				t.ID, nodes.DescribeAbsent(s.v, t.Node)).Advise("Bring the node back, or run `gitopsctl node rm %s`", name))
 		}
-		if end := s.leaseExpiry(t.Task); !end.IsZero() {
+		if end := lease.Expiry(s.v, t.Task, s.now); !end.IsZero() {
 			s.plan.WakeAt(s.name, end)
 			return plan.OfTask(t.ID, plan.Reasonf(rollout.ReasonLease,
 				"exclusive task %s may still run on %s. It is replaced when its lease expires",
-				t.ID, describeAbsentNode(s.v, t.Node)))
+				t.ID, nodes.DescribeAbsent(s.v, t.Node)))
 		}
 	}
 	return state.Reason{}
-}
-
-// withUnknownPhase marks the report of a task on a lost node as unknown, unless the task had ended.
-func withUnknownPhase(r state.Report, why state.Reason) state.Report {
-	if r.HasEnded() {
-		return r
-	}
-	r.Phase, r.Health, r.Reason = state.PhaseUnknown, state.HealthUnknown, why
-	return r
 }
 
 // cleanUpLostTasks deletes the tasks of removed nodes and stops lost tasks that have been replaced.
@@ -352,7 +310,7 @@ func (s *serviceRun) cleanUpLostTasks() state.Item {
 
 // abandonTask tells a task on a lost node to stop when the node returns.
 func (s *serviceRun) abandonTask(t rollout.Task) state.Item {
-	why := plan.Reasonf(ReasonNodeGone, "replaced because it is on %s", describeAbsentNode(s.v, t.Node))
+	why := plan.Reasonf(ReasonNodeGone, "replaced because it is on %s", nodes.DescribeAbsent(s.v, t.Node))
 	t.Task.Desired, t.Task.StopWhy = state.DesiredStop, why
 	s.addStep(plan.TaskStep(ActStop, CauseHeal, &t.Task, why))
 	return state.Item{state.Put(t.ID, t.Version, t.Task)}
@@ -366,7 +324,7 @@ func (s *serviceRun) replacementReason(slot int, why state.Reason) state.Reason 
 		return why
 	}
 	last := slices.MaxFunc(lost, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
-	return plan.Reasonf(ReasonNodeGone, "replaces %s on %s", last.ID, describeAbsentNode(s.v, last.Node))
+	return plan.Reasonf(ReasonNodeGone, "replaces %s on %s", last.ID, nodes.DescribeAbsent(s.v, last.Node))
 }
 
 // reportAwaitedNodes sets the service's reason to the nodes it waits for. Rollout and placement
@@ -397,19 +355,4 @@ func hasSkippedSlot(slots []rollout.Slot) bool {
 				return t.Desired != state.DesiredStop && !t.Current
 			})
 	})
-}
-
-// describeHeldNodes names the unreachable nodes whose tasks wait for an operator's confirmation.
-func describeHeldNodes(v *state.View) string {
-	var names []string
-	for id, e := range v.Nodes.All() {
-		if e.Value.Gone != nil && e.Value.Gone.Held {
-			names = append(names, v.NodeName(id))
-		}
-	}
-	if len(names) == 1 {
-		return names[0] + " is unreachable"
-	}
-	slices.Sort(names)
-	return state.ListSome(names) + " are unreachable"
 }

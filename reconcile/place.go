@@ -33,7 +33,7 @@ func (d *decision) board() *schedule.Board {
 }
 
 // node returns the scheduler's view of a node, or nil.
-func (d *decision) node(id string) *schedule.Node { return d.index().node(id) }
+func (d *decision) node(id string) *schedule.Node { return d.ix.nodes.Get(id) }
 
 // slotOccupants returns the unfinished tasks of a slot with their nodes.
 func (s *stackRun) slotOccupants(key string, slot int) []schedule.Held {

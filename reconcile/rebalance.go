@@ -41,7 +41,7 @@ func (ix *Index) projection() *projectedBoard {
 		return ix.projected
 	}
 	ix.projected = &projectedBoard{
-		Board:  schedule.NewBoard(ix.nodes(), schedule.Options{}),
+		Board:  schedule.NewBoard(ix.nodes.All(), schedule.Options{}),
 		newest: map[string]slotPosition{},
 	}
 	last := ""

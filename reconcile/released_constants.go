@@ -1,6 +1,10 @@
 package reconcile
 
-import "github.com/gitopsd/gitopsd/reconcile/internal/plan"
+import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+)
 
 const ActCreate = plan.ActCreate
 const ActReplace = plan.ActReplace
@@ -42,3 +46,19 @@ const ReasonStopped = plan.ReasonStopped
 const ReasonJobFailed = plan.ReasonJobFailed
 
 const ReasonRouteErrors = plan.ReasonRouteErrors
+
+const NodeFaults = nodes.NodeFaults
+const ReasonRuntime = nodes.ReasonRuntime
+const ReasonFirewall = nodes.ReasonFirewall
+const PresenceAlive = nodes.PresenceAlive
+const PresenceSuspected = nodes.PresenceSuspected
+const PresenceGone = nodes.PresenceGone
+const PresenceLeft = nodes.PresenceLeft
+const PresenceUnheard = nodes.PresenceUnheard
+const LeftGrace = nodes.LeftGrace
+const ReasonGone = nodes.ReasonGone
+const ReasonHeld = nodes.ReasonHeld
+const ReasonReturned = nodes.ReasonReturned
+const ReasonUnreached = nodes.ReasonUnreached
+const LeaseTime = lease.LeaseTime
+const ReasonFenced = lease.ReasonFenced

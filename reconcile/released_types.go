@@ -1,6 +1,10 @@
 package reconcile
 
-import "github.com/gitopsd/gitopsd/reconcile/internal/plan"
+import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+)
 
 // Now is the time of a decision.
 type Now = plan.Now
@@ -19,3 +23,12 @@ type Placement = plan.Placement
 
 // Plan is what has to change, and why.
 type Plan = plan.Plan
+
+// Presence is a node's liveness according to gossip.
+type Presence = nodes.Presence
+
+// Sighting is the leader's liveness observation of one node, itself included.
+type Sighting = nodes.Sighting
+
+// LeaseWatch is the leader's memory of when each node began to need leases.
+type LeaseWatch = lease.Watch

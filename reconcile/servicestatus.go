@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -59,7 +61,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 		return *st
 	}
 	b.target = &spec.Value.Service
-	st.Mode, st.Desired, st.Image = b.target.Mode, Desired(v, stack.Name, &spec.Value), b.target.Main().Image
+	st.Mode, st.Desired, st.Image = b.target.Mode, nodes.Desired(v, stack.Name, &spec.Value), b.target.Main().Image
 	for _, c := range b.target.Containers[1:] {
 		st.Joined = append(st.Joined, c.Name)
 	}
@@ -120,16 +122,16 @@ func (b *statusBuilder) addTasks(key string) {
 			r.Value.Phase, r.Value.Health = state.PhaseWaiting, state.HealthUnknown
 			r.Value.Reason = plan.Reasonf(converge.ReasonLost, "its node rebooted and has not reported on it yet")
 		}
-		nodeLost := node.Version == 0 || node.Value.Gone != nil || isCutOff(v, t.Value.Node)
+		nodeLost := node.Version == 0 || node.Value.Gone != nil || nodes.IsCutOff(v, t.Value.Node)
 		switch {
 		case nodeLost:
-			r.Value = withUnknownPhase(r.Value,
-				plan.Reasonf(ReasonNodeGone, "state unknown: it is on %s", describeAbsentNode(v, t.Value.Node)))
-		case isRuntimeDown(v, t.Value.Node):
-			r.Value = withUnknownPhase(r.Value,
+			r.Value = nodes.WithUnknownPhase(r.Value,
+				plan.Reasonf(ReasonNodeGone, "state unknown: it is on %s", nodes.DescribeAbsent(v, t.Value.Node)))
+		case nodes.IsRuntimeDown(v, t.Value.Node):
+			r.Value = nodes.WithUnknownPhase(r.Value,
 				plan.Reasonf(ReasonRuntime, "state unknown: containerd on %s does not answer", v.NodeName(t.Value.Node)))
-		case hasLapsedLease(v, t.Value):
-			r.Value = withUnknownPhase(r.Value, plan.Reasonf(converge.ReasonLease,
+		case lease.HasLapsed(v, t.Value):
+			r.Value = nodes.WithUnknownPhase(r.Value, plan.Reasonf(converge.ReasonLease,
 				"state unknown: %s has stopped renewing its lease, which ends the task", v.NodeName(t.Value.Node)))
 		}
 		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: v.NodeName(t.Value.Node), Since: r.At}
@@ -138,21 +140,19 @@ func (b *statusBuilder) addTasks(key string) {
 		}
 		ts.Earlier = runs.isEarlier(t.Value, r.Value)
 		b.st.Tasks = append(b.st.Tasks, ts)
-		switch absent := isAbsentNode(node); {
+		switch isAbsent := node.Version == 0 || node.Value.Gone != nil; {
 		case ts.Earlier:
 		case ts.Desired == state.DesiredStop:
 			if nodeLost && b.svc.Removing {
 				b.problem = plan.Reasonf(ReasonNodeGone, "removal is waiting for %s on %s",
-					id, describeAbsentNode(v, ts.Node))
+					id, nodes.DescribeAbsent(v, ts.Node))
 			}
-		case absent && b.target.IsGlobal(): // Desired does not count this node either
+		case isAbsent && b.target.IsGlobal(): // Desired does not count this node either
 		default:
 			b.countTask(&ts)
 		}
 	}
 }
-
-func isAbsentNode(e state.Entry[state.Node]) bool { return e.Version == 0 || e.Value.Gone != nil }
 
 // countTask adds a task that should run to the counters.
 func (b *statusBuilder) countTask(t *TaskStatus) {
@@ -282,7 +282,7 @@ func (b *statusBuilder) notice(spec *state.Spec, awaited state.Reason) (why stat
 		why = plan.Reasonf(ReasonAsleep, "asleep; the next request starts it")
 	}
 	if b.st.Desired == 0 && b.target.IsGlobal() && !b.svc.Removing {
-		why = cmp.Or(why, explainNoEligibleNode(b.v, spec))
+		why = cmp.Or(why, nodes.ExplainNoEligibleNode(b.v, spec))
 	}
 	if b.svc.Step == state.StepUpdating {
 		why = cmp.Or(why, drainingTask(b.v, b.st), awaited)

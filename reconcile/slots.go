@@ -6,6 +6,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -44,8 +46,8 @@ func (s *serviceRun) gatherSlots(
 			continue
 		}
 		node := s.node(t.Node)
-		leaseLost := isCutOff(s.v, t.Node) && s.isExclusive(t.Spec)
-		absent := isAbsent(node) || isTaskUnacknowledged(s.v, t.Task, t.Report) || leaseLost
+		leaseLost := nodes.IsCutOff(s.v, t.Node) && lease.IsExclusive(s.v, t.Spec)
+		absent := isAbsent(node) || nodes.IsTaskUnacknowledged(s.v, t.Task, t.Report) || leaseLost
 		switch {
 		case !absent || t.Report.HasFinished() && t.Desired != state.DesiredStop:
 			absent = false
@@ -54,7 +56,7 @@ func (s *serviceRun) gatherSlots(
 			continue
 			// only an exclusive task is waited for
 		case t.Desired == state.DesiredStop && t.Report.Phase != state.PhaseGone:
-			end := s.leaseExpiry(t.Task)
+			end := lease.Expiry(s.v, t.Task, s.now)
 			if end.IsZero() {
 				continue
 			}

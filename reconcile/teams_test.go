@@ -28,7 +28,7 @@ func TestIndexFollowsAllowedNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		ix.Advance(fork.View())
-		if got := ix.node("id").Barred["shop"]; got != step.isBarred || IsNodeAllowed(fork.View(), "shop/web", "id") == got {
+		if got := ix.nodes.Get("id").Barred["shop"]; got != step.isBarred || IsNodeAllowed(fork.View(), "shop/web", "id") == got {
 			t.Errorf("step %d: barred is %t", i, got)
 		}
 	}

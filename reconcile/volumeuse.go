@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -32,15 +33,15 @@ func IsVolumeUsed(v *state.View, vol state.Volume) bool {
 // ServicesNeeding returns those services of [VolumeUsers] that would start on this copy. It leaves out slots that were
 // scaled away, and global services that the node no longer qualifies for.
 func ServicesNeeding(v *state.View, vol state.Volume) []string {
-	d := &decision{v: v}
+	cache := nodes.NewCache(v)
 	return slices.DeleteFunc(data.ServicesUsing(v, vol), func(key string) bool {
 		svc, _ := v.Services.Get(key)
-		spec, known := d.spec(svc.Value.Target)
+		spec := v.FindSpec(svc.Value.Target)
 		switch {
-		case !known:
+		case spec == nil:
 			return false
 		case spec.IsGlobal():
-			return !d.meetsConstraints(spec, vol.Node)
+			return !cache.MeetsConstraints(spec, vol.Node)
 		}
 		return spec.Name == vol.Service && vol.Slot > max(1, svc.Value.Replicas(spec))
 	})
@@ -115,5 +116,5 @@ func staysOnItsNode(v *state.View, t *state.Task) bool {
 		}
 	}
 	svc, _ := v.Services.Get(t.Key())
-	return svc.Value.Target == t.Spec && !svc.Value.Removing && !IsNodeLost(v, t.Node)
+	return svc.Value.Target == t.Spec && !svc.Value.Removing && !nodes.IsLost(v, t.Node)
 }

@@ -120,7 +120,7 @@ func (s *serviceRun) writtenHome(spec *manifest.Service, slot int) (home *state.
 		current[t.Value.Node] = true
 	}
 	for node, written := range WrittenTo(s.v, s.name) {
-		isCandidate := len(written.Files) > 0 && slices.Contains(sources, written.Source) && s.meetsConstraints(spec, node)
+		isCandidate := len(written.Files) > 0 && slices.Contains(sources, written.Source) && s.ix.nodes.MeetsConstraints(spec, node)
 		if isCandidate && (home == nil || current[node] && !current[home.Node]) {
 			home = &state.Volume{Name: written.Source, Kind: writtenKind, Stack: s.name, Node: node}
 		}

@@ -45,7 +45,7 @@ func (l *Locator) usersOfMount(stack string, m manifest.Mount) (users []User) {
 	if l.uses == nil {
 		l.uses = map[string][]use{}
 		for name, e := range l.v.Stacks.All() {
-			if rel := l.cluster.Applied(e.Value); rel != nil && !e.Value.Removing {
+			if rel := l.v.AppliedRelease(&e.Value); rel != nil && !e.Value.Removing {
 				l.addUses(name, rel)
 			}
 		}
@@ -66,8 +66,8 @@ func (l *Locator) addUses(stack string, rel *state.Release) {
 			hashes = append(hashes, svc.Value.Target)
 		}
 		for _, hash := range hashes {
-			spec, ok := l.cluster.Spec(hash)
-			if !ok {
+			spec := l.v.FindSpec(hash)
+			if spec == nil {
 				continue
 			}
 			for _, m := range LocalMounts(&rel.Stack, spec) {
@@ -134,7 +134,7 @@ func (s Service) CheckGlobalCopy(spec *manifest.Service, node string, nodes int)
 		return reasonf(ReasonVolumesApart, "%s is global and would get a separate, empty %s on %s, which %s does not "+
 			"see", s.key, VolumeName(s.stack, "", 0, m), s.v.NodeName(node), users[0].key()).
 			Advise("add the placement constraint `node.hostname == %s`, or give it a volume of its own",
-				s.cluster.Hostname(cmp.Or(home, node)))
+				s.nodes.Hostname(cmp.Or(home, node)))
 	}
 	return state.Reason{}
 }

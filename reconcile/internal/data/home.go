@@ -23,7 +23,7 @@ const (
 func (s Service) SlotKeys(spec *manifest.Service, slot int) (keys []string) {
 	for i := range spec.Containers { // includes the volumes of the images
 		key := Key(manifest.MountAnonymous, SlotVolumes(s.stack, spec.Containers[i].Name, slot))
-		if len(s.cluster.Volumes().nodes[key]) > 0 {
+		if len(s.volumes().nodes[key]) > 0 {
 			keys = append(keys, key)
 		}
 	}
@@ -124,7 +124,7 @@ func (s Service) locateHostPath(
 		nodes = own
 	}
 	allowed := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool {
-		return !s.cluster.MeetsConstraints(spec, id)
+		return !s.nodes.MeetsConstraints(spec, id)
 	})
 	if len(allowed) == 0 {
 		return nodes[0], false
@@ -153,8 +153,8 @@ func (s Service) MountedCopy(key string, slot int) *state.Volume {
 		return nil
 	}
 	vol := CopyOn(s.v, t.Node, key)
-	spec, known := s.cluster.Spec(t.Spec)
-	if vol == nil || !known || !UsesVolume(s.stack, spec, *vol) {
+	spec := s.v.FindSpec(t.Spec)
+	if vol == nil || spec == nil || !UsesVolume(s.stack, spec, *vol) {
 		return nil
 	}
 	// A finished run stays on its node when the volume moves, so a newer record there may be another copy.

@@ -10,14 +10,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Cluster answers what a Locator needs to know besides the view. A decision answers from its index.
-type Cluster interface {
-	// Volumes returns the index of the view's volumes.
-	Volumes() *Index
-	// Spec returns a service by its hash.
-	Spec(hash string) (*manifest.Service, bool)
-	// Applied returns the applied release of a stack, or nil.
-	Applied(state.Stack) *state.Release
+// Nodes answers what a [Locator] needs to know about nodes.
+type Nodes interface {
 	// MeetsConstraints reports whether a node is in the cluster and matches a service's constraints.
 	MeetsConstraints(spec *manifest.Service, node string) bool
 	// Hostname returns the value of node.hostname for a node.
@@ -27,7 +21,8 @@ type Cluster interface {
 // Locator finds data during one decision. The copies that the decision has planned count as existing.
 type Locator struct {
 	v       *state.View
-	cluster Cluster
+	nodes   Nodes
+	volumes func() *Index
 
 	planned      map[string]*state.Volume // by copy key
 	plannedNodes map[string]tally.Set     // see Index.nodes
@@ -35,8 +30,20 @@ type Locator struct {
 	uses         map[string][]use         // by linkKey, built on first use
 }
 
-// NewLocator returns a Locator for one decision about a view.
-func NewLocator(v *state.View, cluster Cluster) *Locator { return &Locator{v: v, cluster: cluster} }
+// NewLocator returns a Locator for one decision about a view. volumes returns the index of the view's volumes; if it is
+// nil, the Locator builds one on first use.
+func NewLocator(v *state.View, nodes Nodes, volumes func() *Index) *Locator {
+	if volumes == nil {
+		var index *Index
+		volumes = func() *Index {
+			if index == nil {
+				index = NewIndex(v)
+			}
+			return index
+		}
+	}
+	return &Locator{v: v, nodes: nodes, volumes: volumes}
+}
 
 // Plan notes that the decision records a copy.
 func (l *Locator) Plan(vol *state.Volume) {
@@ -57,7 +64,7 @@ func (l *Locator) Planned(copyKey string) *state.Volume { return l.planned[copyK
 
 // copiesOf returns the sorted nodes that have the data, including those that this plan adds.
 func (l *Locator) copiesOf(key string) (nodes []string) {
-	for _, c := range slices.Concat(l.cluster.Volumes().nodes[key], l.plannedNodes[key]) {
+	for _, c := range slices.Concat(l.volumes().nodes[key], l.plannedNodes[key]) {
 		nodes = append(nodes, c.Name)
 	}
 	slices.Sort(nodes)
@@ -79,7 +86,7 @@ func (l *Locator) ExistingKeys(stack string, m manifest.Mount) (keys []string) {
 	if !IsPathKind(m.Kind) {
 		return nil
 	}
-	for _, c := range slices.Concat(l.cluster.Volumes().paths[stack], l.plannedPaths[stack]) {
+	for _, c := range slices.Concat(l.volumes().paths[stack], l.plannedPaths[stack]) {
 		if _, other, _ := strings.Cut(c.Name, "/"); isWithin(name, other) || isWithin(other, name) {
 			keys = append(keys, c.Name)
 		}

@@ -47,8 +47,8 @@ func (e EmptyStart) Describe(deleted []string) string {
 // What the applied spec abandons in the same way has been approved.
 func (l *Locator) NewlyAbandoned(stack *state.Stack, applied, next User) []EmptyStart {
 	svc, _ := l.v.Services.Get(applied.key())
-	spec, runs := l.cluster.Spec(svc.Value.Target)
-	if !runs || svc.Value.Target == l.cluster.Applied(*stack).Services[spec.Name] {
+	spec := l.v.FindSpec(svc.Value.Target)
+	if spec == nil || svc.Value.Target == l.v.AppliedRelease(stack).Services[spec.Name] {
 		return l.abandonedData(applied, next)
 	}
 	running := User{stack.Name, &l.v.ReleaseOf(stack, spec.Name, svc.Value.Target).Stack, spec}
@@ -101,7 +101,7 @@ func (l *Locator) leavesCopies(old, next *manifest.Service, data state.Volume) b
 	copies := l.copiesOf(HomeKey(data))
 	lacksCopy, keepsCopy := false, false
 	for node := range l.v.Nodes.All() {
-		if l.cluster.MeetsConstraints(next, node) {
+		if l.nodes.MeetsConstraints(next, node) {
 			hasCopy := slices.Contains(copies, node)
 			lacksCopy, keepsCopy = lacksCopy || !hasCopy, keepsCopy || hasCopy
 		}

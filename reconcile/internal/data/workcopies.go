@@ -89,6 +89,6 @@ func (s Service) runsOnOwnFiles(slot int, key string, nodes []string) bool {
 	if t == nil || t.Desired == state.DesiredStop || slices.Contains(nodes, t.Node) {
 		return false
 	}
-	spec, known := s.cluster.Spec(t.Spec)
-	return known && !spec.Job() && UsesVolume(s.stack, spec, *s.plannedCopy(nodes[0], key))
+	spec := s.v.FindSpec(t.Spec)
+	return spec != nil && !spec.Job() && UsesVolume(s.stack, spec, *s.plannedCopy(nodes[0], key))
 }
