@@ -6,8 +6,10 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -168,7 +170,7 @@ type stackRun struct {
 	// workCopyNodes has, by source, the node of the first task that this plan creates with a writable repository path.
 	workCopyNodes map[string]string
 
-	answers answers
+	findings answers.Findings // of the services decided so far
 
 	awaitsSnapshot bool // no update may start; see isSnapshotAwaited
 }
@@ -203,26 +205,60 @@ func (s *stackRun) prepare() {
 	}
 }
 
-// decideRank decides the services of one rank. After the stack's lowest rank, it prunes and updates
-// the outcome.
+// decideRank decides the services of one rank, and after the stack's lowest rank the stack itself.
 func (s *stackRun) decideRank(rank int) {
 	for _, name := range s.order {
 		if s.rank[name] == rank {
-			s.newServiceRun(name).decideService()
+			run := s.newServiceRun(name)
+			run.decideService()
+			s.findings.Add(run.found)
 		}
+	}
+	if rank != s.lowest {
+		return
 	}
 	switch {
-	case rank != s.lowest:
-		return
 	case s.entry.Value.Removing:
 		s.removeStack()
-	case s.services != nil && !s.rollBackStack(false):
-		s.prune()
-		s.checkRoutes()
-		if !s.rollBackStack(true) {
-			s.updateOutcome()
-		}
+	case s.services != nil:
+		s.conclude()
 	}
+	s.storeStack()
+}
+
+// conclude draws the consequences of the services' rollouts. After a rollback, the next plan continues.
+func (s *stackRun) conclude() {
+	if s.rollBackStack(nil) {
+		return
+	}
+	s.findings.Add(answers.Findings{IsPruning: s.prune()})
+	routes := s.checkRoutes()
+	if s.rollBackStack(&routes) {
+		return
+	}
+	s.updateOutcome(&routes)
+}
+
+// checkRoutes records whether clients get answers from the stack.
+func (s *stackRun) checkRoutes() (r answers.Result) {
+	if s.dry == nil {
+		r = answers.CheckRoutes(answers.Input{
+			View: s.v, Now: s.now, Routed: &s.ix.routed,
+			Stack: &s.next, Release: &s.release, Services: s.services, Findings: s.findings,
+			IsRollingOut: func() bool { return s.collectResults().pending },
+		})
+		s.next.Pruned = r.Pruned
+		s.plan.WakeAt(s.name, r.Wake)
+	}
+	s.next.Down = r.Down
+	if r.Reopens {
+		deployment.Transition(&s.next.Outcome, deployment.Result{}, s.now.Log)
+	}
+	return r
+}
+
+// storeStack adds the stack's record to the plan, if it has changed.
+func (s *stackRun) storeStack() {
 	if !s.deleted && !reflect.DeepEqual(state.ForFormat(&s.next, s.v.Format), &s.entry.Value) {
 		s.plan.Items = append(s.plan.Items, append(s.relocations, state.PutRef(s.name, s.entry.Version, &s.next)))
 	}

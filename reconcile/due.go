@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -66,7 +67,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		set[name] = true
 		stacks = append(stacks, name)
 	}
-	for _, name := range stacksWithChangedRouteFaults(v, decided) {
+	for _, name := range answers.ChangedStacks(v, decided) {
 		set[name] = true
 	}
 	if len(tasks)+len(volumes)+len(networks)+len(stacks) > 0 && !all {

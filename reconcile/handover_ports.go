@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -85,7 +86,7 @@ func (d *decision) wantedSpec(key string) *manifest.Service {
 func (s *serviceRun) inheritedBaseline(hash string) *state.Baseline {
 	if next, known := s.spec(hash); known {
 		if key := s.changes.ServingPredecessor(&s.next, next); key != "" {
-			return s.currentBaseline(key)
+			return answers.Baseline(s.v, key)
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -114,7 +115,7 @@ func (s *stackRun) hasPausedService() bool {
 }
 
 // updateOutcome records the result of the applied revision once it is known.
-func (s *stackRun) updateOutcome() {
+func (s *stackRun) updateOutcome(routes *answers.Result) {
 	if s.next.Back != nil && s.entry.Value.Back == nil { // a rollback of the stack starts now
 		return
 	}
@@ -126,7 +127,7 @@ func (s *stackRun) updateOutcome() {
 		}
 		return
 	}
-	r := s.resultOf(services)
+	r := s.resultOf(services, routes)
 	switch {
 	case r.Kind == "":
 	case r.Kind != o.Kind || deployment.IsUnfinishedRollback(*o):
@@ -162,11 +163,11 @@ func isReasonOutdated(stored, current state.Reason, services serviceResults) boo
 }
 
 // resultOf returns the state of a deployment whose rollouts have ended. It is zero if the outcome stays as it is.
-func (s *stackRun) resultOf(r serviceResults) deployment.Result {
+func (s *stackRun) resultOf(r serviceResults, routes *answers.Result) deployment.Result {
 	kind := s.next.Outcome.Kind
 	isOpen := kind == "" || kind == state.Stalled // a later outage changes the health, not the result
 	// A rollback cannot be expected to repair what did not work before.
-	needsAnswers := isOpen && (r.rolledBack == nil || s.answers.hasBroken)
+	needsAnswers := isOpen && (r.rolledBack == nil || routes.Blame.HasBroken)
 	switch {
 	case r.stalled != nil:
 		why := r.stalled.Reason
@@ -178,9 +179,9 @@ func (s *stackRun) resultOf(r serviceResults) deployment.Result {
 		return deployment.Result{Kind: state.Stalled, Why: why}
 	case r.denied:
 		return deployment.Result{Kind: state.Stalled, Why: deployment.PolicyDenial(&s.next)}
-	case needsAnswers && s.answers.failure.ID != "":
-		return deployment.Result{Kind: state.Stalled, Why: s.explainUnanswered(r.rolledBack)}
-	case needsAnswers && s.answers.isPending:
+	case needsAnswers && routes.Failure.ID != "":
+		return deployment.Result{Kind: state.Stalled, Why: s.explainUnanswered(routes, r.rolledBack)}
+	case needsAnswers && routes.IsPending:
 		return deployment.Result{}
 	case r.rolledBack != nil:
 		return s.rollbackResult(r.rolledBack)
@@ -222,4 +223,31 @@ func (s *stackRun) finish(r deployment.Result) {
 		Revision: ended.Revision,
 		Reason:   plan.PassOn(cmp.Or(why.ID, ReasonRolledBack), string(ended.Kind)+": ", why),
 	})
+}
+
+// explainUnanswered adds the next step to the reason of a revision that stalls because clients get no answers.
+func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.Service) state.Reason {
+	why := routes.Failure
+	if why.ID != ReasonRouteErrors {
+		return why
+	}
+	kept := deployment.StillNew(s.v, &s.next)
+	isWhollyRolledBack := rolledBack != nil && len(kept) == 0
+	if isWhollyRolledBack || deployment.IsUnrestored(&s.next) {
+		return why.Restate("%s, even after the rollback, so the cause may be outside the stack", why.Message).
+			Advise("%s, and run `gitopsctl retry %s` once it answers", state.TraitsOf(why.ID).Next(s.name), s.name)
+	}
+	if rolledBack != nil {
+		why.Message += " after a partial rollback (" + rolledBack.Reason.Message + "); still new: " + state.ListSome(kept)
+	}
+	if stable := s.rollbackRelease(); routes.Blame.IsBlamed && stable != nil {
+		if obstacle := s.rollbackObstacle(s.changeSince(stable)); obstacle != "" {
+			why.Message += "; not rolled back, because " + obstacle
+		}
+	}
+	if others := routes.Blame.OtherSuspects; len(others) > 0 { // no command for one stack is known to help
+		why.Message += "; also changed at that time: " + state.ListSome(others)
+		return why.Advise("see `gitopsctl logs STACK` for each of these stacks, and correct or revert their changes")
+	}
+	return why.Advise("%s", deployment.AdviseOnErrors(&s.next))
 }

@@ -10,8 +10,8 @@ import (
 // This file removes services and stacks that are no longer in Git.
 
 // prune removes the services missing from the release, but only after all others have deployed.
-// After a rollback or a stall they may still be needed.
-func (s *stackRun) prune() {
+// After a rollback or a stall they may still be needed. It reports whether a removal begins.
+func (s *stackRun) prune() (hasBegun bool) {
 	whole := len(s.dataBlockers) == 0
 	for _, name := range s.names {
 		svc := s.plannedService(name)
@@ -27,9 +27,10 @@ func (s *stackRun) prune() {
 			s.deleteStoppedTasks(name)
 			continue
 		}
-		s.answers.isPruning = s.answers.isPruning || !e.Value.Removing
+		hasBegun = hasBegun || !e.Value.Removing
 		s.removeService(name, plan.Reasonf(ReasonPruned, "removed from Git in %s", s.next.Applied.Revision))
 	}
+	return hasBegun
 }
 
 // deleteStoppedTasks deletes the stopped tasks of a service that is waiting to be pruned.

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -62,3 +63,9 @@ const ReasonReturned = nodes.ReasonReturned
 const ReasonUnreached = nodes.ReasonUnreached
 const LeaseTime = lease.LeaseTime
 const ReasonFenced = lease.ReasonFenced
+
+const ReasonPortClosed = answers.ReasonPortClosed
+const ReasonPortUnused = answers.ReasonPortUnused
+const ReasonDown = answers.ReasonDown
+const AnswerWatch = answers.AnswerWatch
+const ReasonErrorsRose = answers.ReasonErrorsRose

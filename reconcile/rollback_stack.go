@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
@@ -16,7 +17,7 @@ import (
 
 // rollbackCause is one reason to return a whole stack to its stable release.
 type rollbackCause struct {
-	find func(s *stackRun, d change.Deployment) *state.Reason
+	find func(s *stackRun, d change.Deployment, routes *answers.Result) *state.Reason
 
 	needsRoutes  bool // it is checked after pruning and the check of routes, not before
 	overridesPin bool // it also applies to a pinned stack
@@ -33,8 +34,8 @@ var rollbackCauses = []rollbackCause{
 }
 
 // rollBackStack starts the rollback of the whole stack if one of the causes applies, and reports whether one does. The
-// rest of the stack's decision is then left to the next plan.
-func (s *stackRun) rollBackStack(areRoutesChecked bool) bool {
+// rest of the stack's decision is then left to the next plan. routes is nil before they are checked.
+func (s *stackRun) rollBackStack(routes *answers.Result) bool {
 	stable := s.rollbackRelease()
 	if stable == nil {
 		return false
@@ -42,10 +43,10 @@ func (s *stackRun) rollBackStack(areRoutesChecked bool) bool {
 	d := s.changeSince(stable)
 	for _, cause := range rollbackCauses {
 		isPinned := s.next.Pinned != nil && !cause.overridesPin
-		if cause.needsRoutes != areRoutesChecked || isPinned {
+		if cause.needsRoutes != (routes != nil) || isPinned {
 			continue
 		}
-		why := cause.find(s, d)
+		why := cause.find(s, d, routes)
 		if why == nil || cause.isGuarded && s.rollbackObstacle(d) != "" {
 			continue
 		}
@@ -70,7 +71,7 @@ func (s *stackRun) changeSince(stable *state.Release) change.Deployment {
 }
 
 // findStrandedEntrance finds a service whose own rollback leaves a port or route with the wrong service.
-func (s *stackRun) findStrandedEntrance(d change.Deployment) *state.Reason {
+func (s *stackRun) findStrandedEntrance(d change.Deployment, _ *answers.Result) *state.Reason {
 	for _, name := range s.names {
 		if svc := s.plannedService(name); svc.Bad != "" && d.StrandsEntrance(name, s.plannedService) {
 			return deployment.StackRollbackReason(name, cmp.Or(svc.BadReason, svc.Reason))
@@ -81,7 +82,7 @@ func (s *stackRun) findStrandedEntrance(d change.Deployment) *state.Reason {
 
 // findFailedSuccessor finds a failed service that has no other spec to return to: it has taken over from a removed
 // one, or only its data has moved.
-func (s *stackRun) findFailedSuccessor(d change.Deployment) *state.Reason {
+func (s *stackRun) findFailedSuccessor(d change.Deployment, _ *answers.Result) *state.Reason {
 	for _, name := range s.names {
 		svc := s.plannedService(name)
 		target, isKnown := s.spec(svc.Target)
@@ -103,7 +104,7 @@ func (s *stackRun) findFailedSuccessor(d change.Deployment) *state.Reason {
 }
 
 // findAnnouncedRollback continues a rollback that has waited for the failure hook.
-func (s *stackRun) findAnnouncedRollback(change.Deployment) *state.Reason {
+func (s *stackRun) findAnnouncedRollback(change.Deployment, *answers.Result) *state.Reason {
 	if !deployment.IsUnfinishedRollback(s.next.Outcome) {
 		return nil
 	}
@@ -112,8 +113,8 @@ func (s *stackRun) findAnnouncedRollback(change.Deployment) *state.Reason {
 
 // findSplitChange finds a service that has rolled back alone, although the services that are still new do not work
 // with it.
-func (s *stackRun) findSplitChange(d change.Deployment) *state.Reason {
-	if !s.answers.isBlamed && !s.splitsServices(d) {
+func (s *stackRun) findSplitChange(d change.Deployment, routes *answers.Result) *state.Reason {
+	if !routes.Blame.IsBlamed && !s.splitsServices(d) {
 		return nil
 	}
 	first := s.collectResults().rolledBack
@@ -124,11 +125,11 @@ func (s *stackRun) findSplitChange(d change.Deployment) *state.Reason {
 }
 
 // findBrokenRoute finds a route that the deployment has broken, although no service has rolled back.
-func (s *stackRun) findBrokenRoute(change.Deployment) *state.Reason {
-	if !s.answers.isBlamed || s.collectResults().rolledBack != nil {
+func (s *stackRun) findBrokenRoute(_ change.Deployment, routes *answers.Result) *state.Reason {
+	if !routes.Blame.IsBlamed || s.collectResults().rolledBack != nil {
 		return nil
 	}
-	return new(s.answers.failure)
+	return new(routes.Failure)
 }
 
 // splitsServices reports whether a rollback has left services that cannot reach each other, which nothing shows behind

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
@@ -31,9 +32,10 @@ type serviceRun struct {
 	exclusion     rollout.Exclusion
 	digests       map[string]string // image pins that this plan changes, by key
 	loss          nodeLoss
-	downSince     time.Time      // as stored
-	earlierRuns   []rollout.Task // retained tasks of a job's earlier runs
-	run           state.Task     // tick or request to copy into new job tasks
+	found         answers.Findings // for the check of the stack's routes
+	downSince     time.Time        // as stored
+	earlierRuns   []rollout.Task   // retained tasks of a job's earlier runs
+	run           state.Task       // tick or request to copy into new job tasks
 
 	rotation  map[string]rollout.RotationRules // by spec, built on first use
 	unrotated state.Reason                     // as stored
@@ -75,13 +77,13 @@ func (s *serviceRun) decideService() {
 		item = s.inheritDigests(&e.Value, svc.Target)
 	}
 	if isRestarting := svc.Step == state.StepUpdating && svc.Stable == svc.Target; isRestarting && svc.Baseline == nil {
-		svc.Baseline = s.currentBaseline(s.key)
+		svc.Baseline = answers.Baseline(s.v, s.key)
 	}
 	s.declarations = s.stackOf(s.service, svc.Target)
 	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), target)
 	s.vips.Assign(s.v, s.key, &svc, target)
 	pins := s.trackCopies(&svc, target)
-	s.answers.hasRoutes = s.answers.hasRoutes || len(target.Routes) > 0
+	s.found.HasRoutes = len(target.Routes) > 0
 	s.downSince, svc.Down, svc.DownSince = svc.DownSince, state.Reason{}, time.Time{}
 	s.unrotated, svc.Unrotated = svc.Unrotated, state.Reason{}
 	switch {
@@ -161,10 +163,10 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 	old, next := s.index().spec(svc.Target), s.index().spec(want)
 	if old != nil && next != nil {
 		svc.Scale = deployment.InitialScale(*svc, old, next)
-		s.answers.isPruning = s.answers.isPruning || deployment.IsScaledToZero(svc, next) && !deployment.IsScaledToZero(svc, old)
+		s.found.IsPruning = deployment.IsScaledToZero(svc, next) && !deployment.IsScaledToZero(svc, old)
 	}
 	if svc.Step == state.StepDone { // an unfinished rollout shows nothing about what should work
-		svc.Baseline = s.currentBaseline(s.key)
+		svc.Baseline = answers.Baseline(s.v, s.key)
 	}
 	last, alreadyRan := cmp.Or(svc.Instead, svc.Target), s.completedBefore(*svc, want)
 	svc.Target, svc.Revision, svc.Instead = want, s.next.Applied.Revision, ""
@@ -231,8 +233,23 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	if out.Ended {
 		s.reportRolloutEnd(*svc)
 	}
-	s.trackDowntime(svc, target, slots)
+	if s.dry == nil {
+		s.checkPorts(svc, target, slots)
+	}
 	return item
+}
+
+// checkPorts records whether clients can reach the service.
+func (s *serviceRun) checkPorts(svc *state.Service, target *manifest.Service, slots []rollout.Slot) {
+	r := answers.CheckPorts(answers.Service{
+		View: s.v, Now: s.now.Log, Key: s.key, Name: s.service,
+		Planned: svc, Target: target, Slots: slots, DownSince: s.downSince,
+	})
+	svc.Down = r.Down
+	svc.DownSince = r.DownSince
+	svc.Baseline = r.Baseline
+	s.found.Ports = r.Answer
+	s.plan.WakeAt(s.name, r.Wake)
 }
 
 // updateInPlace gives the target spec to tasks that need no restart, and appends the changes to item.

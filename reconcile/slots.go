@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -72,11 +73,8 @@ func (s *serviceRun) gatherSlots(
 			}
 		}
 		if t.Current && !absent {
-			requireEntrances(&t, &svc, target)
-			s.requireListener(&t, &svc, target)
-			requirePublished(&t, &svc)
+			s.plan.WakeAt(s.name, answers.RequireServing(&t, &svc, target, s.now.Log, s.dry != nil))
 			s.trackImageWait(&t, &svc)
-			requireRunning(&t, &svc, target)
 		}
 		i, ok := at[t.Slot]
 		if !ok {

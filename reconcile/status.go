@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -187,12 +188,12 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	}
 	st.Suspended = s.Suspended != nil || deployment.SuspendedInGit(s.Wanted)
 	if st.Down.ID == "" {
-		st.Down = unlistedRouteFailure(v, &s, &rel)
+		st.Down = answers.UnlistedRouteFailure(v, &s, &rel)
 	}
 	if st.Down.ID != "" {
-		st.DownSince = failingSince(v, name)
+		st.DownSince = answers.FailingSince(v, name)
 	} else if stackHealth(s, st) == Healthy { // otherwise the errors have an explanation
-		st.Down = regressionOf(v, &s, &rel)
+		st.Down = answers.RegressionOf(v, &s, &rel)
 	}
 	st.Health = stackHealth(s, st)
 	if !s.Removing {

@@ -1,4 +1,4 @@
-package reconcile
+package answers
 
 import (
 	"fmt"
@@ -28,8 +28,8 @@ func trustedFaults(v *state.View, records state.Records[state.RouteFault], stack
 	return all
 }
 
-// regressionOf returns a reason if the errors of a route rose with the stack's current deployment.
-func regressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reason {
+// RegressionOf returns a reason if the errors of a route rose with the stack's current deployment.
+func RegressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reason {
 	if s.Outcome.Kind == "" || v.Records.Len() == 0 {
 		return state.Reason{}
 	}
@@ -48,8 +48,8 @@ func regressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 	return state.Reason{}
 }
 
-// unlistedRouteFailure returns a reason if a route fails whose service has left the release, but still serves it.
-func unlistedRouteFailure(v *state.View, s *state.Stack, rel *state.Release) state.Reason {
+// UnlistedRouteFailure returns a reason if a route fails whose service has left the release, but still serves it.
+func UnlistedRouteFailure(v *state.View, s *state.Stack, rel *state.Release) state.Reason {
 	if s.Outcome.Kind == "" || s.Removing || v.Records.Len() == 0 {
 		return state.Reason{}
 	}
@@ -67,7 +67,7 @@ func unlistedRouteFailure(v *state.View, s *state.Stack, rel *state.Release) sta
 }
 
 func describeFault(fault state.RouteFault) state.Reason {
-	why := plan.Reasonf(ReasonRouteErrors, "route %s failed %d of its last %d requests", fault.URL, fault.Failed, fault.Requests)
+	why := plan.Reasonf(plan.ReasonRouteErrors, "route %s failed %d of its last %d requests", fault.URL, fault.Failed, fault.Requests)
 	why.Cause = causeOfFault(fault)
 	return why
 }
@@ -76,8 +76,8 @@ func causeOfFault(fault state.RouteFault) state.Cause {
 	return state.Cause{Service: fault.Service, Summary: fmt.Sprintf("%d of %d requests failed", fault.Failed, fault.Requests)}
 }
 
-// failingSince returns the log time of the first errors of a stack's failing routes.
-func failingSince(v *state.View, stack string) (first time.Time) {
+// FailingSince returns the log time of the first errors of a stack's failing routes.
+func FailingSince(v *state.View, stack string) (first time.Time) {
 	for _, e := range trustedFaults(v, state.RouteFaults, stack) {
 		if at := e.At.Add(-e.Value.Lasted); first.IsZero() || at.Before(first) {
 			first = at

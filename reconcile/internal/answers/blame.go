@@ -1,0 +1,153 @@
+package answers
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// Blame says which change has caused the errors of a route.
+type Blame struct {
+	HasBroken     bool     // the route worked before this deployment
+	IsBlamed      bool     // nothing else explains the errors, so they justify a rollback
+	OtherSuspects []string // the other stacks that were changing when the errors began
+}
+
+// beganInDeployment reports whether errors began in the applied revision, or in an unfinished one that it replaced.
+func (c *routeCheck) beganInDeployment(fault state.RouteFault) bool {
+	for _, o := range c.Stack.History {
+		if o.Kind != state.Superseded {
+			break
+		}
+		if fault.Deployment.Equal(o.Started) {
+			return true
+		}
+	}
+	return fault.Deployment.Equal(c.outcome.Started)
+}
+
+// endedWithoutRequests reports whether the deployment got its result only because no client had used the route yet.
+func (c *routeCheck) endedWithoutRequests(e state.Entry[state.RouteFault]) bool {
+	isFirstUse := !e.Value.IsProven && e.At.Before(c.outcome.Ended.Add(AnswerWatch))
+	if !isFirstUse || !c.beganInDeployment(e.Value) {
+		return false
+	}
+	isPartial := c.outcome.Kind == state.RolledBack && len(deployment.StillNew(c.View, c.Stack)) > 0
+	runsNewCode := c.outcome.Kind == state.Deployed || isPartial && c.out.Blame.HasBroken
+	return runsNewCode && !c.hasNewerBackend()
+}
+
+func (c *routeCheck) isBehind(backend *state.Stack, frontend string) bool {
+	return slices.Contains(c.Routed.Frontends(c.View, backend), frontend)
+}
+
+// hasNewerBackend reports whether the errors of the stack's routes count against a later deployment behind them.
+func (c *routeCheck) hasNewerBackend() bool {
+	for _, e := range c.View.Stacks.All() {
+		o := &e.Value.Outcome
+		isUnfinished := o.Kind == "" || o.Kind == state.Stalled
+		if isUnfinished && o.Started.After(c.outcome.Started) && c.isBehind(&e.Value, c.Stack.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+// otherSuspects returns the other stacks whose deployments may have caused the errors of a frontend.
+func (c *routeCheck) otherSuspects(frontend string, fault state.Entry[state.RouteFault]) (names []string) {
+	for name, e := range c.View.Stacks.All() {
+		if name == c.Stack.Name || !isSuspect(&e.Value, fault) || deployment.WentBack(e.Value) {
+			continue
+		}
+		if name == frontend || c.isBehind(&e.Value, frontend) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// addBackends makes the rollouts of the other suspects explain errors during a frontend's deployment, as its own do. It
+// reports whether one of them has stalled for a failure of its own.
+func (c *routeCheck) addBackends() (hasFailed bool) {
+	for _, name := range c.out.Blame.OtherSuspects {
+		backend := &c.View.Stacks.Ref(name).Value
+		if o := &backend.Outcome; o.Kind == state.Stalled && !isStalledByErrors(o) {
+			hasFailed = true
+		} else if c.isOpen() {
+			c.backends = append(c.backends, backend)
+		}
+	}
+	return hasFailed
+}
+
+// checkFrontends checks a stack without routes by the routes in front of it. A shared network does not prove that they
+// call it, so their errors stall the deployment for as long as they last, and roll nothing back.
+func (c *routeCheck) checkFrontends() {
+	names := c.Routed.Frontends(c.View, c.Stack)
+	if len(names) == 0 {
+		return
+	}
+	c.awaitReports()
+	for _, name := range names {
+		for _, e := range trustedFaults(c.View, state.RouteFaults, name) {
+			if isSuspect(c.Stack, e) {
+				c.checkFrontend(&c.View.Stacks.Ref(name).Value, e)
+			}
+		}
+	}
+}
+
+func (c *routeCheck) checkFrontend(frontend *state.Stack, e state.Entry[state.RouteFault]) {
+	svc, _ := c.View.Services.Get(state.ServiceKey(frontend.Name, e.Value.Service))
+	if spec := c.View.FindSpec(svc.Value.Target); spec == nil || spec.IgnoresAnswers {
+		return
+	}
+	isDeploying := frontend.Outcome.Kind == ""
+	mayAwaitThisStack := c.Stack.Stable == nil && len(c.View.AppliedRelease(frontend).Stack.DependsOn) > 0
+	if isDeploying && mayAwaitThisStack {
+		return
+	}
+	c.out.Blame.HasBroken = true
+	isStalled := isStalledByErrors(c.outcome)
+	switch {
+	case !c.isFailing(e, isStalled):
+	case !isStalled && isDeploying: // its rollout or its rollback may end the errors
+		c.pendUntil(c.lastChange().changed.Add(AnswerWatch))
+	case !isStalled && frontend.Down.ID == "": // the errors may be its own
+		c.pendUntil(c.lastChange().changed.Add(watchLimit))
+	case c.out.Failure.ID == "":
+		c.out.Failure = plan.Reasonf(plan.ReasonRouteErrors, "route %s of stack %s began to fail during this deployment",
+			e.Value.URL, frontend.Name)
+		c.out.Blame.OtherSuspects = c.otherSuspects(frontend.Name, e)
+	}
+}
+
+// awaitsAnswers reports whether the answers of routes can still change an outcome.
+func awaitsAnswers(o *state.Outcome) bool { return o.Kind == "" || isStalledByErrors(o) }
+
+func isStalledByErrors(o *state.Outcome) bool {
+	return o.Kind == state.Stalled && o.Reason.ID == plan.ReasonRouteErrors
+}
+
+// isSuspect reports whether errors began during the stack's latest deployment, or just after it.
+func isSuspect(s *state.Stack, e state.Entry[state.RouteFault]) bool {
+	began := e.At.Add(reportDelay - e.Value.Lasted)
+	wasOpen := awaitsAnswers(&s.Outcome) || began.Before(s.Outcome.Ended.Add(errorSilence))
+	return s.Applied != nil && wasOpen && !began.Before(unprovenSince(s))
+}
+
+// unprovenSince returns the start of the deployment, or of the earliest before it that ended without answers.
+func unprovenSince(s *state.Stack) time.Time {
+	since := s.Outcome.Started
+	for i := range s.History {
+		o := &s.History[i]
+		if o.Kind != state.Superseded && !isStalledByErrors(o) {
+			break
+		}
+		since = o.Started
+	}
+	return since
+}

@@ -1,0 +1,251 @@
+package answers
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Reasons of services that clients cannot reach.
+const (
+	ReasonPortClosed = "port.closed"
+	ReasonPortUnused = "port.unused"
+	ReasonDown       = "service.down"
+)
+
+// Service is the input of [CheckPorts].
+type Service struct {
+	View      *state.View
+	Now       time.Time // log time
+	Key, Name string
+	Planned   *state.Service // as it will be after this plan
+	Target    *manifest.Service
+	Slots     []rollout.Slot // as the rollout has seen them
+	DownSince time.Time      // as stored
+}
+
+// PortResult is the result of [CheckPorts]. Down, DownSince and Baseline are the new values of the service's fields.
+type PortResult struct {
+	Answer
+	Down      state.Reason
+	DownSince time.Time
+	Baseline  *state.Baseline
+	Wake      time.Time // when to check again, or zero
+}
+
+// CheckPorts finds out whether clients can reach a service, other than during a normal start.
+//
+// A closed port may be a mistake or a slow start. It is taken as a mistake after a few seconds if the task listens
+// somewhere else instead. Otherwise the task has until its progress deadline, like one that is not healthy yet.
+func CheckPorts(s Service) PortResult {
+	svc := s.Planned
+	out := PortResult{Baseline: svc.Baseline}
+	c := clock{now: s.Now}
+	switch {
+	case s.View.Format < state.AnswersFormat, s.Target.Job(), svc.IsAsleep():
+	case svc.Step == state.StepDone:
+		if len(s.Target.Ports)+len(s.Target.Routes) > 0 {
+			s.checkEntrances(&out, &c)
+		}
+		if why := findUnpublished(s.View, s.Key, svc); why.ID != "" {
+			out.Down = why
+			out.Failure = cmp.Or(out.Failure, s.asFailure(why))
+		}
+	case svc.Stable != "" && svc.Replicas(s.Target) > 0:
+		s.checkUpdate(&out, &c)
+	}
+	out.Wake = c.wake
+	return out
+}
+
+func (s *Service) asFailure(why state.Reason) state.Reason {
+	return plan.OfService(s.Name, why.Restate("%s: %s", s.Key, why.Message))
+}
+
+// checkUpdate handles a service that has served, and whose rollout leaves it without a ready task.
+func (s *Service) checkUpdate(out *PortResult, c *clock) {
+	var newest *rollout.Task
+	for _, slot := range s.Slots {
+		for i := range slot.Tasks {
+			t := &slot.Tasks[i]
+			isServing := t.Desired == state.DesiredRun && t.Report.Ready()
+			isLeaving := t.Desired == state.DesiredStop && !t.Report.HasEnded()
+			if isServing || isLeaving && s.DownSince.IsZero() {
+				return
+			}
+			if t.Desired != state.DesiredStop {
+				newest = t
+			}
+		}
+	}
+	if newest == nil {
+		return
+	}
+	out.DownSince = cmp.Or(s.DownSince, s.Now)
+	r := &newest.Report
+	// Only the node knows the check of the image, so it says when a health check has used up its time.
+	hasNoProblem := r.Reason.ID == "" || r.Reason.ID == converge.ReasonStarting
+	isBeingChecked := r.Running() && r.Health == state.HealthStarting && hasNoProblem
+	isPausedByPort := s.Planned.Step == state.StepPaused && r.Reason.ID == ReasonPortClosed
+	isCertain := isPausedByPort || r.Reason.Cause.Code == state.CauseNeverPassed
+	if isCertain || !isBeingChecked && c.hasPassed(out.DownSince.Add(startTime(s.Target))) {
+		why := cmp.Or(r.Reason, r.Ended, state.Reason{Message: "it has not started"})
+		out.Down = plan.Reasonf(ReasonDown, "no task is ready since the update began: %s: ", newest.ID).Quote(why)
+		out.Down.Cause = converge.Blame(newest.ID, *r)
+	}
+}
+
+// checkEntrances handles the entrances of a service outside a rollout that are closed in all its ready tasks.
+func (s *Service) checkEntrances(out *PortResult, c *clock) {
+	open, newest := findOpenEntrances(s.View, s.Key, s.Planned.Target, s.Target)
+	if newest == nil {
+		return
+	}
+	if lacksBaseline := out.Baseline == nil || len(out.Baseline.Entrances) == 0; lacksBaseline && len(open) > 0 {
+		out.Baseline = Baseline(s.View, s.Key) // it has served
+	}
+	all, sockets := converge.Entrances(s.Target, &newest.Value), newest.Value.Sockets
+	closed := slices.DeleteFunc(slices.Clone(all), func(e converge.Entrance) bool {
+		isOptional := e.InRange && len(open) > 0
+		isInvisible := strings.HasSuffix(e.Port, "/udp") || mayForward(s.Target)
+		return open[e.Name] || isOptional || isInvisible
+	})
+	if len(closed) == 0 {
+		return
+	}
+	e := closed[max(0, slices.IndexFunc(closed, func(e converge.Entrance) bool { return e.IsRoute }))]
+	hasServed := out.Baseline != nil && out.Baseline.Entrances[e.Name] != ""
+	isElsewhere := len(unusedPorts(all, sockets)) > 0 || hasWrongAddress(sockets, e.Port)
+	grace := startTime(s.Target)
+	if isElsewhere {
+		grace = max(firstUseGrace, grace-normalStartTime)
+	}
+	isDue := c.hasPassed(newest.At.Add(grace))
+	isOutage := e.IsRoute || len(open) == 0 && (isElsewhere || hasServed)
+	why := describeClosed(e, sockets)
+	switch {
+	case !isOutage:
+		why.ID = ReasonPortUnused
+	case isDue:
+		out.Failure = s.asFailure(why)
+	default:
+		out.IsPending = true
+	}
+	if isDue && !e.IsRoute { // the nodes probe routes, and report them
+		out.Down = why
+	}
+}
+
+// findOpenEntrances returns the entrances on which a ready task of a spec listens, and the newest report of such tasks.
+func findOpenEntrances(
+	v *state.View, key, hash string, spec *manifest.Service,
+) (open map[string]bool, newest *state.Entry[state.Report]) {
+	open = map[string]bool{}
+	for id, e := range v.TasksOf(key) {
+		r := v.Reports.Ref(id)
+		isCurrent := r != nil && hasSockets(&e.Value, &r.Value) && r.Value.Spec == hash
+		if !isCurrent || nodes.IsAbsent(v, e.Value.Node) {
+			continue
+		}
+		for _, entrance := range converge.Entrances(spec, &r.Value) {
+			if slices.Contains(r.Value.Sockets.Open, entrance.Port) {
+				open[entrance.Name] = true
+			}
+		}
+		if newest == nil || r.At.After(newest.At) {
+			newest = r
+		}
+	}
+	return open, newest
+}
+
+// findUnpublished returns a reason if all tasks of a service lack a host port that their nodes could not publish.
+func findUnpublished(v *state.View, key string, svc *state.Service) (why state.Reason) {
+	for id, e := range v.TasksOf(key) {
+		r := v.Reports.Ref(id)
+		if r == nil || e.Value.Desired != state.DesiredRun || nodes.IsAbsent(v, e.Value.Node) {
+			continue
+		}
+		if !isUnpublished(svc, &r.Value) {
+			return state.Reason{}
+		}
+		why = r.Value.Unpublished
+	}
+	return why
+}
+
+// Baseline returns what works in a service now, or nil if no task has reported its sockets.
+func Baseline(v *state.View, key string) (b *state.Baseline) {
+	for id, e := range v.TasksOf(key) {
+		r, spec := v.Reports.Ref(id), v.FindSpec(e.Value.Spec)
+		if r == nil || spec == nil || !hasSockets(&e.Value, &r.Value) {
+			continue
+		}
+		b = cmp.Or(b, &state.Baseline{})
+		b.Open = slices.Compact(slices.Sorted(slices.Values(slices.Concat(b.Open, r.Value.Sockets.Open))))
+		for _, entrance := range converge.Entrances(spec, &r.Value) {
+			if !slices.Contains(r.Value.Sockets.Open, entrance.Port) {
+				continue
+			}
+			if b.Entrances == nil {
+				b.Entrances = map[string]string{}
+			}
+			b.Entrances[entrance.Name] = entrance.Port
+		}
+	}
+	return b
+}
+
+// hasSockets reports whether a task is ready and has reported its sockets.
+func hasSockets(t *state.Task, r *state.Report) bool {
+	return t.Desired == state.DesiredRun && r.Running() && r.Ready() && r.Sockets != nil
+}
+
+// unusedPorts returns the open ports to which no entrance leads.
+func unusedPorts(all []converge.Entrance, sockets *state.Sockets) []string {
+	return slices.DeleteFunc(slices.Clone(sockets.Open), func(port string) bool {
+		return slices.ContainsFunc(all, func(e converge.Entrance) bool { return e.Port == port })
+	})
+}
+
+// hasWrongAddress reports whether a task listens on a port, but not where clients arrive.
+func hasWrongAddress(sockets *state.Sockets, port string) bool {
+	return slices.Contains(sockets.Loopback, port) || slices.Contains(sockets.IPv6Only, port)
+}
+
+func describeClosed(e converge.Entrance, sockets *state.Sockets) state.Reason {
+	trim := strings.NewReplacer("/tcp", "").Replace
+	instead, fix := "listens on no port", "correct the port, or make the program listen there"
+	switch {
+	case slices.Contains(sockets.IPv6Only, e.Port):
+		instead, fix = "listens there only for IPv6", "make the program listen on 0.0.0.0 too"
+	case slices.Contains(sockets.Loopback, e.Port):
+		instead, fix = "listens there only on localhost", "make the program listen on 0.0.0.0"
+	case len(sockets.Open) > 0:
+		instead = "listens on " + trim(state.ListSome(sockets.Open))
+	}
+	why := plan.Reasonf(ReasonPortClosed, "%s leads to port %s, but the task %s", trim(e.Name), trim(e.Port), instead).
+		Advise("%s", fix)
+	why.Cause.Summary = "nothing listens on port " + trim(e.Port)
+	return why
+}
+
+// mayForward reports whether a task can serve a port without a socket that the host sees.
+func mayForward(spec *manifest.Service) bool {
+	return hasOtherRuntime(spec) || slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
+		return c.Privileged || slices.Contains(c.CapAdd, "NET_ADMIN") || slices.Contains(c.CapAdd, "ALL")
+	})
+}
+
+// hasOtherRuntime reports whether a task uses a runtime such as gVisor or Kata, which hides its sockets from the host.
+func hasOtherRuntime(spec *manifest.Service) bool {
+	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool { return c.Runtime != "" })
+}
