@@ -13,14 +13,6 @@ import (
 
 // This file makes updates and pruning wait for snapshots. A controller takes them.
 
-// ReasonSnapshotAwaited is given while an update waits for its beforeUpdate snapshot.
-const ReasonSnapshotAwaited = "rollout.snapshot-awaited"
-
-var snapshotAwaited = state.Reason{
-	ID:      ReasonSnapshotAwaited,
-	Message: "the update is waiting for a snapshot of the data",
-}.Advise("see `gitopsctl volume operations`")
-
 // AwaitedGate returns the record that lets a stack's update start, and whether it waits for one.
 func AwaitedGate(v *state.View, stack state.Stack) (state.UpdateGate, bool) {
 	if !isSnapshotAwaited(v, &stack) {
@@ -141,36 +133,6 @@ func BackupOriginOf(v *state.View, stack *state.Stack, spec *manifest.Service) s
 	return origin
 }
 
-// requestFinalSnapshot returns the change that delays the deletion of a backed-up volume. The service
-// with the policy may have been pruned just before the last user of the volume.
-func (s *stackRun) requestFinalSnapshot(key string, vol state.Volume, service string, rel state.Release) state.Item {
-	stack := &s.entry.Value
-	pruned, _ := s.v.Services.Get(state.ServiceKey(s.name, service))
-	specs := []string{pruned.Value.Target}
-	if service != "" && len(stack.History) > 0 {
-		previous, _ := s.v.Releases.Get(stack.History[0].Release)
-		rel.Services = previous.Value.Services
-	}
-	for _, name := range rel.Names() {
-		specs = append(specs, rel.Services[name])
-	}
-	if stack.Stable != nil { // its services run until a later release is deployed
-		stable, _ := s.v.Releases.Get(stack.Stable.Release)
-		for _, name := range stable.Value.Names() {
-			if rel.Services[name] == "" {
-				specs = append(specs, stable.Value.Services[name])
-			}
-		}
-	}
-	for _, hash := range specs {
-		if spec, ok := s.spec(hash); ok && IsBackedUp(&rel.Stack, spec, vol) {
-			earlier, _ := state.FinalSnapshots.Get(s.v, key)
-			return state.Item{state.FinalSnapshots.Put(key, earlier.Version, BackupOriginOf(s.v, stack, spec))}
-		}
-	}
-	return nil
-}
-
 // hasBackupPolicy reports whether a service of a volume's stack backs it up.
 func hasBackupPolicy(v *state.View, vol state.Volume) bool {
 	st, _ := v.Stacks.Get(vol.Stack)
@@ -184,18 +146,6 @@ func hasBackupPolicy(v *state.View, vol state.Volume) bool {
 		return IsInBackupPolicy(vol.Stack, spec, vol) &&
 			(IsPortable(&rel.Value.Stack, vol) || spec.Backup.Consistency == manifest.ConsistencyDump)
 	})
-}
-
-// recoveryHint returns the sentence that names the restore of a slot's data from a lost node, or "".
-// first is one of the slot's volumes.
-func (s *serviceRun) recoveryHint(target *manifest.Service, first *state.Volume) string {
-	for _, e := range s.v.Volumes.Below(first.Node + "/") {
-		if data.UsesVolume(s.name, target, e.Value) && hasBackupPolicy(s.v, e.Value) {
-			return "If the node is lost, restore the last snapshot on another node with " +
-				"`gitopsctl volume restore " + e.Value.Stack + " --node-lost`"
-		}
-	}
-	return ""
 }
 
 // lockedVolume returns a reason if a hold locks one of the slot's volumes.
@@ -212,4 +162,47 @@ func (s *stackRun) lockedVolume(target *manifest.Service, slot int) state.Reason
 		}
 	}
 	return state.Reason{}
+}
+
+// recoveryHint returns the sentence that names the restore of a slot's data from a lost node, or "".
+// first is one of the slot's volumes.
+func recoveryHint(v *state.View, stack string, target *manifest.Service, first *state.Volume) string {
+	for _, e := range v.Volumes.Below(first.Node + "/") {
+		if data.UsesVolume(stack, target, e.Value) && hasBackupPolicy(v, e.Value) {
+			return "If the node is lost, restore the last snapshot on another node with " +
+				"`gitopsctl volume restore " + e.Value.Stack + " --node-lost`"
+		}
+	}
+	return ""
+}
+
+// requestFinalSnapshot returns the change that delays the deletion of a backed-up volume. The service
+// with the policy may have been pruned just before the last user of the volume.
+func requestFinalSnapshot(
+	v *state.View, stack *state.Stack, key string, vol state.Volume, service string, rel state.Release,
+) state.Item {
+	pruned, _ := v.Services.Get(state.ServiceKey(stack.Name, service))
+	specs := []string{pruned.Value.Target}
+	if service != "" && len(stack.History) > 0 {
+		previous, _ := v.Releases.Get(stack.History[0].Release)
+		rel.Services = previous.Value.Services
+	}
+	for _, name := range rel.Names() {
+		specs = append(specs, rel.Services[name])
+	}
+	if stack.Stable != nil { // its services run until a later release is deployed
+		stable, _ := v.Releases.Get(stack.Stable.Release)
+		for _, name := range stable.Value.Names() {
+			if rel.Services[name] == "" {
+				specs = append(specs, stable.Value.Services[name])
+			}
+		}
+	}
+	for _, hash := range specs {
+		if spec := v.FindSpec(hash); spec != nil && IsBackedUp(&rel.Stack, spec, vol) {
+			earlier, _ := state.FinalSnapshots.Get(v, key)
+			return state.Item{state.FinalSnapshots.Put(key, earlier.Version, BackupOriginOf(v, stack, spec))}
+		}
+	}
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -80,7 +81,7 @@ func (r *cronRun) loadRuns() {
 		if rep, ok := r.v.Reports.Get(id); ok {
 			t.Report, t.Since = rep.Value, rep.At
 		}
-		r.item = append(r.item, r.recordDigests(&t, learnt)...)
+		r.item = append(r.item, recordDigests(r.v, &t, learnt)...)
 		stops := t.Desired == state.DesiredStop
 		removed := stops && t.Report.Phase == state.PhaseGone
 		orphaned := r.node(t.Node) == nil && (stops || !t.Report.HasFinished())
@@ -101,7 +102,7 @@ func (r *cronRun) loadRuns() {
 		case t.Report.HasFinished():
 			r.recordEnd(t)
 			r.releaseAddresses(t)
-		case t.End.ID == "" && t.Report.Reason.ID == converge.ReasonSuperseded && r.gateOf(t).ID == t.Report.Reason.ID:
+		case t.End.ID == "" && t.Report.Reason.ID == converge.ReasonSuperseded && dependency.GateOf(r.v, &t.Task).ID == t.Report.Reason.ID:
 			r.replaceRun(t)
 		default:
 			r.enforceDeadlines(t, spec)

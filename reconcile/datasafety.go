@@ -90,7 +90,7 @@ func dataConflict(v *state.View, old, next LocalTask) (string, bool) {
 // strategy that exclusive data forces.
 func describeSafeUpdate(v *state.View, stack *manifest.Stack, spec *manifest.Service, replicas int) string {
 	tasks := deployment.TasksOf(v, state.ServiceKey(stack.Name, spec.Name))
-	e := data.ExclusionOf(NewIndex(v).spec, stack, spec, []rollout.Slot{{Tasks: tasks}})
+	e := data.ExclusionOf(v.FindSpec, stack, spec, []rollout.Slot{{Tasks: tasks}})
 	requested := describeStrategy(spec, replicas)
 	if e.Mount.Target == "" {
 		return requested

@@ -56,7 +56,7 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 				what = "has written to " + home.Name + " on this node"
 			}
 			add("%s %s and %s.", t.Key(), what, fate)
-			if hint := d.relocationHint(t.Stack, spec, node, t.Slot); hint != "" {
+			if hint := relocationHint(d.v, t.Stack, spec, node, t.Slot); hint != "" {
 				add("To start %s on another node, %s.", t.Key(), hint)
 			}
 		case slices.Contains(d.dry.places[t.Key()], Placement{Slot: t.Slot}):

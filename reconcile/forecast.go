@@ -162,7 +162,7 @@ func stopsEveryTask(v *state.View, step Step, stack *manifest.Stack, next *manif
 	case action == ActUpdate:
 		return next.Replicas == 0 && next.Autoscale == nil && !next.IsGlobal()
 	}
-	scope := data.ExclusionOf(NewIndex(v).spec, stack, next, []rollout.Slot{{Tasks: tasks}}).Scope
+	scope := data.ExclusionOf(v.FindSpec, stack, next, []rollout.Slot{{Tasks: tasks}}).Scope
 	startsFirst := next.Update.StartFirst || next.BlueGreen != nil || next.AddsCanaryTask()
 	switch {
 	case scope == rollout.ExcludeService:

@@ -118,8 +118,9 @@ func (s *serviceRun) markPredecessors(svc *state.Service, target *manifest.Servi
 			continue
 		}
 		for _, r := range s.blockingTasks(t.Task, svc, target) {
-			t.TakesOver = t.TakesOver || !r.Leaving && s.storedReport(r.task).Ready()
-			if rep, _ := s.v.Reports.Get(r.task.ID); r.Leaving && rep.Value.Phase != state.PhaseGone {
+			rep, _ := s.v.Reports.Get(r.task.ID)
+			t.TakesOver = t.TakesOver || !r.Leaving && rep.Value.Ready()
+			if r.Leaving && rep.Value.Phase != state.PhaseGone {
 				slots[i].Behind = &rollout.Task{
 					Task:   r.task,
 					Report: rep.Value,

@@ -43,13 +43,17 @@ func (s *serviceRun) homeNode(target *manifest.Service, slot int) string {
 
 // homeVolume returns a volume that ties a slot to a node, or nil. A removed node still counts.
 func (s *serviceRun) homeVolume(target *manifest.Service, slot int) *state.Volume {
-	return s.findHome(target, slot).Volume
+	return s.findHome(s.localData(), target, slot).Volume
 }
 
-func (s *serviceRun) findHome(target *manifest.Service, slot int) data.Home {
-	home := s.localData().FindHome(target, slot)
-	if home.Volume == nil && home.Blocker.ID == "" {
-		home.Volume = s.writtenHome(target, slot)
+func (d *decision) findHome(local data.Service, spec *manifest.Service, slot int) data.Home {
+	home := local.FindHome(spec, slot)
+	if home.Volume != nil || home.Blocker.ID != "" {
+		return home
+	}
+	written := d.writtenHome(local, spec, slot)
+	if written != nil && local.HomeOfLinked(local.LinkedServices(spec)) == "" {
+		home.Volume = written
 	}
 	return home
 }
@@ -115,7 +119,7 @@ func (s *serviceRun) restrictToData(ask *schedule.Ask, slot int) state.Reason {
 	if ask.Spec.IsGlobal() {
 		return local.CheckGlobalCopy(ask.Spec, ask.Node, len(s.slotNodes))
 	}
-	home := s.findHome(ask.Spec, slot)
+	home := s.findHome(local, ask.Spec, slot)
 	if home.Volume != nil {
 		ask.Home = home.Volume.Node
 	}

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -72,7 +73,7 @@ func (s *stackRun) hookResult(name string, svc state.Service) (turn, state.Reaso
 	if h := s.release.Stack.Hooks; h == nil || name != h.PreDeploy && name != h.PostDeploy {
 		return turnNow, state.Reason{}
 	}
-	goesOn, failed := s.jobProgress(name, svc)
+	goesOn, failed := dependency.JobProgress(s.v, state.ServiceKey(s.name, name), &svc)
 	switch {
 	case goesOn:
 		return turnWaits, state.Reason{}

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -241,28 +240,24 @@ func refresh(v *state.View, stack string, refs []ImageRef, now time.Time, delay 
 		items[0] = append(items[0], deployment.RecordMovedTags(v, stack, restarted, now)...)
 	}
 	if delay && len(changed) > 0 {
-		changed = append(changed, snapshotAwaited.Message)
+		changed = append(changed, deployment.SnapshotAwaited.Message)
 	}
 	return items, cmp.Or(strings.Join(changed, "; "), "all images are up to date")
 }
 
 // recordDigests stores the digests that a node resolved, so that all tasks of a spec run the same
 // image.
-func (d *decision) recordDigests(t *rollout.Task, learnt map[string]bool) state.Item {
+func recordDigests(v *state.View, t *rollout.Task, learnt map[string]bool) state.Item {
 	var item state.Item
 	for _, name := range state.Keys(t.Report.Images) {
 		key := t.Spec + "/" + name
-		if learnt[key] || d.v.Images.Has(key) {
+		if learnt[key] || v.Images.Has(key) {
 			continue
 		}
 		learnt[key] = true
 		ref := ""
-		if spec, ok := d.spec(t.Spec); ok {
-			if at := slices.IndexFunc(spec.Containers, func(c manifest.Container) bool {
-				return c.Name == name
-			}); at >= 0 {
-				ref = spec.Containers[at].Image
-			}
+		if c := v.ServiceSpec(t.Spec).Container(name); c != nil {
+			ref = c.Image
 		}
 		item = append(item, state.Set(key, state.Image{Ref: ref, Digest: t.Report.Images[name]}))
 	}

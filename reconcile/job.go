@@ -204,25 +204,6 @@ func (s *stackRun) countActiveTasks(slots []rollout.Slot) int {
 	return n
 }
 
-// jobProgress reports whether a task of the job is still running, and otherwise why one failed, if
-// any did.
-func (s *stackRun) jobProgress(job string, svc state.Service) (goesOn bool, failed *state.Reason) {
-	spec, ok := s.spec(svc.Target)
-	local := ok && spec.IsGlobal() // a global job does not wait for lost nodes
-	for id, t := range s.v.TasksOf(state.ServiceKey(s.name, job)) {
-		r, _ := s.v.Reports.Get(id)
-		switch {
-		case t.Value.Desired == state.DesiredStop || t.Value.Spec != svc.Target || t.Value.Restart < svc.Restart:
-		case local && s.isNodeAbsent(t.Value.Node):
-		case !r.Value.HasFinished():
-			return true, nil
-		case r.Value.Phase == state.PhaseFailed:
-			failed = &r.Value.Reason
-		}
-	}
-	return false, failed
-}
-
 // RunJob returns the change that runs a job now, and a message for the user. The new tasks carry
 // the request ID. A schedule is not affected. The other jobs of its gang run too.
 func RunJob(

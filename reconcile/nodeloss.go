@@ -253,13 +253,13 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 	if s.node(vol.Node) != nil {
 		out += ". It resumes when the node returns"
 	}
-	if failover := s.failoverCommand(s.name, target, *vol); failover != "" {
+	if failover := failoverCommand(s.v, s.name, target, *vol); failover != "" {
 		if cover.UndoesRestore {
 			failover += ", which UNDOES THE LAST RESTORE"
 		}
 		return awaitNodeReason("%s", out).Advise("To start it on its standby copy, run %s", failover)
 	}
-	why := awaitNodeReason("%s", out).Advise("%s", s.recoveryHint(target, vol))
+	why := awaitNodeReason("%s", out).Advise("%s", recoveryHint(s.v, s.name, target, vol))
 	return why.Advise("To abandon the data and start empty on another node, "+
 		"run `gitopsctl volume forget %s --force`", state.VolumeKey(vol.Node, vol.Kind, vol.Name))
 }

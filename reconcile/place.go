@@ -204,7 +204,7 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 	why := plan.Reasonf(ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
 		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status).
 		Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home))
-	if hint := s.relocationHint(s.name, ask.Spec, ask.Home, slot); hint != "" {
+	if hint := relocationHint(s.v, s.name, ask.Spec, ask.Home, slot); hint != "" {
 		why = why.Advise("To start it on another node, %s", hint)
 	}
 	return why

@@ -225,12 +225,11 @@ func (d *decision) hasData(t state.Task, spec *manifest.Service) bool {
 }
 
 func (d *decision) homeOfTask(t state.Task, spec *manifest.Service) *state.Volume {
-	stack := stackRun{decision: d, name: t.Stack}
-	s := stack.newServiceRun(t.Service)
-	if e, ok := d.v.Stacks.Get(t.Stack); ok && e.Value.Applied != nil {
-		s.declarations = &d.v.ReleaseOf(&e.Value, t.Service, t.Spec).Stack
+	declarations := &manifest.Stack{}
+	if e := d.v.Stacks.Ref(t.Stack); e != nil && e.Value.Applied != nil {
+		declarations = &d.v.ReleaseOf(&e.Value, t.Service, t.Spec).Stack
 	}
-	return s.homeVolume(spec, t.Slot)
+	return d.findHome(d.locator().Service(t.Stack, t.Key(), declarations), spec, t.Slot).Volume
 }
 
 // evict stops the victims of a preemption.

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -69,3 +70,5 @@ const ReasonPortUnused = answers.ReasonPortUnused
 const ReasonDown = answers.ReasonDown
 const AnswerWatch = answers.AnswerWatch
 const ReasonErrorsRose = answers.ReasonErrorsRose
+
+const ReasonSnapshotAwaited = deployment.ReasonSnapshotAwaited

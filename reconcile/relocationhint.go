@@ -9,10 +9,10 @@ import (
 // This file names the commands that bring a service with local data to another node.
 
 // currentRelease returns the applied release of a stack, which is empty if there is none.
-func (d *decision) currentRelease(stack string) (rel state.Release, isPreview bool) {
-	st, _ := d.v.Stacks.Get(stack)
+func currentRelease(v *state.View, stack string) (rel state.Release, isPreview bool) {
+	st, _ := v.Stacks.Get(stack)
 	if st.Value.Applied != nil {
-		e, _ := d.v.Releases.Get(st.Value.Applied.Release)
+		e, _ := v.Releases.Get(st.Value.Applied.Release)
 		rel = e.Value
 	}
 	_, isPreview = state.ParentSource(st.Value.Source)
@@ -21,13 +21,13 @@ func (d *decision) currentRelease(stack string) (rel state.Release, isPreview bo
 
 // failoverCommand returns the quoted command that starts a service on the standby copy of a volume, or "" if it has
 // no standby.
-func (d *decision) failoverCommand(stack string, target *manifest.Service, vol state.Volume) string {
-	rel, isPreview := d.currentRelease(stack)
+func failoverCommand(v *state.View, stack string, target *manifest.Service, vol state.Volume) string {
+	rel, isPreview := currentRelease(v, stack)
 	if !rel.Stack.HasStandby || isPreview || !target.Exclusive {
 		return ""
 	}
 	for _, name := range rel.Names() {
-		if spec, ok := d.spec(rel.Services[name]); ok && spec.Standby != nil && data.UsesVolume(stack, spec, vol) {
+		if spec := v.ServiceSpec(rel.Services[name]); spec.Standby != nil && data.UsesVolume(stack, spec, vol) {
 			return "`gitopsctl failover " + state.ServiceKey(stack, name) + "`"
 		}
 	}
@@ -35,12 +35,12 @@ func (d *decision) failoverCommand(stack string, target *manifest.Service, vol s
 }
 
 // relocationHint says how to take a slot's data off a working node. It returns "" if gitopsd cannot move that data.
-func (d *decision) relocationHint(stack string, spec *manifest.Service, node string, slot int) (hint string) {
-	if spec.IsGlobal() || d.v.Nodes.Len() < 2 {
+func relocationHint(v *state.View, stack string, spec *manifest.Service, node string, slot int) (hint string) {
+	if spec.IsGlobal() || v.Nodes.Len() < 2 {
 		return ""
 	}
-	rel, _ := d.currentRelease(stack)
-	for _, e := range d.v.Volumes.Below(node + "/") {
+	rel, _ := currentRelease(v, stack)
+	for _, e := range v.Volumes.Below(node + "/") {
 		vol := e.Value
 		switch {
 		case data.IsOfOtherSlot(vol, spec.Name, slot) || !data.UsesVolume(stack, spec, vol):
@@ -48,7 +48,7 @@ func (d *decision) relocationHint(stack string, spec *manifest.Service, node str
 			return ""
 		case hint == "":
 			hint = "run `gitopsctl volume move " + vol.Name + " NODE`"
-			if failover := d.failoverCommand(stack, spec, vol); failover != "" {
+			if failover := failoverCommand(v, stack, spec, vol); failover != "" {
 				hint += ", or " + failover + ", which gives up the writes since the last standby copy"
 			}
 		}

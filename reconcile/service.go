@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -345,7 +346,7 @@ func (s *serviceRun) reportRolloutEnd(svc state.Service) {
 	}
 	if spec, ok := s.spec(svc.Target); ok && spec.Job() {
 		st.Reason.Message = "all tasks completed"
-		if goesOn, _ := s.jobProgress(s.service, svc); goesOn {
+		if goesOn, _ := dependency.JobProgress(s.v, s.key, &svc); goesOn {
 			st.Reason.Message = "the job is still running; the rollout no longer waits for it"
 		}
 	}

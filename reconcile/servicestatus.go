@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -80,7 +81,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 		scheduleStatus(st, svc, b.target.Schedule)
 		return *st
 	}
-	awaited := awaitedDependency(v, stack, *st, svc, b.target)
+	awaited := b.awaitedDependency(&stack)
 	b.chooseReason(key, awaited)
 	pending := wanted != svc.Target && wanted != svc.Bad && stack.Outcome.Kind == ""
 	if pending && st.Step == state.StepDone {
@@ -291,20 +292,13 @@ func (b *statusBuilder) notice(spec *state.Spec, awaited state.Reason) (why stat
 }
 
 // awaitedDependency returns the dependency that an unfinished rollout is waiting for, if any.
-func awaitedDependency(
-	v *state.View, stack state.Stack, st ServiceStatus, svc state.Service, target *manifest.Service,
-) state.Reason {
-	if svc.Step != state.StepUpdating || st.Updated >= st.Desired || len(target.DependsOn) == 0 ||
-		stack.Applied == nil {
+func (b *statusBuilder) awaitedDependency(stack *state.Stack) state.Reason {
+	isUnfinished := b.svc.Step == state.StepUpdating && b.st.Updated < b.st.Desired
+	if !isUnfinished || len(b.target.DependsOn) == 0 || stack.Applied == nil {
 		return state.Reason{}
 	}
-	s := stackRun{decision: &decision{v: v}, name: stack.Name, next: stack, services: map[string]*state.Service{}}
-	for _, dep := range target.DependsOn {
-		if e := v.Services.Ref(state.ServiceKey(stack.Name, dep.Service)); e != nil {
-			s.services[dep.Service] = &e.Value
-		}
-	}
-	if why := s.holdReason(&svc, target); why.ID == ReasonDependency {
+	why := dependency.Stack{View: b.v, Stack: stack}.HoldReason(&b.svc, b.target)
+	if why.ID == ReasonDependency {
 		return why
 	}
 	return state.Reason{}

@@ -208,7 +208,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	}
 	var own []state.Reason
 	if rel.Stack.HasBackups && isSnapshotAwaited(v, &s) {
-		own = append(own, snapshotAwaited)
+		own = append(own, deployment.SnapshotAwaited)
 	}
 	unwell := 0 // reasons of unhealthy services come first
 	for _, svc := range st.Services {

@@ -34,7 +34,7 @@ func (s *serviceRun) tendTasks(slots []rollout.Slot) state.Item {
 	for _, slot := range slots {
 		for i := range slot.Tasks {
 			t := &slot.Tasks[i]
-			item = append(item, s.recordDigests(t, learnt)...)
+			item = append(item, recordDigests(s.v, t, learnt)...)
 			if t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseGone && !s.isItemFull(item) {
 				item = append(item, plan.DeleteTask(s.v, t.ID, t.Version)...)
 			}

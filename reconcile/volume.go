@@ -75,7 +75,7 @@ func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, 
 			next.Orphan = true
 		case goes && (isPrunable(s.v, rel, e.Value) || s.isPreviewData(e.Value)) && !s.hasPendingSibling():
 			next.Orphan, next.Removing = true, &why
-			item = append(item, s.requestFinalSnapshot(key, next, service, rel)...)
+			item = append(item, requestFinalSnapshot(s.v, &s.entry.Value, key, next, service, rel)...)
 			if _, isPreview := state.ParentSource(s.entry.Value.Source); !isPreview {
 				item = append(item, data.RememberPruned(s.v, next)...)
 			}

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -107,8 +108,8 @@ func (s *serviceRun) nodeWithFiles(spec *manifest.Service, slot int) string {
 
 // writtenHome keeps a single replica with its written files during an upgrade from 0.4.0, until the log format allows
 // their volume to be recorded.
-func (s *serviceRun) writtenHome(spec *manifest.Service, slot int) (home *state.Volume) {
-	if s.v.Format >= state.WorkCopyVolumeFormat {
+func (d *decision) writtenHome(local data.Service, spec *manifest.Service, slot int) (home *state.Volume) {
+	if d.v.Format >= state.WorkCopyVolumeFormat {
 		return nil
 	}
 	sources := workCopySources(spec, true)
@@ -116,17 +117,14 @@ func (s *serviceRun) writtenHome(spec *manifest.Service, slot int) (home *state.
 		return nil
 	}
 	current := map[string]bool{}
-	for _, t := range s.v.TasksIn(state.SlotKey(s.key, slot)) {
+	for _, t := range d.v.TasksIn(state.SlotKey(local.Key, slot)) {
 		current[t.Value.Node] = true
 	}
-	for node, written := range WrittenTo(s.v, s.name) {
-		isCandidate := len(written.Files) > 0 && slices.Contains(sources, written.Source) && s.ix.nodes.MeetsConstraints(spec, node)
+	for node, written := range WrittenTo(d.v, local.Stack) {
+		isCandidate := len(written.Files) > 0 && slices.Contains(sources, written.Source) && d.ix.nodes.MeetsConstraints(spec, node)
 		if isCandidate && (home == nil || current[node] && !current[home.Node]) {
-			home = &state.Volume{Name: written.Source, Kind: writtenKind, Stack: s.name, Node: node}
+			home = &state.Volume{Name: written.Source, Kind: writtenKind, Stack: local.Stack, Node: node}
 		}
-	}
-	if home != nil && s.localData().HomeOfLinked(s.localData().LinkedServices(spec)) != "" {
-		return nil
 	}
 	return home
 }

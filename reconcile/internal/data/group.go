@@ -80,8 +80,8 @@ func (l *Locator) addUses(stack string, rel *state.Release) {
 
 // LinkedServices returns the other services that must run on the same node as a spec, nearest first.
 func (s Service) LinkedServices(spec *manifest.Service) []User {
-	group := []User{{s.stack, s.declarations, spec}}
-	seen := map[string]bool{s.key: true}
+	group := []User{{s.Stack, s.declarations, spec}}
+	seen := map[string]bool{s.Key: true}
 	for i := 0; i < len(group); i++ {
 		member := group[i]
 		for _, m := range LocalMounts(member.Declarations, member.Spec) {
@@ -115,14 +115,14 @@ func (s Service) CheckGlobalCopy(spec *manifest.Service, node string, nodes int)
 			continue
 		}
 		var copies []string
-		for _, key := range s.ExistingKeys(s.stack, m) {
+		for _, key := range s.ExistingKeys(s.Stack, m) {
 			copies = append(copies, s.copiesOf(key)...)
 		}
 		if slices.Contains(copies, node) {
 			continue
 		}
-		users := slices.DeleteFunc(s.usersOfMount(s.stack, m), func(u User) bool {
-			return u.Spec.IsGlobal() || u.key() == s.key
+		users := slices.DeleteFunc(s.usersOfMount(s.Stack, m), func(u User) bool {
+			return u.Spec.IsGlobal() || u.key() == s.Key
 		})
 		if len(users) == 0 {
 			continue
@@ -132,7 +132,7 @@ func (s Service) CheckGlobalCopy(spec *manifest.Service, node string, nodes int)
 			continue
 		}
 		return reasonf(ReasonVolumesApart, "%s is global and would get a separate, empty %s on %s, which %s does not "+
-			"see", s.key, VolumeName(s.stack, "", 0, m), s.v.NodeName(node), users[0].key()).
+			"see", s.Key, VolumeName(s.Stack, "", 0, m), s.v.NodeName(node), users[0].key()).
 			Advise("add the placement constraint `node.hostname == %s`, or give it a volume of its own",
 				s.nodes.Hostname(cmp.Or(home, node)))
 	}

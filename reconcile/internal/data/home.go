@@ -22,14 +22,14 @@ const (
 // SlotKeys returns the home keys of all data that a slot would find on some node.
 func (s Service) SlotKeys(spec *manifest.Service, slot int) (keys []string) {
 	for i := range spec.Containers { // includes the volumes of the images
-		key := Key(manifest.MountAnonymous, SlotVolumes(s.stack, spec.Containers[i].Name, slot))
+		key := Key(manifest.MountAnonymous, SlotVolumes(s.Stack, spec.Containers[i].Name, slot))
 		if len(s.volumes().nodes[key]) > 0 {
 			keys = append(keys, key)
 		}
 	}
 	for _, m := range LocalMounts(s.declarations, spec) {
 		if m.Kind != manifest.MountAnonymous {
-			keys = append(keys, s.ExistingKeys(s.stack, m)...)
+			keys = append(keys, s.ExistingKeys(s.Stack, m)...)
 		}
 	}
 	return append(keys, s.workCopyKeys(spec, slot)...)
@@ -59,7 +59,7 @@ func (s Service) FindHome(spec *manifest.Service, slot int) (home Home) {
 		return home
 	}
 	current := ""
-	if t := currentTask(s.v, state.SlotKey(s.key, slot)); t != nil {
+	if t := currentTask(s.v, state.SlotKey(s.Key, slot)); t != nil {
 		current = t.Node
 	}
 	var found []*state.Volume
@@ -87,7 +87,7 @@ func (s Service) FindHome(spec *manifest.Service, slot int) (home Home) {
 	}
 	home.Volume = found[max(0, slices.IndexFunc(found, func(vol *state.Volume) bool { return vol.Node == current }))]
 	if at := slices.IndexFunc(found, func(vol *state.Volume) bool { return vol.Node != home.Volume.Node }); at >= 0 {
-		home.Blocker = cmp.Or(home.Blocker, explainApart(s.v, s.key, home.Volume, found[at]))
+		home.Blocker = cmp.Or(home.Blocker, explainApart(s.v, s.Key, home.Volume, found[at]))
 	}
 	return home
 }
@@ -113,7 +113,7 @@ func (s Service) locateHostPath(
 	if last := s.lastCopy(key, slot); slices.Contains(nodes, last) {
 		return last, true
 	}
-	own := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return s.plannedCopy(id, key).Stack != s.stack })
+	own := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return s.plannedCopy(id, key).Stack != s.Stack })
 	if len(nodes) == 1 {
 		return nodes[0], len(own) == 1
 	}
@@ -130,7 +130,7 @@ func (s Service) locateHostPath(
 		return nodes[0], false
 	}
 	// An earlier release stopped the slot without recording its node.
-	if svc := s.v.Services.Ref(s.key); len(allowed) > 1 && current == "" && svc != nil && svc.Value.Hold != "" {
+	if svc := s.v.Services.Ref(s.Key); len(allowed) > 1 && current == "" && svc != nil && svc.Value.Hold != "" {
 		return "", true
 	}
 	return allowed[0], false
@@ -141,20 +141,20 @@ func (s Service) lastCopy(key string, slot int) string {
 	if vol := s.MountedCopy(key, slot); vol != nil {
 		return vol.Node
 	}
-	pin, _ := state.SlotPins.Get(s.v, PinName(s.key, slot, key))
+	pin, _ := state.SlotPins.Get(s.v, PinName(s.Key, slot, key))
 	node, _, _ := strings.Cut(pin.Value, "/")
 	return node
 }
 
 // MountedCopy returns the copy of the data that the slot's current task mounts, or nil.
 func (s Service) MountedCopy(key string, slot int) *state.Volume {
-	t := currentTask(s.v, state.SlotKey(s.key, slot))
+	t := currentTask(s.v, state.SlotKey(s.Key, slot))
 	if t == nil {
 		return nil
 	}
 	vol := CopyOn(s.v, t.Node, key)
 	spec := s.v.FindSpec(t.Spec)
-	if vol == nil || spec == nil || !UsesVolume(s.stack, spec, *vol) {
+	if vol == nil || spec == nil || !UsesVolume(s.Stack, spec, *vol) {
 		return nil
 	}
 	// A finished run stays on its node when the volume moves, so a newer record there may be another copy.

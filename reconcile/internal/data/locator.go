@@ -97,12 +97,12 @@ func (l *Locator) ExistingKeys(stack string, m manifest.Mount) (keys []string) {
 // Service is a Locator for the slots of one service.
 type Service struct {
 	*Locator
-	stack        string
-	key          string          // "stack/service"
+	Stack        string
+	Key          string          // "stack/service"
 	declarations *manifest.Stack // volumes and other declarations of the service's release
 }
 
 // Service returns the Locator for the service with a key in a stack.
 func (l *Locator) Service(stack, key string, declarations *manifest.Stack) Service {
-	return Service{Locator: l, stack: stack, key: key, declarations: declarations}
+	return Service{Locator: l, Stack: stack, Key: key, declarations: declarations}
 }

@@ -69,7 +69,7 @@ func MaxReplicas(spec *manifest.Service) int {
 // workCopyKeys returns the home keys of the work copies that tie a slot to a node.
 func (s Service) workCopyKeys(spec *manifest.Service, slot int) (keys []string) {
 	for _, m := range WorkCopies(spec) {
-		key := MountKey(s.stack, m)
+		key := MountKey(s.Stack, m)
 		nodes := s.copiesOf(key)
 		isProtected := (spec.Backup != nil || spec.Standby != nil) && MaxReplicas(spec) <= 1
 		if len(nodes) == 0 || !isProtected && s.writtenCopy(key) == nil {
@@ -85,10 +85,10 @@ func (s Service) workCopyKeys(spec *manifest.Service, slot int) (keys []string) 
 
 // runsOnOwnFiles reports whether a slot was placed before the first write, and on another node than those that have it.
 func (s Service) runsOnOwnFiles(slot int, key string, nodes []string) bool {
-	t := currentTask(s.v, state.SlotKey(s.key, slot))
+	t := currentTask(s.v, state.SlotKey(s.Key, slot))
 	if t == nil || t.Desired == state.DesiredStop || slices.Contains(nodes, t.Node) {
 		return false
 	}
 	spec := s.v.FindSpec(t.Spec)
-	return spec != nil && !spec.Job() && UsesVolume(s.stack, spec, *s.plannedCopy(nodes[0], key))
+	return spec != nil && !spec.Job() && UsesVolume(s.Stack, spec, *s.plannedCopy(nodes[0], key))
 }

@@ -142,3 +142,12 @@ func ClosedGate(name string, settings *manifest.Stack, rev manifest.Revision, no
 	return new(plan.Reasonf(plan.ReasonWindow, "the next sync window opens at %s", opens.Format(plan.TimeLayout)).
 		Advise("run %s to deploy now", approve)), opens
 }
+
+// ReasonSnapshotAwaited is given while an update waits for its beforeUpdate snapshot.
+const ReasonSnapshotAwaited = "rollout.snapshot-awaited"
+
+// SnapshotAwaited is that reason.
+var SnapshotAwaited = state.Reason{
+	ID:      ReasonSnapshotAwaited,
+	Message: "the update is waiting for a snapshot of the data",
+}.Advise("see `gitopsctl volume operations`")
