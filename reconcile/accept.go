@@ -6,11 +6,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -270,7 +272,7 @@ func (a *acceptance) prunesVolumes(s state.Stack) bool {
 		return false
 	}
 	rel, _ := a.v.Releases.Get(s.Applied.Release)
-	return prunesVolumes(rel.Value, a.in.Bundle.Settings.PruneVolumes)
+	return volumes.ArePruned(rel.Value, a.in.Bundle.Settings.PruneVolumes)
 }
 
 // isGated reports whether changes to a stack wait for approval or a sync window.
@@ -359,7 +361,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		next.Pinned = nil
 	}
 	// PlanBuilds takes these reasons as proof that the wanted release is approved.
-	if (IsBuilding(&old) || isBuildBlocked(&old)) && next.Wanted.Release != old.Wanted.Release {
+	if (builds.IsBuilding(&old) || builds.IsBlocked(&old)) && next.Wanted.Release != old.Wanted.Release {
 		next.Waits = nil
 	}
 	held := freezeReason(next, spec)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -81,7 +82,7 @@ func (r *cronRun) loadRuns() {
 		if rep, ok := r.v.Reports.Get(id); ok {
 			t.Report, t.Since = rep.Value, rep.At
 		}
-		r.item = append(r.item, recordDigests(r.v, &t, learnt)...)
+		r.item = append(r.item, images.RecordDigests(r.v, &t, learnt)...)
 		stops := t.Desired == state.DesiredStop
 		removed := stops && t.Report.Phase == state.PhaseGone
 		orphaned := r.node(t.Node) == nil && (stops || !t.Report.HasFinished())

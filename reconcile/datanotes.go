@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -80,7 +81,7 @@ func (a *acceptance) newData(st *manifest.Stack) (out []DataNote) {
 	for i := range st.Services {
 		for _, m := range data.LocalMounts(st, &st.Services[i]) {
 			isShown := m.Kind == manifest.MountVolume || m.Kind == manifest.MountData
-			if isShown && !hasFoundData(a.v, st, m) && !slices.ContainsFunc(locator.ExistingKeys(st.Name, m), locator.IsIntact) {
+			if isShown && !volumes.HasFoundData(a.v, st, m) && !slices.ContainsFunc(locator.ExistingKeys(st.Name, m), locator.IsIntact) {
 				add(m.Kind, VolumeName(st.Name, "", 0, m), NoteStartsEmpty)
 			}
 		}
@@ -104,7 +105,7 @@ func (a *acceptance) dataLeftBehind(stack string, lost []string) (out []DataNote
 		if own := a.revision.Rendered(stack); own != nil && uses(*own) { // the usual case needs no search
 			continue
 		}
-		if !slices.ContainsFunc(a.in.Bundle.Stacks, uses) && IsVolumeUsed(a.v, vol) {
+		if !slices.ContainsFunc(a.in.Bundle.Stacks, uses) && volumes.IsUsed(a.v, vol) {
 			out = append(out, DataNote{
 				Stack: stack, Name: vol.Name, Kind: vol.Kind, Node: vol.Node, Message: NoteLeftBehind, Effect: DataLeftBehind,
 			})

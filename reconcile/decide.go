@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -186,8 +187,8 @@ func (s *stackRun) prepare() {
 	}
 	s.release = *rel
 	s.next.ClusterIPs = s.vips.ClusterIPs(s.v, &s.next, &rel.Stack)
-	s.next.KeptClaims = keptClaims(s.v, &s.next, &rel.Stack)
-	s.awaitsSnapshot = rel.Stack.HasBackups && s.dry == nil && isSnapshotAwaited(s.v, &s.next)
+	s.next.KeptClaims = volumes.KeptClaims(s.v, &s.next, &rel.Stack)
+	s.awaitsSnapshot = rel.Stack.HasBackups && s.dry == nil && volumes.IsSnapshotAwaited(s.v, &s.next)
 	s.names = rel.Names()
 	s.services = map[string]*state.Service{}
 	s.order, s.rank = s.orderServices(rel, s.names)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -47,16 +48,16 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 		switch {
 		case spec.IsGlobal():
 			add("%s is global, and its task on %s will be stopped.", t.Key(), v.NodeName(node))
-		case switchTarget(v, t) != "":
+		case volumes.SwitchTarget(v, t) != "":
 			add("%s will restart on its standby copy on %s and lose no writes; if that fails, it stays stopped.", t.Key(),
-				v.NodeName(switchTarget(v, t)))
+				v.NodeName(volumes.SwitchTarget(v, t)))
 		case d.hasData(t, spec):
 			what := "has a local volume"
 			if home := d.homeOfTask(t, spec); home.Kind == writtenKind {
 				what = "has written to " + home.Name + " on this node"
 			}
 			add("%s %s and %s.", t.Key(), what, fate)
-			if hint := relocationHint(d.v, t.Stack, spec, node, t.Slot); hint != "" {
+			if hint := volumes.RelocationHint(d.v, t.Stack, spec, node, t.Slot); hint != "" {
 				add("To start %s on another node, %s.", t.Key(), hint)
 			}
 		case slices.Contains(d.dry.places[t.Key()], Placement{Slot: t.Slot}):

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -32,7 +33,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 			set[name] = true
 		}
 	}
-	addStacksWithChangedBuilds(v, decided, set)
+	builds.AddChangedStacks(v, decided, set)
 	if change.HaveSuccessorsChanged(v, decided) {
 		maps.Copy(set, ix.removingStacks())
 	}

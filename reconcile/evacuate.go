@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -177,7 +178,7 @@ func (s *stackRun) isDraining(id string) bool {
 func (s *serviceRun) stopDrained(tasks []rollout.Task, spare *int, why string) state.Item {
 	var item state.Item
 	for _, t := range tasks {
-		if s.displaced[t.ID] == "" || !s.isDraining(t.Node) || switchTarget(s.v, t.Task) != "" {
+		if s.displaced[t.ID] == "" || !s.isDraining(t.Node) || volumes.SwitchTarget(s.v, t.Task) != "" {
 			continue
 		}
 		if t.Report.Ready() {

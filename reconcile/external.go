@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -19,7 +20,7 @@ const ReasonVolumeNotFound = "volume.not-found"
 func (s *serviceRun) findExternal(spec *manifest.Service) (node string, blocker state.Reason) {
 	var best, candidates []string
 	for _, m := range data.LocalMounts(s.stackDeclarations(), spec) {
-		if !isExternal(s.stackDeclarations(), m) {
+		if !volumes.IsExternal(s.stackDeclarations(), m) {
 			continue
 		}
 		var withData, withDirectory []string
@@ -59,21 +60,6 @@ func (s *serviceRun) findExternal(spec *manifest.Service) (node string, blocker 
 	}
 	isActive := func(id string) bool { return s.v.Nodes.Ref(id).Value.Availability == "" }
 	return best[max(0, slices.IndexFunc(best, isActive))], state.Reason{}
-}
-
-// hasFoundData reports whether a mount is an external volume whose data some node has reported.
-func hasFoundData(v *state.View, stack *manifest.Stack, m manifest.Mount) bool {
-	for id := range v.Nodes.All() {
-		if found, _ := state.FoundVolumes.OnNode(id).Get(v, state.FoundVolumesName); found.Value.HasData[m.Source] {
-			return isExternal(stack, m)
-		}
-	}
-	return false
-}
-
-func isExternal(stack *manifest.Stack, m manifest.Mount) bool {
-	return m.Kind == manifest.MountVolume &&
-		slices.ContainsFunc(stack.Volumes, func(v manifest.Volume) bool { return v.Name == m.Source && v.External })
 }
 
 // haveFoundVolumesChanged reports whether a node's list of directories has changed after an index.

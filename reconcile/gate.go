@@ -1,8 +1,10 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -21,7 +23,7 @@ func (s *stackRun) passGate() bool {
 	isPending := rel != nil && !deployment.IsUpToDate(*st, w)
 	followsHook := deployment.AwaitsFailureHook(st) && !w.Removal()
 	willRevert := followsHook && s.rollbackRelease() != nil
-	gated := isPending && (hasAwaitedReturn || followsHook || rel.Stack.Gated() || hasBuilds(s.v, w.Release))
+	gated := isPending && (hasAwaitedReturn || followsHook || rel.Stack.Gated() || builds.AreNeeded(s.v, w.Release))
 	frozen := st.Pinned != nil || st.Suspended != nil || deployment.SuspendedInGit(w)
 	if !gated || frozen || willRevert {
 		st.Waits = nil
@@ -30,7 +32,7 @@ func (s *stackRun) passGate() bool {
 	why := s.waitReason(rel)
 	if why == nil && w.Removal() {
 		src, _ := s.v.Sources.Get(st.Source)
-		st.Removing, st.WithVolumes, st.Waits, st.Approved = true, prunesVolumes(*rel, src.Value.PruneVolumes), nil, ""
+		st.Removing, st.WithVolumes, st.Waits, st.Approved = true, volumes.ArePruned(*rel, src.Value.PruneVolumes), nil, ""
 		s.addStep(Step{
 			Action:   ActRemove,
 			Cause:    CausePrune,
@@ -57,7 +59,7 @@ func (s *stackRun) passGate() bool {
 	if st.Waits == nil || !st.Waits.SameAs(*why) {
 		st.Waits = why
 		action := ActWait
-		if isBuildBlocked(st) {
+		if builds.IsBlocked(st) {
 			action = ActBlock
 		}
 		s.addStep(Step{Action: action, Cause: CauseRevision, Source: st.Source, Revision: w.Revision, Reason: *why})

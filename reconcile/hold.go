@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -95,7 +96,7 @@ func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 // addHoldStatus shows a deliberate stop as Suspended. The start after it and a refresh that waits for
 // a snapshot are Progressing.
 func addHoldStatus(v *state.View, st *ServiceStatus) {
-	if st.Step != state.StepRollback && hasPendingImage(v, st.Stack, st.Name) {
+	if st.Step != state.StepRollback && images.HasPending(v, st.Stack, st.Name) {
 		st.worsen(Progressing)
 		st.Step = state.StepUpdating
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -246,20 +247,20 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 	if !absent {
 		return awaitNodeReason("%s", out).Advise("See `gitopsctl node ls` for the node's problem")
 	}
-	cover := coverOf(s.v, s.name, target.Name, vol.Node, slot)
+	cover := volumes.CoverOf(s.v, s.name, target.Name, vol.Node, slot)
 	if cover.IsFailingOver {
 		return awaitNodeReason("%s. A failover to its standby copy is under way", out)
 	}
 	if s.node(vol.Node) != nil {
 		out += ". It resumes when the node returns"
 	}
-	if failover := failoverCommand(s.v, s.name, target, *vol); failover != "" {
+	if failover := volumes.FailoverCommand(s.v, s.name, target, *vol); failover != "" {
 		if cover.UndoesRestore {
 			failover += ", which UNDOES THE LAST RESTORE"
 		}
 		return awaitNodeReason("%s", out).Advise("To start it on its standby copy, run %s", failover)
 	}
-	why := awaitNodeReason("%s", out).Advise("%s", recoveryHint(s.v, s.name, target, vol))
+	why := awaitNodeReason("%s", out).Advise("%s", volumes.RecoveryHint(s.v, s.name, target, vol))
 	return why.Advise("To abandon the data and start empty on another node, "+
 		"run `gitopsctl volume forget %s --force`", state.VolumeKey(vol.Node, vol.Kind, vol.Name))
 }

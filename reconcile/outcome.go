@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -59,7 +60,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 			isHeldBack = true
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
-				r.stalled = attributed(explainPause(s.v, state.ServiceKey(s.name, name), svc))
+				r.stalled = attributed(migration.ExplainPause(s.v, state.ServiceKey(s.name, name), svc))
 				r.stalled.Reason = s.explainKeptRename(r.stalled.Reason, svc)
 			}
 		case succeeded && lacksNode:

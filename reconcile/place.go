@@ -4,7 +4,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -135,7 +137,7 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 		return false
 	}
 	back := (policy.FailureAction == "" || policy.FailureAction == manifest.ActionRollback) && !target.Job()
-	back = back && !mustNotDowngrade(s.v, s.key, svc, target)
+	back = back && !migration.MustNotDowngrade(s.v, s.key, svc, target)
 	updateAtFault := !s.loss.unplaced && svc.Step != state.StepRollback
 	if back && updateAtFault && s.canRollBack(*svc) && s.wouldStableFit(svc) {
 		if moved { // those changes used this spec's disruption budget; roll back in the next plan
@@ -204,7 +206,7 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 	why := plan.Reasonf(ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
 		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status).
 		Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home))
-	if hint := relocationHint(s.v, s.name, ask.Spec, ask.Home, slot); hint != "" {
+	if hint := volumes.RelocationHint(s.v, s.name, ask.Spec, ask.Home, slot); hint != "" {
 		why = why.Advise("To start it on another node, %s", hint)
 	}
 	return why

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -150,7 +151,7 @@ func (s *stackRun) removeStack() {
 			item = append(item, state.Delete[state.Secret](name, sec.Version))
 		}
 	}
-	if s.v.Format >= state.CausesFormat && hasVolumes(s.v, s.name) {
+	if s.v.Format >= state.CausesFormat && volumes.HasVolumes(s.v, s.name) {
 		item = append(item, state.FormerOwners.Set(s.name, s.entry.Value.Source))
 	}
 	s.addStep(Step{Action: ActRemove, Cause: CausePrune, Reason: why})
@@ -160,16 +161,6 @@ func (s *stackRun) removeStack() {
 	}
 	s.plan.Items = append(s.plan.Items,
 		append(item, s.releaseVolumes("", rel.Value, s.entry.Value.WithVolumes, why)...))
-}
-
-// hasVolumes reports whether any volume is recorded for a stack.
-func hasVolumes(v *state.View, stack string) bool {
-	for _, e := range v.Volumes.All() {
-		if e.Value.Stack == stack {
-			return true
-		}
-	}
-	return false
 }
 
 func (s *stackRun) departureOf(service string) change.Departure {

@@ -2,10 +2,13 @@ package reconcile
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 )
 
 const ActCreate = plan.ActCreate
@@ -72,3 +75,29 @@ const AnswerWatch = answers.AnswerWatch
 const ReasonErrorsRose = answers.ReasonErrorsRose
 
 const ReasonSnapshotAwaited = deployment.ReasonSnapshotAwaited
+
+const ReasonBuilding = builds.ReasonBuilding
+const ReasonBuildFailed = builds.ReasonBuildFailed
+const ReasonNoBuilder = builds.ReasonNoBuilder
+const ReasonBuildMissing = builds.ReasonBuildMissing
+const BuildPending = builds.BuildPending
+const BuildRunning = builds.BuildRunning
+const BuildSucceeded = builds.BuildSucceeded
+const BuildFailed = builds.BuildFailed
+const Builds = builds.Builds
+const ReasonImageMovedData = migration.ReasonImageMovedData
+const VolumeBackup = volumes.VolumeBackup
+const VolumeRestore = volumes.VolumeRestore
+const VolumeMove = volumes.VolumeMove
+const VolumeFailover = volumes.VolumeFailover
+const VolumeDrain = volumes.VolumeDrain
+const VolumeRemove = volumes.VolumeRemove
+const VolumeForget = volumes.VolumeForget
+const VolumeChoose = volumes.VolumeChoose
+const VolumeAccept = volumes.VolumeAccept
+const MaxWrittenFiles = volumes.MaxWrittenFiles
+const Written = volumes.Written
+const StandbyCovers = volumes.StandbyCovers
+const UndoneJobs = volumes.UndoneJobs
+const ReasonJobUndone = volumes.ReasonJobUndone
+const ReasonFewServers = volumes.ReasonFewServers

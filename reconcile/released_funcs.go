@@ -1,12 +1,17 @@
 package reconcile
 
 import (
+	"iter"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -92,4 +97,154 @@ func Leasable(v *state.View, node, task string) bool { return lease.Leasable(v, 
 // expired.
 func HasStopped(v *state.View, t state.Task, now Now) (stopped bool, at time.Time) {
 	return lease.HasStopped(v, t, now)
+}
+
+// PinnedDigest returns the digest that a container of a new spec will inherit from the deployed service.
+func PinnedDigest(v *state.View, stack, service string, c *manifest.Container) string {
+	return images.PinnedDigest(v, stack, service, c)
+}
+
+// ImageRefs lists the images of a service, or of the whole stack if service is empty.
+func ImageRefs(v *state.View, stack, service string) []ImageRef {
+	return images.Refs(v, stack, service)
+}
+
+// PinImages returns the changes that make future tasks use the given digests.
+func PinImages(v *state.View, stack string, refs []ImageRef) state.Item {
+	return images.Pin(v, stack, refs)
+}
+
+// Refresh pins newly resolved digests and restarts the services whose images changed.
+func Refresh(v *state.View, stack string, refs []ImageRef, now time.Time) (items []state.Item, message string) {
+	return images.Refresh(v, stack, refs, now)
+}
+
+// OpenUpdateGate returns the changes that start the update and the refreshes that a snapshot covers.
+func OpenUpdateGate(v *state.View, stack string, gate state.UpdateGate, now time.Time) state.Item {
+	return images.OpenUpdateGate(v, stack, gate, now)
+}
+
+// ResolvePendingImages cancels obsolete refreshes, and starts those that no longer need a snapshot.
+func ResolvePendingImages(v *state.View, now time.Time) (items []state.Item) {
+	return images.ResolvePending(v, now)
+}
+
+// BuildName names the record of a container's image.
+func BuildName(stack string, c *manifest.Container) string { return builds.Name(stack, c) }
+
+// IsBuilding reports whether a stack waits only for builds that are in progress.
+func IsBuilding(s *state.Stack) bool { return builds.IsBuilding(s) }
+
+// PlanBuilds creates, requeues and deletes the build records of the stacks that changed after an index, or of all
+// stacks if it is 0.
+func PlanBuilds(v *state.View, after uint64) []state.Item { return builds.Plan(v, after) }
+
+// MayMigrate reports whether a task that has never been ready may be migrating data.
+func MayMigrate(v *state.View, t state.Task) bool { return migration.MayMigrate(v, t) }
+
+// DeclareClaims registers the claims of a planner.
+func DeclareClaims(source func(v *state.View) []Claim) { volumes.DeclareClaims(source) }
+
+// FindConflict returns a claim that an action on copies of volumes must wait for, or nil.
+func FindConflict(v *state.View, action VolumeAction, self string, vols ...state.Volume) *Claim {
+	return volumes.FindConflict(v, action, self, vols...)
+}
+
+// SharesCopy reports whether two lists have data in common on the same node.
+func SharesCopy(a, b []state.Volume) bool { return volumes.SharesCopy(a, b) }
+
+// ContainsVolume reports whether the data of one volume includes that of another, regardless of the node.
+func ContainsVolume(outer, inner state.Volume) bool { return volumes.ContainsVolume(outer, inner) }
+
+// AwaitedGate returns the record that lets a stack's update start, and whether it waits for one.
+func AwaitedGate(v *state.View, stack state.Stack) (state.UpdateGate, bool) {
+	return volumes.AwaitedGate(v, stack)
+}
+
+// IsBackedUp reports whether the backup policy of a service covers a volume.
+func IsBackedUp(stack *manifest.Stack, spec *manifest.Service, vol state.Volume) bool {
+	return volumes.IsBackedUp(stack, spec, vol)
+}
+
+// IsInBackupPolicy reports whether a service has a backup policy, and mounts a volume at a path that the policy does
+// not exclude.
+func IsInBackupPolicy(stack string, spec *manifest.Service, vol state.Volume) bool {
+	return volumes.IsInBackupPolicy(stack, spec, vol)
+}
+
+// IsPortable reports whether a volume's location is managed by gitopsd, unlike a host path or device.
+func IsPortable(stack *manifest.Stack, vol state.Volume) bool { return volumes.IsPortable(stack, vol) }
+
+// BackupOriginOf describes the code that last ran on a service's data.
+func BackupOriginOf(v *state.View, stack *state.Stack, spec *manifest.Service) state.BackupOrigin {
+	return volumes.BackupOriginOf(v, stack, spec)
+}
+
+// VolumeUsers returns the sorted keys of the services, and the sorted IDs of the remaining tasks, that use a volume.
+func VolumeUsers(v *state.View, key string) (services, tasks []string) { return volumes.Users(v, key) }
+
+// IsVolumeUsed reports whether [VolumeUsers] would return anything.
+func IsVolumeUsed(v *state.View, vol state.Volume) bool { return volumes.IsUsed(v, vol) }
+
+// ServicesNeeding returns those services of [VolumeUsers] that would start on this copy.
+func ServicesNeeding(v *state.View, vol state.Volume) []string {
+	return volumes.ServicesNeeding(v, vol)
+}
+
+// MountsVolume reports whether a task with a spec uses a volume of its node.
+func MountsVolume(t state.Task, spec *manifest.Service, vol state.Volume) bool {
+	return volumes.MountsVolume(t, spec, vol)
+}
+
+// UnrecordedVolumes returns the local data that has no record, although a task runs on it and is not being replaced.
+func UnrecordedVolumes(v *state.View) []state.Volume { return volumes.Unrecorded(v) }
+
+// RecordWorkCopy returns the changes that make the volume table match what a node has found in a work copy.
+func RecordWorkCopy(v *state.View, found state.Volume, wasRecorded bool) state.Item {
+	return volumes.RecordWorkCopy(v, found, wasRecorded)
+}
+
+// OmittedFromBackup lists the container paths with data that a service's policy neither excludes nor has among the
+// saved volumes.
+func OmittedFromBackup(v *state.View, stack *manifest.Stack, spec *manifest.Service, saved []state.Volume) (paths []string) {
+	return volumes.OmittedFromBackup(v, stack, spec, saved)
+}
+
+// WrittenName names the record of a stack's mounted path.
+func WrittenName(stack, source string) string { return volumes.WrittenName(stack, source) }
+
+// WrittenFileID identifies a file by its path from the stack's directory.
+func WrittenFileID(path string) string { return volumes.WrittenFileID(path) }
+
+// WrittenTo yields the records of a stack with their nodes, or those of all stacks if stack is "".
+func WrittenTo(v *state.View, stack string) iter.Seq2[string, WrittenFiles] {
+	return volumes.WrittenTo(v, stack)
+}
+
+// HasFewServers reports whether the cluster has fewer than three servers, and so a single voter.
+func HasFewServers(v *state.View) bool { return volumes.HasFewServers(v) }
+
+// CheckStandbyServers returns what the standby of a service cannot do in this cluster, or the zero Reason.
+func CheckStandbyServers(v *state.View, service string) state.Reason {
+	return volumes.CheckStandbyServers(v, service)
+}
+
+// RejectedNodes returns the sorted nodes that have a rejected copy of any of the volumes.
+func RejectedNodes(v *state.View, vols []state.Volume) (nodes []string) {
+	return volumes.RejectedNodes(v, vols)
+}
+
+// Splits lists the volumes that wait for an operator to choose a copy.
+func Splits(v *state.View) (out []Split) { return volumes.Splits(v) }
+
+// AdmitCopies returns the changes that a move needs if an operator once rejected copies, now deleted, at its
+// destination.
+func AdmitCopies(v *state.View, moved []state.Volume, to string) (item state.Item) {
+	return volumes.AdmitCopies(v, moved, to)
+}
+
+// DataGates returns, by task ID, why tasks of one node must not start: another task of the same service holds their
+// exclusive data.
+func DataGates(v *state.View, tasks []LocalTask) map[string]state.Reason {
+	return volumes.DataGates(v, tasks)
 }

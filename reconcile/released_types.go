@@ -1,9 +1,12 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 )
 
 // Now is the time of a decision.
@@ -32,3 +35,33 @@ type Sighting = nodes.Sighting
 
 // LeaseWatch is the leader's memory of when each node began to need leases.
 type LeaseWatch = lease.Watch
+
+// ImageRef is the image of one container of a deployed service.
+type ImageRef = images.Ref
+
+// BuildPhase is the state of a build.
+type BuildPhase = builds.BuildPhase
+
+// Build is the record of one image, by [BuildName].
+type Build = builds.Build
+
+// VolumeAction is something that is done to the data of a volume, or to its record.
+type VolumeAction = volumes.VolumeAction
+
+// Claim says that an operation is working on copies of volumes.
+type Claim = volumes.Claim
+
+// WrittenFiles says what programs on one node have written to a mounted repository path.
+type WrittenFiles = volumes.WrittenFiles
+
+// StandbyCover says what a standby copy can do for the tasks that use its original.
+type StandbyCover = volumes.StandbyCover
+
+// UndoneJob identifies the run of a job whose writes may be lost.
+type UndoneJob = volumes.UndoneJob
+
+// Split is a volume whose real copy is unknown.
+type Split = volumes.Split
+
+// LocalTask is a task as its own node observes it.
+type LocalTask = volumes.LocalTask

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -98,7 +99,7 @@ func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
 		if other == "" || s.dry != nil || !s.canRollBack(*svc) {
 			return false
 		}
-		if mustNotDowngrade(s.v, s.key, svc, s.index().spec(svc.Target)) {
+		if migration.MustNotDowngrade(s.v, s.key, svc, s.index().spec(svc.Target)) {
 			return false
 		}
 		svc.Reason = plan.Reasonf(converge.ReasonDependedOn, "dependency %s was rolled back", other)
@@ -164,7 +165,7 @@ func (s *stackRun) rollbackTrigger(spec string) string {
 // tried again until Git changes.
 func (s *serviceRun) rollback(svc *state.Service) {
 	if !svc.Along {
-		svc.Reason.Message += warnOfChangedData(s.v, s.key, svc)
+		svc.Reason.Message += migration.WarnOfChangedData(s.v, s.key, svc)
 	}
 	why := svc.Reason
 	if s.release.Stack.RollbackStack && s.next.Back == nil {

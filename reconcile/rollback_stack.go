@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -95,7 +96,7 @@ func (s *stackRun) findFailedSuccessor(d change.Deployment, _ *answers.Result) *
 		hasSameSpec := svc.Stable == svc.Target && d.Stable.Services[name] == svc.Target
 		isRelocated := hasSameSpec && data.Relocated(&d.Stable.Stack, &s.release.Stack, target) != ""
 		isSuccessor := svc.Stable == "" && d.HasTakenOver(target)
-		mayHaveMigrated := target.Update.FailureAction == "" && hasMigratedPredecessor(d, target)
+		mayHaveMigrated := target.Update.FailureAction == "" && migration.HasMigratedPredecessor(d, target)
 		if (isRelocated || isSuccessor) && !mayHaveMigrated {
 			return deployment.StackRollbackReason(name, svc.Reason)
 		}
@@ -179,7 +180,7 @@ func (s *stackRun) rollbackObstacle(d change.Deployment) string {
 		case deployment.IsScaledToZero(svc, spec) && !deployment.IsScaledToZero(svc, old):
 			return name + " was scaled to zero"
 		case spec.Update.FailureAction == "":
-			if what := migratedSince(s.v, state.ServiceKey(s.name, name), oldHash); what != "" {
+			if what := migration.MigratedSince(s.v, state.ServiceKey(s.name, name), oldHash); what != "" {
 				return "the new image of " + name + " may have migrated " + what
 			}
 		case spec.Update.FailureAction != manifest.ActionRollback:
@@ -192,7 +193,7 @@ func (s *stackRun) rollbackObstacle(d change.Deployment) string {
 // canTakeBack reports whether a removed service was stopped for a successor that has all its data, and has run no new
 // image on it.
 func canTakeBack(d change.Deployment, old data.User) bool {
-	return slices.ContainsFunc(d.Heirs(old), func(heir *manifest.Service) bool { return !hasMigratedPredecessor(d, heir) })
+	return slices.ContainsFunc(d.Heirs(old), func(heir *manifest.Service) bool { return !migration.HasMigratedPredecessor(d, heir) })
 }
 
 // returnTo applies the stable release again, until the next change.

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -204,7 +205,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 		deployment.BeginRollout(svc, s.now.Log)
 	}
 	item = s.updateInPlace(svc, target, inPlace, append(item, s.cleanUpLostTasks()...))
-	migrated := !target.Job() && mayHaveMigrated(s.v, s.key, svc)
+	migrated := !target.Job() && migration.MayHaveMigrated(s.v, s.key, svc)
 	svc.Migrated = migrated && s.v.Format >= state.DataSafetyFormat
 	s.exclusion = data.ExclusionOf(s.index().spec, s.declarations, target, slots).Scope
 	if s.rollBackWithOthers(svc) {
@@ -296,7 +297,7 @@ func (s *serviceRun) stepRollout(
 		CanRollBack:    s.canRollBack(*svc) && !target.Job(),
 		Exclusion:      s.exclusion,
 		Migrated:       migrated,
-		Migrating:      func() string { return migratingData(s.v, svc, slots) },
+		Migrating:      func() string { return migration.MigratingData(s.v, svc, slots) },
 		Now:            s.now.Log,
 	}
 	in.Target.Replicas = deployment.WantedReplicas(s.v, svc, target)
@@ -354,7 +355,7 @@ func (s *serviceRun) reportRolloutEnd(svc state.Service) {
 	case svc.Step == state.StepPaused:
 		st.Reason = state.Reason{
 			ID:      cmp.Or(svc.Reason.ID, rollout.ReasonPaused),
-			Message: "rollout paused: " + explainPause(s.v, s.key, &svc).Message,
+			Message: "rollout paused: " + migration.ExplainPause(s.v, s.key, &svc).Message,
 		}
 	case svc.Bad != "":
 		st.Reason = state.Reason{

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -239,7 +240,7 @@ func (b *statusBuilder) chooseReason(key string, awaited state.Reason) {
 	svc, st := &b.svc, &b.st
 	paused := svc.Step == state.StepPaused
 	if paused && st.Reason == svc.Reason {
-		st.Reason = explainPause(b.v, key, svc)
+		st.Reason = migration.ExplainPause(b.v, key, svc)
 		st.NeedsDecision = st.Reason != svc.Reason
 	}
 	taskSaysMore := b.problem.ID != "" && (b.problem.ID != ReasonNodeGone || svc.Bad != "")

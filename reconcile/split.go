@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -29,32 +30,6 @@ const (
 
 // RoleOf returns the role of a volume's copy.
 func RoleOf(v *state.View, vol state.Volume) CopyRole { return data.RoleOf(v, vol) }
-
-// RejectedNodes returns the sorted nodes that have a rejected copy of any of the volumes.
-func RejectedNodes(v *state.View, volumes []state.Volume) (nodes []string) {
-	for _, vol := range volumes {
-		home, _ := state.VolumeHomes.Get(v, data.HomeKey(vol))
-		nodes = append(nodes, home.Value.Rejected...)
-	}
-	slices.Sort(nodes)
-	return slices.Compact(nodes)
-}
-
-// Split is a volume whose real copy is unknown.
-type Split struct {
-	Stack  string
-	Reason state.Reason
-}
-
-// Splits lists the volumes that wait for an operator to choose a copy.
-func Splits(v *state.View) (out []Split) {
-	for key := range state.VolumeHomes.All(v) {
-		if nodes := data.RecordedCopies(v, key); len(nodes) > 0 && len(data.AcceptedCopies(v, key, nodes)) != 1 {
-			out = append(out, Split{data.CopyOn(v, nodes[0], key).Stack, data.ExplainSplit(v, key, nodes)})
-		}
-	}
-	return out
-}
 
 // trackCopies records which of the service's volumes have several copies, and returns the changes that pin its slots.
 // They belong in the service's item, so that no task is deleted before its node is recorded.
@@ -146,7 +121,7 @@ func ChooseVolume(v *state.View, id string, now Now) (state.Item, string, error)
 		if data.HomeKey(e.Value) != key {
 			continue
 		}
-		if c := FindConflict(v, VolumeChoose, "", e.Value); c != nil {
+		if c := volumes.FindConflict(v, VolumeChoose, "", e.Value); c != nil {
 			return nil, "", fmt.Errorf("volume %s is busy: %s", vol.Name, c)
 		}
 		if why := lockOf(v, copyID); why != "" { // the operation's node may be lost, or its record unreadable
@@ -174,21 +149,6 @@ func ChooseVolume(v *state.View, id string, now Now) (state.Item, string, error)
 	return item, message, nil
 }
 
-// AdmitCopies returns the changes that a move needs if an operator once rejected copies, now deleted, at its
-// destination.
-func AdmitCopies(v *state.View, moved []state.Volume, to string) (item state.Item) {
-	seen := map[string]bool{}
-	for _, vol := range moved {
-		key := data.HomeKey(vol)
-		e, _ := state.VolumeHomes.Get(v, key)
-		if at := slices.Index(e.Value.Rejected, to); at >= 0 && !seen[key] {
-			seen[key], e.Value.Rejected = true, slices.Delete(e.Value.Rejected, at, at+1)
-			item = append(item, state.VolumeHomes.Put(key, e.Version, e.Value))
-		}
-	}
-	return item
-}
-
 // lockOf returns the reason of a hold that locks a volume, or "".
 func lockOf(v *state.View, id string) string {
 	for _, hold := range state.Holds.All(v) {
@@ -207,7 +167,7 @@ func collectCopyRecords(p *Plan, v *state.View) {
 		}
 	}
 	for stack, e := range state.FormerOwners.All(v) {
-		if v.Stacks.Has(stack) && v.Stacks.Ref(stack).Value.Applied != nil || !hasVolumes(v, stack) {
+		if v.Stacks.Has(stack) && v.Stacks.Ref(stack).Value.Applied != nil || !volumes.HasVolumes(v, stack) {
 			p.Items = append(p.Items, state.Item{state.FormerOwners.Delete(stack, e.Version)})
 		}
 	}

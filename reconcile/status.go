@@ -7,9 +7,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -200,14 +202,14 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 		st.Services = append(st.Services, unlistedServices(v, s, rel)...)
 	}
 	st.Sync, st.Reasons = syncOf(s, src.Value)
-	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || IsBuilding(&s))
+	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || builds.IsBuilding(&s))
 	st.Undecided = st.Sync == OutOfSync && mayFollow && !deployment.IsUpToDate(s, s.Wanted) || deployment.HasChangedSinceRevert(&s)
 	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
 		st.Reasons = append(slices.Clip(st.Reasons),
 			plan.Reasonf(ReasonPruned, "no longer in Git; kept because pruning is off"))
 	}
 	var own []state.Reason
-	if rel.Stack.HasBackups && isSnapshotAwaited(v, &s) {
+	if rel.Stack.HasBackups && volumes.IsSnapshotAwaited(v, &s) {
 		own = append(own, deployment.SnapshotAwaited)
 	}
 	unwell := 0 // reasons of unhealthy services come first
@@ -320,7 +322,7 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 		return OutOfSync, []state.Reason{latest.Reason}
 	case s.Pinned != nil:
 		return OutOfSync, append([]state.Reason{*s.Pinned}, goes...)
-	case s.Waits != nil && s.Waits.ID == ReasonApproval, isBuildBlocked(&s):
+	case s.Waits != nil && s.Waits.ID == ReasonApproval, builds.IsBlocked(&s):
 		return Blocked, append([]state.Reason{*s.Waits}, goes...)
 	case s.Waits != nil:
 		return OutOfSync, append([]state.Reason{*s.Waits}, goes...)

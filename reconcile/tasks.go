@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -34,7 +35,7 @@ func (s *serviceRun) tendTasks(slots []rollout.Slot) state.Item {
 	for _, slot := range slots {
 		for i := range slot.Tasks {
 			t := &slot.Tasks[i]
-			item = append(item, recordDigests(s.v, t, learnt)...)
+			item = append(item, images.RecordDigests(s.v, t, learnt)...)
 			if t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseGone && !s.isItemFull(item) {
 				item = append(item, plan.DeleteTask(s.v, t.ID, t.Version)...)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -21,61 +22,27 @@ import (
 // marks the record, and the node deletes the data and then the record. No task that mounts the
 // volume is created meanwhile.
 
-// prunesVolumes reports whether pruning deletes volumes. The stack's setting overrides the
-// source's.
-func prunesVolumes(rel state.Release, source bool) bool {
-	if own := rel.Stack.PruneVolumes; own != nil {
-		return *own
-	}
-	return source
-}
-
-// isPrunable reports whether an unused volume may be deleted with its stack. An existing orphan may
-// not, nor a volume that has conflicting copies.
-func isPrunable(v *state.View, rel state.Release, vol state.Volume) bool {
-	external := slices.ContainsFunc(rel.Stack.Volumes, func(v manifest.Volume) bool {
-		return v.Name == vol.Name && !v.Own()
-	})
-	ownNamed := vol.Kind == manifest.MountVolume && !external
-	managed := vol.Own && !vol.Orphan && vol.Removing == nil && RoleOf(v, vol) == ""
-	return managed && (vol.Kind == manifest.MountAnonymous || ownNamed) && !isKeptClaim(v, &rel, vol)
-}
-
-// volumesLeftBy lists the volumes of a pruned service, or of the whole stack if service is empty.
-func volumesLeftBy(v *state.View, stack, service string) []string {
-	var out []string
-	svc, _ := v.Services.Get(state.ServiceKey(stack, service))
-	spec, _ := v.Specs.Get(svc.Value.Target)
-	for key, vol := range v.Volumes.All() {
-		live := !vol.Value.Orphan && vol.Value.Removing == nil
-		if vol.Value.Stack == stack && live && (service == "" || data.UsesVolume(stack, &spec.Value.Service, vol.Value)) {
-			out = append(out, key)
-		}
-	}
-	return out
-}
-
 // releaseVolumes orphans or deletes the volumes of a pruned service, or of the whole stack if
 // service is empty. A volume that another stack uses passes to that stack.
 func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, why state.Reason) state.Item {
 	var item state.Item
-	for _, key := range volumesLeftBy(s.v, s.name, service) {
+	for _, key := range volumes.LeftBy(s.v, s.name, service) {
 		e, _ := s.v.Volumes.Get(key)
 		next := e.Value
-		users, tasks := VolumeUsers(s.v, key)
+		users, tasks := volumes.Users(s.v, key)
 		switch {
 		case s.changedVolumes[key]:
 			continue
 		case len(users) > 0 && service == "":
 			next.Stack, _, _ = strings.Cut(users[0], "/")
-			next.Own = declaresVolume(s.v, next)
+			next.Own = volumes.IsDeclared(s.v, next)
 		case len(users)+len(tasks) > 0:
 			continue
-		case isClaimed(s.v, e.Value):
+		case volumes.IsClaimed(s.v, e.Value):
 			next.Orphan = true
-		case goes && (isPrunable(s.v, rel, e.Value) || s.isPreviewData(e.Value)) && !s.hasPendingSibling():
+		case goes && (volumes.IsPrunable(s.v, rel, e.Value) || s.isPreviewData(e.Value)) && !s.hasPendingSibling():
 			next.Orphan, next.Removing = true, &why
-			item = append(item, requestFinalSnapshot(s.v, &s.entry.Value, key, next, service, rel)...)
+			item = append(item, volumes.RequestFinalSnapshot(s.v, &s.entry.Value, key, next, service, rel)...)
 			if _, isPreview := state.ParentSource(s.entry.Value.Source); !isPreview {
 				item = append(item, data.RememberPruned(s.v, next)...)
 			}
@@ -120,20 +87,10 @@ func (s *stackRun) hasPendingSibling() bool {
 	return false
 }
 
-// declaresVolume reports whether the stack of a volume declares it as its own.
-func declaresVolume(v *state.View, vol state.Volume) bool {
-	st, _ := v.Stacks.Get(vol.Stack)
-	if st.Value.Applied == nil {
-		return false
-	}
-	rel, _ := v.Releases.Get(st.Value.Applied.Release)
-	return data.IsOwned(&rel.Value.Stack, manifest.Mount{Kind: vol.Kind, Source: vol.Name})
-}
-
 // releaseServiceVolumes releases the volumes of a pruned service.
 func (s *stackRun) releaseServiceVolumes(name string, why state.Reason) state.Item {
 	src, _ := s.v.Sources.Get(s.entry.Value.Source)
-	return s.releaseVolumes(name, s.release, prunesVolumes(s.release, src.Value.PruneVolumes), why)
+	return s.releaseVolumes(name, s.release, volumes.ArePruned(s.release, src.Value.PruneVolumes), why)
 }
 
 // ReasonRemovalCanceled is given when a revision uses a volume again before its deletion has begun.
@@ -194,15 +151,15 @@ func appendVolumeRemovals(out []Step, v *state.View, step Step) []Step {
 	src, _ := v.Sources.Get(st.Value.Source)
 	goes := st.Value.WithVolumes
 	if !st.Value.Removing {
-		goes = prunesVolumes(rel.Value, src.Value.PruneVolumes)
+		goes = volumes.ArePruned(rel.Value, src.Value.PruneVolumes)
 	}
-	for _, key := range volumesLeftBy(v, step.Stack, step.Service) {
+	for _, key := range volumes.LeftBy(v, step.Stack, step.Service) {
 		e, _ := v.Volumes.Get(key)
 		// listed for another service
 		told := slices.ContainsFunc(out, func(s Step) bool {
 			return s.Volume == e.Value.Name && s.Node == e.Value.Node
 		})
-		if !goes || told || isClaimed(v, e.Value) || !isPrunable(v, rel.Value, e.Value) || isUsedAfterRollout(v, rel.Value, e.Value) {
+		if !goes || told || volumes.IsClaimed(v, e.Value) || !volumes.IsPrunable(v, rel.Value, e.Value) || isUsedAfterRollout(v, rel.Value, e.Value) {
 			continue
 		}
 		one := step
@@ -233,14 +190,14 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 			continue
 		}
 		rel, _ := a.v.Releases.Get(st.Value.Applied.Release)
-		if !isPrunable(a.v, rel.Value, vol.Value) {
+		if !volumes.IsPrunable(a.v, rel.Value, vol.Value) {
 			continue
 		}
 		of++
 		next := rel.Value
 		kept := a.revision.Rendered(vol.Value.Stack)
 		switch {
-		case slices.ContainsFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return hasClaim(a.v, &s, vol.Value) }):
+		case slices.ContainsFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return volumes.HasClaim(a.v, &s, vol.Value) }):
 			continue
 		case slices.Contains(gone, vol.Value.Stack):
 		case kept == nil || kept.PruneOff || !a.dropsVolume(vol.Value, kept, rel.Value):
@@ -248,7 +205,7 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 		default:
 			next.Stack = *kept
 		}
-		if prunesVolumes(next, a.in.Bundle.Settings.PruneVolumes) && !a.isKeptByAnotherStack(vol.Value, gone) {
+		if volumes.ArePruned(next, a.in.Bundle.Settings.PruneVolumes) && !a.isKeptByAnotherStack(vol.Value, gone) {
 			lost = append(lost, key)
 		}
 	}

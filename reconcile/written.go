@@ -2,62 +2,13 @@ package reconcile
 
 import (
 	"cmp"
-	"iter"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// This file has the details that nodes report about written repository files, for plans and notices. What protects them
-// is their volume; see workcopies.go.
-
-// WrittenFiles says what programs on one node have written to a mounted repository path.
-type WrittenFiles struct {
-	Stack  string `json:"stack"`
-	Source string `json:"source"` // relative to the stack's directory
-	Path   string `json:"path"`   // on the node
-	// Files has the sorted [WrittenFileID] of up to MaxWrittenFiles files. It is empty if all were replaced.
-	Files []string `json:"files,omitempty"`
-	// Edited has the first few committed files that were changed or removed.
-	Edited []string `json:"edited,omitempty"`
-	// Unshared is another mounted path of the stack that is inside Source and has writes that its tasks do not see.
-	Unshared string `json:"unshared,omitempty"`
-	// Replaced is the directory on the node with the written files that had to give way, or "".
-	Replaced string `json:"replaced,omitempty"`
-}
-
-// MaxWrittenFiles limits [WrittenFiles.Files].
-const MaxWrittenFiles = 200
-
-// Written holds the records of each node, by [WrittenName].
-const Written = state.Records[WrittenFiles]("written-files")
-
-func init() { state.Declare(Written) }
-
-// WrittenName names the record of a stack's mounted path.
-func WrittenName(stack, source string) string { return stack + "/" + manifest.Hash(source)[:16] }
-
-// WrittenFileID identifies a file by its path from the stack's directory. The name itself may be a secret, such as that
-// of a session file.
-func WrittenFileID(path string) string { return manifest.Hash(path)[:8] }
-
-// WrittenTo yields the records of a stack with their nodes, or those of all stacks if stack is "".
-func WrittenTo(v *state.View, stack string) iter.Seq2[string, WrittenFiles] {
-	if stack != "" {
-		stack += "/"
-	}
-	return func(yield func(string, WrittenFiles) bool) {
-		for node := range v.Nodes.All() {
-			for _, e := range Written.OnNode(node).Below(v, stack) {
-				if !yield(node, e.Value) {
-					return
-				}
-			}
-		}
-	}
-}
 
 // workCopySources returns the writable repository paths that a service mounts, or only those that it may write to.
 func workCopySources(spec *manifest.Service, onlyWritten bool) (sources []string) {
@@ -120,7 +71,7 @@ func (d *decision) writtenHome(local data.Service, spec *manifest.Service, slot 
 	for _, t := range d.v.TasksIn(state.SlotKey(local.Key, slot)) {
 		current[t.Value.Node] = true
 	}
-	for node, written := range WrittenTo(d.v, local.Stack) {
+	for node, written := range volumes.WrittenTo(d.v, local.Stack) {
 		isCandidate := len(written.Files) > 0 && slices.Contains(sources, written.Source) && d.ix.nodes.MeetsConstraints(spec, node)
 		if isCandidate && (home == nil || current[node] && !current[home.Node]) {
 			home = &state.Volume{Name: written.Source, Kind: writtenKind, Stack: local.Stack, Node: node}

@@ -1,4 +1,4 @@
-package reconcile
+package images
 
 import (
 	"slices"
@@ -13,12 +13,12 @@ import (
 // This file delays a refresh until its beforeUpdate snapshot exists. The old digest stays pinned
 // until then, so no task can get the new one, whatever the reason for creating the task.
 
-func pendingImageName(stack string, ref ImageRef) string {
+func pendingImageName(stack string, ref Ref) string {
 	return state.ServiceKey(stack, ref.Service) + "/" + ref.Container
 }
 
 // deletePendingImage returns the change that cancels a container's waiting refresh, if it has one.
-func deletePendingImage(v *state.View, stack string, ref ImageRef) state.Item {
+func deletePendingImage(v *state.View, stack string, ref Ref) state.Item {
 	name := pendingImageName(stack, ref)
 	if e, ok := state.PendingImages.Get(v, name); ok {
 		return state.Item{state.PendingImages.Delete(name, e.Version)}
@@ -26,11 +26,11 @@ func deletePendingImage(v *state.View, stack string, ref ImageRef) state.Item {
 	return nil
 }
 
-// pendingImages returns a stack's waiting refreshes, and separately those that a rollback, an update
+// Pending returns a stack's waiting refreshes, and separately those that a rollback, an update
 // or a removal has made obsolete.
-func pendingImages(v *state.View, name string) (waiting, obsolete []ImageRef) {
+func Pending(v *state.View, name string) (waiting, obsolete []Ref) {
 	for key, e := range state.PendingImages.Below(v, name+"/") {
-		ref := ImageRef{Image: e.Value.Ref, Digest: e.Value.Digest}
+		ref := Ref{Image: e.Value.Ref, Digest: e.Value.Digest}
 		ref.Service, ref.Container, _ = strings.Cut(key[len(name)+1:], "/")
 		stack, _ := v.Stacks.Get(name)
 		rolledBack := stack.Value.Pinned != nil && !e.At.After(stack.Value.Outcome.Started)
@@ -45,7 +45,7 @@ func pendingImages(v *state.View, name string) (waiting, obsolete []ImageRef) {
 
 // keepsImage reports whether a container uses an image, and would inherit its digest in the applied
 // release.
-func keepsImage(v *state.View, stack *state.Stack, ref ImageRef) bool {
+func keepsImage(v *state.View, stack *state.Stack, ref Ref) bool {
 	if stack.Applied == nil || stack.Removing {
 		return false
 	}
@@ -62,32 +62,32 @@ func keepsImage(v *state.View, stack *state.Stack, ref ImageRef) bool {
 	if !usesImage(c) || !usesImage(old.Value.Service.Container(ref.Container)) {
 		return false
 	}
-	return !followsTag(c) || manifest.EffectOf(&old.Value.Service, &next.Value.Service) != manifest.Replace
+	return !FollowsTag(c) || manifest.EffectOf(&old.Value.Service, &next.Value.Service) != manifest.Replace
 }
 
 // OpenUpdateGate returns the changes that start the update and the refreshes that a snapshot covers.
 // Commit them together with the release of the snapshot's holds, so that services restart only once.
 func OpenUpdateGate(v *state.View, stack string, gate state.UpdateGate, now time.Time) state.Item {
-	covered, _ := pendingImages(v, stack)
-	covered = slices.DeleteFunc(covered, func(ref ImageRef) bool { return !slices.Contains(gate.Digests, ref.Digest) })
-	items, _ := refresh(v, stack, covered, now, false)
+	covered, _ := Pending(v, stack)
+	covered = slices.DeleteFunc(covered, func(ref Ref) bool { return !slices.Contains(gate.Digests, ref.Digest) })
+	items, _ := applyRefresh(v, stack, covered, now, false)
 	return append(slices.Concat(items...), state.UpdateGates.Set(stack, gate))
 }
 
-// ResolvePendingImages cancels obsolete refreshes, and starts those that no longer need a snapshot.
-func ResolvePendingImages(v *state.View, now time.Time) (items []state.Item) {
+// ResolvePending cancels obsolete refreshes, and starts those that no longer need a snapshot.
+func ResolvePending(v *state.View, now time.Time) (items []state.Item) {
 	stacks := map[string]bool{}
 	for name := range state.PendingImages.All(v) {
 		stack, _, _ := strings.Cut(name, "/")
 		stacks[stack] = true
 	}
 	for _, stack := range state.Keys(stacks) {
-		waiting, obsolete := pendingImages(v, stack)
+		waiting, obsolete := Pending(v, stack)
 		for _, ref := range obsolete {
 			items = append(items, deletePendingImage(v, stack, ref))
 		}
 		if !delaysRefresh(v, stack) {
-			started, _ := refresh(v, stack, waiting, now, false)
+			started, _ := applyRefresh(v, stack, waiting, now, false)
 			items = append(items, started...)
 		}
 	}
@@ -100,8 +100,8 @@ func delaysRefresh(v *state.View, stack string) bool {
 	return e != nil && deployment.HasProtectedData(v, &e.Value)
 }
 
-// hasPendingImage reports whether a refresh of a service is waiting.
-func hasPendingImage(v *state.View, stack, service string) bool {
+// HasPending reports whether a refresh of a service is waiting.
+func HasPending(v *state.View, stack, service string) bool {
 	if v.Records.Len() == 0 { // called for every service, so avoid building a key
 		return false
 	}

@@ -1,0 +1,251 @@
+// Package migration protects migrations. A new version may migrate data when it starts. Stopping it may damage the data,
+// and the previous version may be unable to read the result.
+package migration
+
+import (
+	"reflect"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// hasStarted reports whether a container of the task has ever run.
+func hasStarted(t *rollout.Task) bool {
+	r := &t.Report
+	exited := r.Ended.ID != "" || r.Reason.ID == converge.ReasonExit || r.Phase == state.PhaseComplete
+	return exited || r.Running() || !t.Done.IsZero() || (r.Phase == state.PhaseWaiting && converge.HasBegun(*r))
+}
+
+// MayHaveMigrated reports whether an image other than the stable one has run on the local data of
+// a service.
+func MayHaveMigrated(v *state.View, key string, svc *state.Service) bool {
+	if svc.Migrated || svc.Stable == svc.Target {
+		return svc.Migrated
+	}
+	stable := v.Specs.Ref(svc.Stable)
+	if stable == nil {
+		return false
+	}
+	for _, e := range v.TasksOf(key) {
+		if e.Value.Spec != svc.Stable && ranNewImageOnData(v, e.Value, svc.Stable, &stable.Value.Service) {
+			return true
+		}
+	}
+	return false
+}
+
+// ranNewImageOnData reports whether a task has run, on local data, an image that the old spec lacks.
+func ranNewImageOnData(v *state.View, t state.Task, oldHash string, old *manifest.Service) bool {
+	spec, r := v.Specs.Ref(t.Spec), v.Reports.Ref(t.ID)
+	if spec == nil || r == nil || !hasStarted(&rollout.Task{Task: t, Report: r.Value}) {
+		return false
+	}
+	for _, m := range data.Stored(v, data.StackOfTask(v, &t), &spec.Value.Service, r.Value.Volumes) {
+		if m.Kind.Has(manifest.GuardMigration) && hasNewImage(v, t, spec.Value.Service.Container(m.Container), oldHash, old) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasNewImage reports whether a container of a task has an image that the old spec lacks.
+func hasNewImage(v *state.View, t state.Task, c *manifest.Container, oldHash string, old *manifest.Service) bool {
+	r, _ := v.Reports.Get(t.ID)
+	digest := r.Value.Images[c.Name]
+	return !slices.ContainsFunc(old.Containers, func(was manifest.Container) bool {
+		if pinned := images.PinOf(v, t.Stack, oldHash, was.Name); pinned != "" && digest != "" {
+			return pinned == digest
+		}
+		return was.Image == c.Image
+	})
+}
+
+// dataAtRisk describes the data that a task may migrate, or returns "". The task must have another image or command
+// than the stable version. The data is its own or that of a service that it may use.
+func dataAtRisk(v *state.View, t state.Task, stable string) string {
+	entry := v.Specs.Ref(t.Spec)
+	if entry == nil || t.Spec == stable {
+		return ""
+	}
+	spec, old := &entry.Value.Service, &manifest.Service{}
+	if e := v.Specs.Ref(stable); e != nil {
+		old = &e.Value.Service
+	}
+	hasNewCommand := func(c manifest.Container) bool {
+		was := old.Container(c.Name)
+		return was == nil || !reflect.DeepEqual(was.Command, c.Command) || !reflect.DeepEqual(was.Entrypoint, c.Entrypoint)
+	}
+	if !slices.ContainsFunc(spec.Containers, hasNewCommand) && !hasAnyNewImage(v, t, stable) {
+		return ""
+	}
+	if writesData(v, t, spec) {
+		return "its data"
+	}
+	for key := range v.Services.Below(t.Stack + "/") {
+		for _, other := range v.TasksOf(key) {
+			e := v.Specs.Ref(other.Value.Spec)
+			if e != nil && mayUse(spec, &e.Value.Service) && writesData(v, other.Value, &e.Value.Service) {
+				return "the data of " + other.Value.Service
+			}
+		}
+	}
+	return ""
+}
+
+// mayUse reports whether a service may be a client of another one of its stack. A service that declares no
+// dependencies may use any that it can reach, except for its own dependents.
+func mayUse(client, server *manifest.Service) bool {
+	dependsOn := func(a, b *manifest.Service) bool {
+		return slices.ContainsFunc(a.DependsOn, func(d manifest.Dependency) bool { return d.Service == b.Name })
+	}
+	switch {
+	case server.Job() || server.Name == client.Name:
+		return false
+	case len(client.DependsOn) > 0:
+		return dependsOn(client, server)
+	}
+	isShared := func(at manifest.Attachment) bool {
+		return slices.ContainsFunc(server.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network })
+	}
+	return !dependsOn(server, client) && (client.NetworkMode == "host" || slices.ContainsFunc(client.Networks, isShared))
+}
+
+// writesData reports whether a task can write to persistent data, including a VOLUME of its image.
+func writesData(v *state.View, t state.Task, spec *manifest.Service) bool {
+	r, _ := v.Reports.Get(t.ID)
+	return len(data.Stored(v, data.StackOfTask(v, &t), spec, r.Value.Volumes)) > 0
+}
+
+// MayMigrate reports whether a task that has never been ready may be migrating data. Its node must not stop it for
+// failing a health check.
+func MayMigrate(v *state.View, t state.Task) bool {
+	svc := v.Services.Ref(t.Key())
+	return t.Done.IsZero() && svc != nil && dataAtRisk(v, t, svc.Value.Stable) != ""
+}
+
+// MigratingData describes the data that an update may be migrating right now, or returns "". A task counts from its
+// start until it is ready or has crashed.
+func MigratingData(v *state.View, svc *state.Service, slots []rollout.Slot) string {
+	if svc.Stable == "" || svc.Stable == svc.Target {
+		return ""
+	}
+	for _, slot := range slots {
+		for i := range slot.Tasks {
+			t, r := &slot.Tasks[i], &slot.Tasks[i].Report
+			runs := r.Running() || r.Phase == state.PhaseWaiting && converge.HasBegun(*r)
+			isStarting := runs && t.Done.IsZero() && !r.Ready() && !rollout.HasCrashed(r)
+			if t.Spec != svc.Target || t.Desired != state.DesiredRun || !isStarting {
+				continue
+			}
+			// The deployed image has got past its start if it listens, although in the wrong place.
+			if !t.FailAt.IsZero() && !hasAnyNewImage(v, t.Task, svc.Stable) {
+				continue
+			}
+			if what := dataAtRisk(v, t.Task, svc.Stable); what != "" {
+				return what
+			}
+		}
+	}
+	return ""
+}
+
+func hasAnyNewImage(v *state.View, t state.Task, stable string) bool {
+	spec, _ := v.Specs.Get(t.Spec)
+	old, _ := v.Specs.Get(stable)
+	return slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool {
+		return hasNewImage(v, t, &c, stable, &old.Value.Service)
+	})
+}
+
+// WarnOfChangedData returns the end of a rollback's message if the failed version has run with access to data.
+func WarnOfChangedData(v *state.View, key string, svc *state.Service) string {
+	for _, t := range deployment.TasksOf(v, key) {
+		if t.Spec == svc.Target && hasStarted(&t) {
+			if what := dataAtRisk(v, t.Task, svc.Stable); what != "" {
+				return "; the new version ran and may have changed " + what
+			}
+		}
+	}
+	return ""
+}
+
+// MustNotDowngrade reports whether a failed update pauses instead of rolling back by default.
+func MustNotDowngrade(v *state.View, key string, svc *state.Service, target *manifest.Service) bool {
+	if target.Update.FailureAction != "" || target.Job() {
+		return false
+	}
+	return svc.Reason.ID == rollout.ReasonMigrating || MayHaveMigrated(v, key, svc) ||
+		MigratingData(v, svc, []rollout.Slot{{Tasks: deployment.TasksOf(v, key)}}) != ""
+}
+
+// ExplainPause adds the context and the next command to the reason of a paused rollout.
+func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
+	why, target := svc.Reason, v.Specs.Ref(svc.Target)
+	failed := len(svc.Failed) > 0 || why.ID == rollout.ReasonDeadline || why.ID == rollout.ReasonAnalysis
+	switch {
+	case svc.Step != state.StepPaused || !failed || target == nil:
+	case why.ID == rollout.ReasonMigrating:
+		why = why.Advise("wait, push a fix, or run `gitopsctl abort %s` to roll back anyway", key)
+	case svc.Bad != "":
+		cause := ""
+		if svc.BadReason.Message != "" {
+			cause = " (" + svc.BadReason.Message + ")"
+		}
+		if svc.BadReason.Cause.Task != "" { // the first failure is the one to look at
+			why.Cause = svc.BadReason.Cause
+		}
+		why.Next = "" // the steps in parentheses no longer apply
+		why = why.Restate("rollback failed: the update to %s failed first%s, then the previous version did (%s)",
+			svc.BadRevision, cause, why.Message).
+			Advise("run `gitopsctl retry %s` to deploy the update again, or push a fix", key)
+	case svc.Stable != svc.Target && MustNotDowngrade(v, key, svc, &target.Value.Service):
+		why = NotRolledBack(why, "abort "+key)
+		if policy := target.Value.Service.Backup; policy != nil && len(policy.Dump) > 0 {
+			why = why.Advise("if it cannot read the old files, as after a major upgrade, "+
+				"`gitopsctl volume restore %s` loads the last dump, without the writes since", key)
+		}
+	}
+	return why
+}
+
+func NotRolledBack(why state.Reason, command string) state.Reason {
+	next := "push a fix, or run `gitopsctl " + command + "` to roll back anyway"
+	if _, earlier := why.Split(); earlier == "" {
+		why.Next = next
+	}
+	why.Message += "; not rolled back, because the new image may have migrated local data: " + next
+	return why
+}
+
+// MigratedSince describes the data that a service's new image may have migrated since an old spec, or returns "".
+func MigratedSince(v *state.View, key, oldHash string) string {
+	for _, t := range v.TasksOf(key) {
+		if ranNewImageOnData(v, t.Value, oldHash, v.ServiceSpec(oldHash)) {
+			return "local data"
+		}
+		if what := dataAtRisk(v, t.Value, oldHash); what != "" && hasAnyNewImage(v, t.Value, oldHash) {
+			return what
+		}
+	}
+	return ""
+}
+
+// HasMigratedPredecessor reports whether a service has run a new image on the data of a removed one, as happens after
+// a rename.
+func HasMigratedPredecessor(d change.Deployment, next *manifest.Service) bool {
+	for _, old := range d.DataPredecessors(next) {
+		for _, e := range d.View.TasksOf(state.ServiceKey(d.Stack.Name, next.Name)) {
+			if ranNewImageOnData(d.View, e.Value, d.Stable.Services[old.Spec.Name], old.Spec) {
+				return true
+			}
+		}
+	}
+	return false
+}

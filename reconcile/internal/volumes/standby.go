@@ -1,0 +1,132 @@
+package volumes
+
+import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file reads what the planner of standby copies publishes for drains and for the status. It needs format 7.
+
+const (
+	// StandbyCovers are named "stack/ID", for each stack that uses the data of a standby.
+	StandbyCovers state.Records[StandbyCover] = "standby-cover"
+	// UndoneJobs are named by service key.
+	UndoneJobs state.Records[UndoneJob] = "undone-job"
+)
+
+func init() { state.Declare(StandbyCovers, UndoneJobs) }
+
+// ReasonJobUndone is given for a job whose writes a failover may have given up.
+const ReasonJobUndone = "job.undone"
+
+// StandbyCover says what a standby copy can do for the tasks that use its original.
+type StandbyCover struct {
+	Targets []state.HoldTarget `json:"targets"`
+	// SwitchTo is the node to which a drain switches the tasks over. While it is set, a drain does not stop them.
+	SwitchTo      string `json:"switchTo,omitempty"`
+	IsFailingOver bool   `json:"isFailingOver,omitempty"`
+	UndoesRestore bool   `json:"undoesRestore,omitempty"`
+}
+
+// CoverOf returns the cover of a slot on a node, which is empty if there is none.
+func CoverOf(v *state.View, stack, service, node string, slot int) StandbyCover {
+	for _, e := range StandbyCovers.Below(v, stack+"/") {
+		targets := state.Hold{Targets: e.Value.Targets}
+		if len(targets.Targets) > 0 && targets.Stops(state.Task{Service: service, Node: node, Slot: slot}) {
+			return e.Value
+		}
+	}
+	return StandbyCover{}
+}
+
+// SwitchTarget returns the node to which a drain switches a task over, or "".
+func SwitchTarget(v *state.View, t state.Task) string {
+	return CoverOf(v, t.Stack, t.Service, t.Node, t.Slot).SwitchTo
+}
+
+// UndoneJob identifies the run of a job whose writes may be lost.
+type UndoneJob struct {
+	Spec    string       `json:"spec"`
+	Restart uint64       `json:"restart,omitempty"`
+	Reason  state.Reason `json:"reason"`
+}
+
+// IsLatestRun reports whether the job has not been asked to run since.
+func (u UndoneJob) IsLatestRun(v *state.View, key string) bool {
+	e := v.Services.Ref(key)
+	return e != nil && e.Value.Restart == u.Restart && (e.Value.Target == u.Spec || e.Value.Instead == u.Spec)
+}
+
+// ReasonFewServers warns about a standby in a cluster that does not survive the loss of each node.
+const ReasonFewServers = "standby.few-servers"
+
+// HasFewServers reports whether the cluster has fewer than three servers, and so a single voter.
+func HasFewServers(v *state.View) bool {
+	servers := 0
+	for _, e := range v.Nodes.All() {
+		if e.Value.Role != state.RoleWorker {
+			servers++
+		}
+	}
+	return servers < 3
+}
+
+// CheckStandbyServers returns what the standby of a service cannot do in this cluster, or the zero Reason.
+func CheckStandbyServers(v *state.View, service string) state.Reason {
+	if !HasFewServers(v) {
+		return state.Reason{}
+	}
+	return plan.Reasonf(ReasonFewServers, "%s has a standby, but with fewer than 3 servers the leader is the only voter: "+
+		"if it is lost, %[1]s is killed on any node, and neither restarts nor fails over until it returns or you run "+
+		"`gitopsd recover` on another server", service).Advise("join servers until there are 3")
+}
+
+// currentRelease returns the applied release of a stack, which is empty if there is none.
+func currentRelease(v *state.View, stack string) (rel state.Release, isPreview bool) {
+	st, _ := v.Stacks.Get(stack)
+	if st.Value.Applied != nil {
+		e, _ := v.Releases.Get(st.Value.Applied.Release)
+		rel = e.Value
+	}
+	_, isPreview = state.ParentSource(st.Value.Source)
+	return rel, isPreview
+}
+
+// FailoverCommand returns the quoted command that starts a service on the standby copy of a volume, or "" if it has
+// no standby.
+func FailoverCommand(v *state.View, stack string, target *manifest.Service, vol state.Volume) string {
+	rel, isPreview := currentRelease(v, stack)
+	if !rel.Stack.HasStandby || isPreview || !target.Exclusive {
+		return ""
+	}
+	for _, name := range rel.Names() {
+		if spec := v.ServiceSpec(rel.Services[name]); spec.Standby != nil && data.UsesVolume(stack, spec, vol) {
+			return "`gitopsctl failover " + state.ServiceKey(stack, name) + "`"
+		}
+	}
+	return "`gitopsctl failover` for the service that `gitopsctl standby ls` lists" // it shares other data with that one
+}
+
+// RelocationHint says how to take a slot's data off a working node. It returns "" if gitopsd cannot move that data.
+func RelocationHint(v *state.View, stack string, spec *manifest.Service, node string, slot int) (hint string) {
+	if spec.IsGlobal() || v.Nodes.Len() < 2 {
+		return ""
+	}
+	rel, _ := currentRelease(v, stack)
+	for _, e := range v.Volumes.Below(node + "/") {
+		vol := e.Value
+		switch {
+		case data.IsOfOtherSlot(vol, spec.Name, slot) || !data.UsesVolume(stack, spec, vol):
+		case !IsPortable(&rel.Stack, vol):
+			return ""
+		case hint == "":
+			hint = "run `gitopsctl volume move " + vol.Name + " NODE`"
+			if failover := FailoverCommand(v, stack, spec, vol); failover != "" {
+				hint += ", or " + failover + ", which gives up the writes since the last standby copy"
+			}
+		}
+	}
+	return hint
+}
