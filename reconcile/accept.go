@@ -125,9 +125,114 @@ func Accept(v *state.View, in Intake) Plan {
 	}
 	in.Bundle = withUnreadableStacks(v, in)
 	a := newAcceptance(v, in, src.Value)
-	a.version = src.Version
-	a.run()
+
+	next := src.Value
+	next.Seen = in.Bundle.Revision
+	next.Problems = a.sourceProblems()
+	next.Waiting = a.approvalReasons()
+	next.Trouble = nil
+	switch broken := a.revisionError(); {
+	case len(next.Waiting) > 0:
+		a.reportWaits(next.Waiting)
+	case broken != nil:
+		next.Trouble = broken
+		a.reportError(*broken)
+	default:
+		a.markAccepted(&next)
+		a.acceptStacks()
+		a.prune()
+		a.plan.Items = append(a.plan.Items, a.origins...)
+		a.recordSubmoduleStacks()
+	}
+	if manifest.Hash(state.ForFormat(&next, v.Format)) != manifest.Hash(src.Value) {
+		a.plan.Items = append(a.plan.Items, state.Item{state.Put(in.Source, src.Version, next)})
+	}
 	return a.plan
+}
+
+// asApproved is [Accept] for a dry run, which assumes every approval.
+func asApproved(v *state.View, in Intake) Plan {
+	in.approved = true
+	return Accept(v, in)
+}
+
+// acceptance is one run of Accept, or of a query that predicts it.
+type acceptance struct {
+	v        *state.View
+	in       Intake
+	src      state.Source
+	revision *change.Revision
+	gone     []string // see prunableStacks
+	plan     Plan
+	origins  []state.Item // see storeRouteOrigins
+
+	// These are built on first use.
+	owners  map[string]volumeOwner // by volume name
+	claims  *routes.Claims
+	located *data.Locator
+}
+
+func newAcceptance(v *state.View, in Intake, src state.Source) *acceptance {
+	a := &acceptance{v: v, in: in, src: src}
+	a.revision = &change.Revision{View: v, Source: in.Source, Bundle: in.Bundle, Unchanged: in.Unchanged}
+	a.gone = a.prunableStacks()
+	return a
+}
+
+// addStep adds a step about a stack, or about the whole revision if stack is empty.
+func (a *acceptance) addStep(action Action, cause Cause, stack string, why state.Reason) {
+	a.plan.Steps = append(a.plan.Steps, Step{
+		Action: action, Cause: cause, Source: a.in.Source, Stack: stack, Revision: a.in.Bundle.Revision, Reason: why,
+	})
+}
+
+// sourceProblems returns the problems that no stack of the source can store.
+func (a *acceptance) sourceProblems() []manifest.Problem {
+	var problems []manifest.Problem
+	for _, p := range a.in.Bundle.Problems {
+		if p.Stack == "" {
+			problems = append(problems, p)
+		}
+	}
+	problems = limitProblems(problems)
+	for _, f := range a.in.Bundle.Found {
+		if a.in.Unchanged[f.Name] {
+			continue
+		}
+		if why := a.checkStackOwner(f.Name); why.ID != "" {
+			problem := manifest.Problem{Severity: manifest.Error, Rule: why.ID, Stack: f.Name, Message: why.Message}
+			problems = append(problems, problem)
+		}
+	}
+	return problems
+}
+
+// reportWaits adds a step for each reason, unless the source already waits for exactly these.
+func (a *acceptance) reportWaits(reasons []state.Reason) {
+	if slices.EqualFunc(reasons, a.src.Waiting, state.Reason.SameAs) {
+		return
+	}
+	for _, why := range reasons {
+		a.addStep(ActWait, CauseRevision, "", why)
+	}
+}
+
+func (a *acceptance) reportError(why state.Reason) {
+	if isNew := a.src.Trouble == nil || *a.src.Trouble != why; isNew {
+		a.addStep(ActFail, CauseRevision, "", why)
+	}
+}
+
+// markAccepted records in the source that its stacks follow the revision.
+func (a *acceptance) markAccepted(src *state.Source) {
+	src.Accepted = a.in.Bundle.Revision
+	src.PruneVolumes = a.in.Bundle.Settings.PruneVolumes
+	if src.Approved != src.Accepted.Commit { // an approval does not cover a later return to that commit
+		src.Approved = ""
+	}
+	if a.in.Compared && a.v.Format >= state.CausesFormat {
+		src.Reading = max(src.Reading, compat.Reading)
+	}
 }
 
 // withUnreadableStacks adds the stacks whose directory exists but cannot be read, such as a
@@ -154,93 +259,6 @@ func withUnreadableStacks(v *state.View, in Intake) *manifest.Bundle {
 		}
 	}
 	return &out
-}
-
-// acceptance is one run of Accept, or of the queries that predict it.
-type acceptance struct {
-	v        *state.View
-	in       Intake
-	revision *change.Revision
-	src      state.Source
-	version  uint64
-	plan     Plan
-	origins  []state.Item // see storeRouteOrigins
-
-	// These are built on first use.
-	owners  map[string]volumeOwner // by volume name
-	claims  *routes.Claims
-	located *data.Locator
-}
-
-func newAcceptance(v *state.View, in Intake, src state.Source) *acceptance {
-	revision := &change.Revision{View: v, Source: in.Source, Bundle: in.Bundle, Unchanged: in.Unchanged}
-	return &acceptance{v: v, in: in, revision: revision, src: src}
-}
-
-func (a *acceptance) run() {
-	rev := a.in.Bundle.Revision
-	next := a.src
-	next.Seen, next.Waiting, next.Trouble = rev, nil, nil
-	var global []manifest.Problem
-	for _, p := range a.in.Bundle.Problems {
-		if p.Stack == "" {
-			global = append(global, p)
-		}
-	}
-	next.Problems = limitProblems(global)
-	for _, f := range a.in.Bundle.Found {
-		if a.in.Unchanged[f.Name] {
-			continue
-		}
-		if why := a.checkStackOwner(f.Name); why.ID != "" {
-			next.Problems = append(next.Problems, manifest.Problem{
-				Severity: manifest.Error,
-				Rule:     why.ID,
-				Stack:    f.Name,
-				Message:  why.Message,
-			})
-		}
-	}
-	gone := a.prunableStacks()
-	next.Waiting = a.approvalReasons(gone)
-	switch broken := a.revisionError(); {
-	case broken != nil && len(next.Waiting) == 0:
-		next.Trouble = broken
-		if a.src.Trouble == nil || *a.src.Trouble != *broken {
-			a.plan.Steps = append(a.plan.Steps, Step{
-				Action:   ActFail,
-				Cause:    CauseRevision,
-				Source:   a.in.Source,
-				Revision: rev,
-				Reason:   *broken,
-			})
-		}
-	case len(next.Waiting) == 0:
-		next.Accepted, next.PruneVolumes = rev, a.in.Bundle.Settings.PruneVolumes
-		if next.Approved != rev.Commit { // an approval does not cover a later return to that commit
-			next.Approved = ""
-		}
-		if a.in.Compared && a.v.Format >= state.CausesFormat {
-			next.Reading = max(next.Reading, compat.Reading)
-		}
-		a.acceptStacks()
-		a.prune(gone)
-		a.plan.Items = append(a.plan.Items, a.origins...)
-		a.recordSubmoduleStacks()
-	case !slices.EqualFunc(next.Waiting, a.src.Waiting, state.Reason.SameAs):
-		for _, why := range next.Waiting {
-			a.plan.Steps = append(a.plan.Steps, Step{
-				Action:   ActWait,
-				Cause:    CauseRevision,
-				Source:   a.in.Source,
-				Revision: rev,
-				Reason:   why,
-			})
-		}
-	}
-	if manifest.Hash(state.ForFormat(&next, a.v.Format)) != manifest.Hash(a.src) {
-		a.plan.Items = append(a.plan.Items, state.Item{state.Put(a.in.Source, a.version, next)})
-	}
 }
 
 // revisionError returns the error of a revision that cannot be rendered at all, such as an invalid
@@ -315,106 +333,127 @@ func (a *acceptance) checkStackOwner(name string) state.Reason {
 	return plan.Reasonf(ReasonOwned, "stack %s belongs to source %s: rename one of the two stacks", name, e.Value.Source)
 }
 
-// acceptStack plans the effect of the revision on one stack.
+// acceptStack plans the effect of the revision on one stack. spec is nil if it does not render.
 func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, problems []manifest.Problem) {
-	entry, known := a.v.Stacks.Get(f.Name)
-	old := entry.Value
-	rev := a.in.Bundle.Revision
 	if why := a.checkStackOwner(f.Name); why.ID != "" {
-		a.plan.Steps = append(a.plan.Steps, Step{
-			Action:   ActBlock,
-			Cause:    CauseRevision,
-			Source:   a.in.Source,
-			Stack:    f.Name,
-			Revision: rev,
-			Reason:   why,
-		})
+		a.addStep(ActBlock, CauseRevision, f.Name, why)
 		return
 	}
-	next := old
-	next.Name, next.Source, next.Dir, next.Removing, next.WithVolumes = f.Name, a.in.Source, f.Dir, false, false
-	next.Unlisted, next.Successors = false, nil
-	next.Wanted = state.Wanted{Revision: rev, Problems: limitProblems(problems), Decision: state.DecisionAccepted}
-	review := a.in.Reviews[f.Name]
-	var release state.Release
-	switch {
-	case spec == nil:
-		next.Wanted.Decision = state.DecisionFailed
-		next.Wanted.Reasons = []state.Reason{{ID: ReasonRender, Message: firstError(problems)}}
-		next.Wanted.Problems = WithDeferralNotices(next.Wanted.Problems, old.Wanted.Problems)
-	default:
-		release = releaseOf(spec)
-		next.Wanted.Release = manifest.Hash(release)
-		next.Wanted.Trigger = a.triggerOf(&old, spec, next.Wanted.Release)
-		a.recordPlatforms(release, spec)
-		review.applyTo(&next.Wanted)
-		why := cmp.Or(a.checkFormat(spec), a.checkVolumeOwners(spec), a.checkPluginOptions(spec),
-			a.checkFailedValue(&old, spec, next.Wanted))
-		if why != nil && !review.Deny {
-			next.Wanted.Decision, next.Wanted.Reasons = state.DecisionBlocked, []state.Reason{*why}
-		}
-		a.claimRoutes(spec, &next.Wanted)
+	entry, isKnown := a.v.Stacks.Get(f.Name)
+	old := &entry.Value
+	next := a.listedStack(*old, f)
+	release := a.evaluate(old, &next.Wanted, spec, problems)
+	frozen, isGated := a.findDelay(old, &next, spec)
+	if frozen == nil && next.Wanted.Decision == state.DecisionAccepted {
+		next.AsRendered = compat.IsAsRendered(a.v, old, next.Wanted.Release, spec, problems)
 	}
-	endsRevert := deployment.HasChangedSinceRevert(&next) ||
-		deployment.WentBack(old) && !deployment.HasRevertEntry(&old) && next.Wanted.Release != old.Wanted.Release
-	if endsRevert {
-		next.Pinned = nil
-	}
-	// PlanBuilds takes these reasons as proof that the wanted release is approved.
-	if (builds.IsBuilding(&old) || builds.IsBlocked(&old)) && next.Wanted.Release != old.Wanted.Release {
-		next.Waits = nil
-	}
-	held := freezeReason(next, spec)
-	needsGate := spec != nil && (spec.Gated() || spec.HasBuilds() || deployment.AwaitsFailureHook(&old)) && !a.in.approved
-	gated := held == nil && needsGate && !deployment.IsUpToDate(old, next.Wanted)
-	if endsRevert && deployment.IsReturning(&old) && !a.in.approved { // passGate continues when the stable release is back
-		next.Pinned = old.Pinned
-		gated = held == nil
-	}
-	byGit := held != nil && held.ID == ReasonSuspended && old.Suspended == nil
-	if byGit && next.Wanted.Decision == state.DecisionAccepted {
-		next.Wanted.Reasons = []state.Reason{*held} // status reads the suspension from here
-	}
-	wasListed := known && !old.Removing && !old.Unlisted
-	unchanged := wasListed && old.Dir == next.Dir && sameWanted(old.Wanted, next.Wanted)
-	waiting := held != nil || (gated && a.v.Releases.Has(next.Wanted.Release))
-	if held == nil && next.Wanted.Decision == state.DecisionAccepted {
-		next.AsRendered = compat.IsAsRendered(a.v, &old, next.Wanted.Release, spec, problems)
-	}
-	if unchanged && (waiting || deployment.IsUpToDate(old, next.Wanted)) {
+
+	isUpToDate := deployment.IsUpToDate(*old, next.Wanted)
+	isWaiting := frozen != nil || isGated && a.v.Releases.Has(next.Wanted.Release)
+	wasListed := isKnown && !old.Removing && !old.Unlisted
+	isUnchanged := wasListed && old.Dir == next.Dir && sameWanted(old.Wanted, next.Wanted)
+	if isUnchanged && (isWaiting || isUpToDate) {
 		if next.AsRendered != old.AsRendered {
 			old.AsRendered = true
-			a.plan.Items = append(a.plan.Items, state.Item{state.Put(f.Name, entry.Version, old)})
+			a.plan.Items = append(a.plan.Items, state.Item{state.Put(f.Name, entry.Version, *old)})
 		}
 		return
 	}
-	step := Step{Cause: CauseRevision, Source: a.in.Source, Stack: f.Name, Revision: rev}
+
 	var item state.Item
-	acceptedBefore := old.Wanted.Revision == rev && old.Wanted.Decision == state.DecisionAccepted && !old.Removing
+	wasAccepted := old.Wanted.Revision == next.Wanted.Revision && old.Wanted.Decision == state.DecisionAccepted
 	switch {
 	case next.Wanted.Decision == state.DecisionFailed:
-		step.Action, step.Reason = ActFail, next.Wanted.Reasons[0]
+		a.addStep(ActFail, CauseRevision, f.Name, next.Wanted.Reasons[0])
 	case next.Wanted.Decision == state.DecisionBlocked:
-		step.Action, step.Reason = ActBlock, next.Wanted.Reasons[0]
-	case held != nil:
-		step.Action, step.Reason = ActWait, *held
-	case gated: // Decide applies it when the gate opens
+		a.addStep(ActBlock, CauseRevision, f.Name, next.Wanted.Reasons[0])
+	case frozen != nil:
+		a.addStep(ActWait, CauseRevision, f.Name, *frozen)
+	case isGated: // Decide applies it when the gate opens
 		item = a.storeRelease(release, spec)
-	case known && deployment.IsUpToDate(old, next.Wanted) && acceptedBefore:
-		// Only the findings changed, so the stack is not accepted a second time.
+	case isUpToDate && wasAccepted && !old.Removing: // only the findings have changed
 	default:
-		// a stack that was being removed starts over
-		if next.Applied == nil || next.Applied.Release != next.Wanted.Release || old.Removing {
+		if !isUpToDate || old.Removing { // a stack that was being removed starts over
 			item = append(a.storeRelease(release, spec), deployment.RestartRelocated(a.v, &next, release, a.now())...)
-			deployment.Follow(&next, state.Applied{Revision: a.in.Bundle.Revision, Release: next.Wanted.Release}, a.now())
+			deployment.Follow(&next, state.Applied{Revision: next.Wanted.Revision, Release: next.Wanted.Release}, a.now())
 		}
-		step.Action, step.Reason = ActAccept, plan.Reasonf(ReasonRevision, "deploying %s", cmp.Or(next.Wanted.Trigger.String(), rev.String()))
+		what := cmp.Or(next.Wanted.Trigger.String(), next.Wanted.Revision.String())
+		a.addStep(ActAccept, CauseRevision, f.Name, plan.Reasonf(ReasonRevision, "deploying %s", what))
 	}
-	item = append(item, state.Put(f.Name, entry.Version, next))
-	a.plan.Items = append(a.plan.Items, item)
-	if step.Action != "" {
-		a.plan.Steps = append(a.plan.Steps, step)
+	a.plan.Items = append(a.plan.Items, append(item, state.Put(f.Name, entry.Version, next)))
+}
+
+// listedStack returns the record of a stack that the revision contains.
+func (a *acceptance) listedStack(s state.Stack, f manifest.FoundStack) state.Stack {
+	s.Name = f.Name
+	s.Source = a.in.Source
+	s.Dir = f.Dir
+	s.Removing = false
+	s.WithVolumes = false
+	s.Unlisted = false
+	s.Successors = nil
+	return s
+}
+
+// evaluate sets what Git wants of a stack, and whether that is accepted, blocked or failed. It returns the release.
+func (a *acceptance) evaluate(
+	old *state.Stack, w *state.Wanted, spec *manifest.Stack, problems []manifest.Problem,
+) state.Release {
+	*w = state.Wanted{Revision: a.in.Bundle.Revision, Problems: limitProblems(problems), Decision: state.DecisionAccepted}
+	if spec == nil {
+		w.Decision = state.DecisionFailed
+		w.Reasons = []state.Reason{{ID: ReasonRender, Message: firstError(problems)}}
+		w.Problems = compat.WithDeferralNotices(w.Problems, old.Wanted.Problems)
+		return state.Release{}
 	}
+	release := releaseOf(spec)
+	w.Release = manifest.Hash(release)
+	w.Trigger = a.triggerOf(old, spec, w.Release)
+	a.recordPlatforms(release, spec)
+	review := a.in.Reviews[spec.Name]
+	review.applyTo(w)
+	blocker := cmp.Or(
+		a.checkFormat(spec),
+		a.checkVolumeOwners(spec),
+		a.checkPluginOptions(spec),
+		a.checkFailedValue(old, spec, *w),
+	)
+	if blocker != nil && !review.Deny {
+		w.Decision = state.DecisionBlocked
+		w.Reasons = []state.Reason{*blocker}
+	}
+	a.claimRoutes(spec, w)
+	return release
+}
+
+// findDelay ends the pins and waits of next that the revision makes obsolete. It returns why the stack does not follow
+// Git, or else whether Decide has to apply the release when its gate opens.
+func (a *acceptance) findDelay(old, next *state.Stack, spec *manifest.Stack) (frozen *state.Reason, isGated bool) {
+	isNewRelease := next.Wanted.Release != old.Wanted.Release
+	isOlderRollback := deployment.WentBack(*old) && !deployment.HasRevertEntry(old)
+	endsRollback := deployment.HasChangedSinceRevert(next) || isOlderRollback && isNewRelease
+	if endsRollback {
+		next.Pinned = nil
+	}
+	// Package builds takes these reasons as proof that the wanted release is approved.
+	if awaitsBuild := builds.IsBuilding(old) || builds.IsBlocked(old); awaitsBuild && isNewRelease {
+		next.Waits = nil
+	}
+
+	frozen = freezeReason(*next, spec)
+	isSuspendedInGit := frozen != nil && frozen.ID == ReasonSuspended && old.Suspended == nil
+	if isSuspendedInGit && next.Wanted.Decision == state.DecisionAccepted {
+		next.Wanted.Reasons = []state.Reason{*frozen} // status reads the suspension from here
+	}
+	if a.in.approved {
+		return frozen, false
+	}
+	if endsRollback && deployment.IsReturning(old) { // the gate opens when the stable release is back
+		next.Pinned = old.Pinned
+		return frozen, frozen == nil
+	}
+	hasGate := spec != nil && (spec.Gated() || spec.HasBuilds() || deployment.AwaitsFailureHook(old))
+	return frozen, frozen == nil && hasGate && !deployment.IsUpToDate(*old, next.Wanted)
 }
 
 // applyTo records the review in the stack's wanted state.

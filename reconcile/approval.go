@@ -13,75 +13,79 @@ import (
 
 // This file decides whether a revision needs approval before any stack follows it.
 
+// A guard holds a whole revision until a user approves its commit.
+type guard struct {
+	check  func(a *acceptance) (why state.Reason, holds bool)
+	advice string // the format of the next step; its argument is the approve command
+}
+
+const ifIntended = "if this is intended, run `%s`"
+
+// guards are reported in this order.
+var guards = []guard{
+	{(*acceptance).checkRewind, ifIntended + ", otherwise push the newer commit again"},
+	{(*acceptance).checkUnknownHistory, "review `gitopsctl plan`, then run `%s`"},
+	{(*acceptance).checkRename, ifIntended},
+	{(*acceptance).checkHiddenData, ifIntended},
+	{(*acceptance).checkEmptyStarts, ifIntended},
+	{(*acceptance).checkSecondWriters, ifIntended},
+	{(*acceptance).checkEmptyReplicas, ifIntended},
+	{(*acceptance).checkMissingSources, ifIntended},
+	{(*acceptance).checkGeneratedValues, "to continue, run `%s`"},
+	{(*acceptance).checkPruneBudget, ifIntended},
+	{(*acceptance).checkChangeBudget, "review `gitopsctl plan`, then run `%s`"},
+}
+
+// waitsOf lists why [Accept] would hold a whole revision of a source. The bundle must be carried over.
+func waitsOf(v *state.View, in Intake, src state.Source) []state.Reason {
+	return newAcceptance(v, in, src).approvalReasons()
+}
+
 // approvalReasons lists why the whole revision is held. An approval covers one commit.
-func (a *acceptance) approvalReasons(gone []string) []state.Reason {
+func (a *acceptance) approvalReasons() (reasons []state.Reason) {
 	if a.in.Unsigned != nil {
 		return []state.Reason{*a.in.Unsigned}
 	}
-	rev := a.in.Bundle.Revision
 	if a.isApproved() {
 		return nil
 	}
 	approve := "gitopsctl approve " + a.in.Source
-	if rev.Commit != "" { // a plan of uncommitted files has no commit
+	if rev := a.in.Bundle.Revision; rev.Commit != "" { // a plan of uncommitted files has no commit
 		approve += " --revision " + plan.ShortCommit(rev)
 	}
-	var why []state.Reason
 	if a.src.Accepted.Commit == "" && !a.src.Yes {
-		why = append(why, state.Reason{
-			ID: ReasonFirst,
-			Message: "the first revision of a new source needs approval: review `gitopsctl plan`, then run `" +
-				approve + "`",
+		reasons = append(reasons, state.Reason{
+			ID:      ReasonFirst,
+			Message: "the first revision of a new source needs approval: review `gitopsctl plan`, then run `" + approve + "`",
 		})
 	}
-	switch a.in.Relation {
-	case RelationRewind:
-		why = append(why,
-			plan.Reasonf(ReasonRewind,
-				"%s is older than the deployed commit %s because %s was moved back",
-				rev, plan.ShortCommit(a.src.Accepted), rev.Ref).
-				Advise("if this is intended, run `%s`, otherwise push the newer commit again", approve))
-	case RelationUnknown:
-		why = append(why,
-			plan.Reasonf(ReasonRewind,
-				"cannot determine whether %s is older than the deployed commit %s: "+
-					"the commits between them are missing", rev, plan.ShortCommit(a.src.Accepted)).
-				Advise("review `gitopsctl plan`, then run `%s`", approve))
+	for _, g := range guards {
+		if why, holds := g.check(a); holds {
+			reasons = append(reasons, why.Advise(g.advice, approve))
+		}
 	}
-	if r, yes := a.checkRename(gone); yes {
-		why = append(why, r.Advise("if this is intended, run `%s`", approve))
-	}
-	if r, hides := a.checkHiddenData(); hides {
-		why = append(why, r.Advise("if this is intended, run `%s`", approve))
-	}
-	if r, empties := a.checkEmptyStarts(gone); empties {
-		why = append(why, r.Advise("if this is intended, run `%s`", approve))
-	}
-	if r, shares := a.checkSecondWriters(); shares {
-		why = append(why, r.Advise("if this is intended, run `%s`", approve))
-	}
-	if r, splits := a.checkEmptyReplicas(); splits {
-		why = append(why, r.Advise("if this is intended, run `%s`", approve))
-	}
-	if r, isMissing := a.checkMissingSources(); isMissing {
-		why = append(why, r.Advise("if this is intended, run `%s`", approve))
-	}
-	if r, loses := a.checkGeneratedValues(); loses {
-		why = append(why, r.Advise("to continue, run `%s`", approve))
-	}
-	if r, over := a.checkPruneBudget(gone); over {
-		why = append(why, r.Advise("if this is intended, run `%s`", approve))
-	}
-	if r, over := a.checkChangeBudget(); over {
-		why = append(why, r.Advise("review `gitopsctl plan`, then run `%s`", approve))
-	}
-	return why
+	return reasons
 }
 
-// isApproved reports whether a user approved this commit.
-func (a *acceptance) isApproved() bool {
+func (a *acceptance) checkRewind() (state.Reason, bool) {
 	rev := a.in.Bundle.Revision
-	return a.in.approved || rev.Commit != "" && a.src.Approved == rev.Commit
+	return plan.Reasonf(ReasonRewind, "%s is older than the deployed commit %s because %s was moved back",
+		rev, plan.ShortCommit(a.src.Accepted), rev.Ref), a.in.Relation == RelationRewind
+}
+
+func (a *acceptance) checkUnknownHistory() (state.Reason, bool) {
+	return plan.Reasonf(ReasonRewind, "cannot determine whether %s is older than the deployed commit %s: "+
+		"the commits between them are missing", a.in.Bundle.Revision, plan.ShortCommit(a.src.Accepted),
+	), a.in.Relation == RelationUnknown
+}
+
+func (a *acceptance) isApproved() bool {
+	return a.in.approved || isApproved(&a.src, a.in.Bundle.Revision)
+}
+
+// isApproved reports whether a user has approved this commit of a source.
+func isApproved(src *state.Source, rev manifest.Revision) bool {
+	return rev.Commit != "" && src.Approved == rev.Commit
 }
 
 // checkChangeBudget reports whether the revision changes too many deployed services. New services
@@ -115,8 +119,8 @@ func (a *acceptance) checkChangeBudget() (state.Reason, bool) {
 }
 
 // checkRename reports whether a removed stack appears to be renamed and would leave its data behind.
-func (a *acceptance) checkRename(gone []string) (state.Reason, bool) {
-	for _, name := range gone {
+func (a *acceptance) checkRename() (state.Reason, bool) {
+	for _, name := range a.gone {
 		old := &a.v.Stacks.Ref(name).Value
 		for _, newName := range a.revision.NewNames(old) {
 			for _, vol := range a.v.Volumes.All() {
@@ -166,15 +170,15 @@ func (a *acceptance) isLostByRename(vol state.Volume, old *state.Stack, name str
 
 // checkPruneBudget reports whether the revision removes all of the source's stacks, services or
 // volumes, or more of them than the budget allows.
-func (a *acceptance) checkPruneBudget(gone []string) (state.Reason, bool) {
-	if len(gone) == 0 && !a.revision.DropsServices() {
+func (a *acceptance) checkPruneBudget() (state.Reason, bool) {
+	if len(a.gone) == 0 && !a.revision.DropsServices() {
 		return state.Reason{}, false
 	}
 	budget := a.in.Bundle.Settings.PruneBudget
 	if budget == 0 {
 		budget = manifest.DefaultPruneBudget
 	}
-	gone = slices.DeleteFunc(slices.Clone(gone), func(name string) bool { // stacks that never ran do not count
+	gone := slices.DeleteFunc(slices.Clone(a.gone), func(name string) bool { // stacks that never ran do not count
 		s, _ := a.v.Stacks.Get(name)
 		return s.Value.Applied == nil
 	})

@@ -46,13 +46,12 @@ const (
 func Data(v *state.View, b *manifest.Bundle) []DataNote {
 	var out []DataNote
 	a := newAcceptance(v, Intake{Source: b.Source, Bundle: b}, state.Source{})
-	gone := a.prunableStacks()
-	lost, _ := a.lostVolumes(gone)
+	lost, _ := a.lostVolumes(a.gone)
 	for i := range b.Stacks {
 		out = append(out, a.newData(&b.Stacks[i])...)
 		out = append(out, a.dataLeftBehind(b.Stacks[i].Name, lost)...)
 	}
-	for _, name := range gone {
+	for _, name := range a.gone {
 		out = append(out, a.dataLeftBehind(name, lost)...)
 	}
 	return out

@@ -96,8 +96,6 @@ type decision struct {
 	dry         *dryRun // nil unless this is a dry run
 }
 
-func newDecision(v *state.View, now Now) *decision { return NewIndex(v).decision(now) }
-
 func (ix *Index) decision(now Now) *decision {
 	retired, _ := ix.v.Retired.Get(state.RetiredKey)
 	return &decision{

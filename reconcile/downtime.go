@@ -14,22 +14,21 @@ import (
 
 // jointDowntime returns the warning of a step that takes over from a removed service, or that only works once another
 // service is updated too. Its cause names that other service.
-func (a *acceptance) jointDowntime(step Step, stack *manifest.Stack, steps []Step) []state.Reason {
-	v := a.v
+func jointDowntime(r *change.Revision, step Step, stack *manifest.Stack, steps []Step) []state.Reason {
 	next := stack.Service(step.Service)
 	if next == nil || next.Job() || !step.Changes() || step.Volume != "" {
 		return nil
 	}
-	neighbors := a.neighborsOf(stack)
+	neighbors := neighborsOf(r, stack)
 	for i := range steps {
 		var why state.Reason
 		switch other := &steps[i]; {
 		case other.Service == "" || other.Volume != "":
 		case other.Action == ActRemove:
-			why = a.takeoverDowntime(stack, next, other)
+			why = takeoverDowntime(r, stack, next, other)
 		case other.Stack == step.Stack && other.Service == step.Service:
 		case step.Action == ActReplace && neighbors[other.Stack] != nil:
-			why = couplingDowntime(v, &step, other, next, neighbors[other.Stack].Service(other.Service))
+			why = couplingDowntime(r.View, &step, other, next, neighbors[other.Stack].Service(other.Service))
 		}
 		if why.ID != "" {
 			why.Cause.Service = steps[i].Service
@@ -40,13 +39,13 @@ func (a *acceptance) jointDowntime(step Step, stack *manifest.Stack, steps []Ste
 }
 
 // neighborsOf returns a stack and those of the revision that share a network with it, by name.
-func (a *acceptance) neighborsOf(stack *manifest.Stack) map[string]*manifest.Stack {
+func neighborsOf(r *change.Revision, stack *manifest.Stack) map[string]*manifest.Stack {
 	isShared := func(n manifest.Network) bool {
 		return slices.ContainsFunc(stack.Networks, func(own manifest.Network) bool { return own.Name == n.Name })
 	}
 	all := map[string]*manifest.Stack{stack.Name: stack}
-	for i := range a.in.Bundle.Stacks {
-		if other := &a.in.Bundle.Stacks[i]; other.Name != stack.Name && slices.ContainsFunc(other.Networks, isShared) {
+	for i := range r.Bundle.Stacks {
+		if other := &r.Bundle.Stacks[i]; other.Name != stack.Name && slices.ContainsFunc(other.Networks, isShared) {
 			all[other.Name] = other
 		}
 	}
@@ -64,15 +63,15 @@ func servingTask(v *state.View, stack, service string) (*state.Task, *state.Repo
 }
 
 // takeoverDowntime returns a warning if a removed service stops before next is ready to replace it.
-func (a *acceptance) takeoverDowntime(stack *manifest.Stack, next *manifest.Service, removal *Step) state.Reason {
-	task, report := servingTask(a.v, removal.Stack, removal.Service)
-	if task == nil || a.v.ServiceSpec(task.Spec).Job() {
+func takeoverDowntime(r *change.Revision, stack *manifest.Stack, next *manifest.Service, removal *Step) state.Reason {
+	task, report := servingTask(r.View, removal.Stack, removal.Service)
+	if task == nil || r.View.ServiceSpec(task.Spec).Job() {
 		return state.Reason{}
 	}
 	key := state.ServiceKey(stack.Name, next.Name)
 	isListening := report.Sockets != nil && len(report.Sockets.Open) > 0
 	isBackend := isListening && len(next.Ports)+len(next.Routes) == 0
-	switch gap := a.revision.GapBetween(task, data.User{Stack: stack.Name, Declarations: stack, Spec: next}); {
+	switch gap := r.GapBetween(task, data.User{Stack: stack.Name, Declarations: stack, Spec: next}); {
 	case gap == "":
 	case gap != change.GapUnready:
 		return plan.Reasonf(ReasonDowntime, "%s stops before %s is ready to take over its %s", task.Key(), key, gap)

@@ -16,16 +16,16 @@ import (
 // ReasonPortMoves warns that a node will stop serving a published port.
 const ReasonPortMoves = "port.moves"
 
-// DrainImpact describes, in full sentences, the services that draining a node stops and the ports
+// drainImpact describes, in full sentences, the services that draining a node stops and the ports
 // that the node stops serving. The view may be from before or after the node was marked as drained.
-func DrainImpact(v *state.View, node string, now Now) []string {
+func drainImpact(v *state.View, node string, now Now, simulate Simulator) []string {
 	e, known := v.Nodes.Get(node)
 	e.Value.Availability = state.Drained
 	fork := state.Fork(v)
 	if !known || plan.ApplyToFork(fork, now, state.Item{state.Set(node, e.Value)}) != nil {
 		return nil
 	}
-	d, _ := dryDecision(fork.View(), now, nil)
+	d := simulate(fork.View(), now, nil)
 	var out []string
 	add := func(format string, args ...any) {
 		if sentence := fmt.Sprintf(format, args...); !slices.Contains(out, sentence) {
@@ -37,8 +37,8 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 		if r, _ := v.Reports.Get(id); t.Node != node || t.Desired == state.DesiredStop || r.Value.HasFinished() {
 			continue
 		}
-		spec, ok := d.spec(t.Spec)
-		if !ok || spec.Schedule != nil { // a scheduled run finishes where it is
+		spec := v.FindSpec(t.Spec)
+		if spec == nil || spec.Schedule != nil { // a scheduled run finishes where it is
 			continue
 		}
 		fate := "will be STOPPED"
@@ -51,16 +51,16 @@ func DrainImpact(v *state.View, node string, now Now) []string {
 		case volumes.SwitchTarget(v, t) != "":
 			add("%s will restart on its standby copy on %s and lose no writes; if that fails, it stays stopped.", t.Key(),
 				v.NodeName(volumes.SwitchTarget(v, t)))
-		case d.hasData(t, spec):
+		case d.HomeOf(t, spec) != nil:
 			what := "has a local volume"
-			if home := d.homeOfTask(t, spec); home.Kind == writtenKind {
+			if home := d.HomeOf(t, spec); home.Kind == writtenKind {
 				what = "has written to " + home.Name + " on this node"
 			}
 			add("%s %s and %s.", t.Key(), what, fate)
-			if hint := volumes.RelocationHint(d.v, t.Stack, spec, node, t.Slot); hint != "" {
+			if hint := volumes.RelocationHint(v, t.Stack, spec, node, t.Slot); hint != "" {
 				add("To start %s on another node, %s.", t.Key(), hint)
 			}
-		case slices.Contains(d.dry.places[t.Key()], Placement{Slot: t.Slot}):
+		case slices.Contains(d.Places[t.Key()], Placement{Slot: t.Slot}):
 			add("%s fits on no other node and %s.", t.Key(), fate)
 		}
 		if ports := nodeLocalPorts(v, t.Key(), spec); ports != "" {
@@ -88,24 +88,24 @@ func nodeLocalPorts(v *state.View, key string, spec *manifest.Service) string {
 }
 
 // portWarnings warns about each node on which a dry run leaves a service without a task.
-func (d *decision) portWarnings(key string) []state.Reason {
+func (d *DryRun) portWarnings(v *state.View, key string) []state.Reason {
 	keeps := map[string]bool{}
-	for _, p := range d.dry.places[key] {
+	for _, p := range d.Places[key] {
 		keeps[p.Node] = true
 	}
-	for id, t := range d.v.TasksOf(key) {
-		if t.Value.Desired != state.DesiredStop && !d.dry.gone[id] {
+	for id, t := range v.TasksOf(key) {
+		if t.Value.Desired != state.DesiredStop && !d.Gone[id] {
 			keeps[t.Value.Node] = true
 		}
 	}
 	var out []state.Reason
-	for id, t := range d.v.TasksOf(key) {
-		spec, ok := d.spec(t.Value.Spec)
-		if !ok || !d.dry.gone[id] || keeps[t.Value.Node] {
+	for id, t := range v.TasksOf(key) {
+		spec := v.FindSpec(t.Value.Spec)
+		if spec == nil || !d.Gone[id] || keeps[t.Value.Node] {
 			continue
 		}
-		if ports := nodeLocalPorts(d.v, key, spec); ports != "" {
-			why := plan.Reasonf(ReasonPortMoves, "%s will stop serving %s", d.v.NodeName(t.Value.Node), ports)
+		if ports := nodeLocalPorts(v, key, spec); ports != "" {
+			why := plan.Reasonf(ReasonPortMoves, "%s will stop serving %s", v.NodeName(t.Value.Node), ports)
 			if !slices.Contains(out, why) {
 				out = append(out, why)
 			}

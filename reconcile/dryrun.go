@@ -1,10 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
-	"slices"
-
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -67,67 +63,9 @@ func (d *decision) simulateUpdate(t state.Task, spec *manifest.Service) {
 	}
 }
 
-// placements returns the nodes of a service's new tasks, ordered by slot.
-func (r *dryRun) placements(key string) []Placement {
-	out := r.places[key]
-	slices.SortFunc(out, func(a, b Placement) int { return cmp.Compare(a.Slot, b.Slot) })
-	return out
-}
-
-// addPlacements adds the chosen nodes to the steps, and appends steps for unplaced and preempted
-// tasks.
-func addPlacements(steps []Step, before, after *state.View, now Now) []Step {
-	d, nowhere := dryDecision(after, now, nil)
-	for late := nowhere; len(nowhere) > 0; {
-		next, still := dryDecision(after, now, late)
-		if len(still) >= len(nowhere) {
-			break
-		}
-		late = append(slices.DeleteFunc(late, func(key string) bool { return slices.Contains(still, key) }), still...)
-		d, nowhere = next, still
-	}
-	changed := map[string]bool{}
-	for i := range steps {
-		s := &steps[i]
-		key := state.ServiceKey(s.Stack, s.Service)
-		if s.Service == "" || s.Volume != "" {
-			continue
-		}
-		changed[key] = true
-		if after.Nodes.Len() > 1 && s.Action != ActRemove {
-			s.Places, s.Warnings = d.dry.placements(key), d.portWarnings(key)
-		}
-		if moved := countMoves(s); moved > 0 && s.Action == ActUpdate {
-			s.Action, s.Reason = ActReplace, plan.Reasonf(ReasonDisplaced,
-				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
-		}
-	}
-	for _, s := range d.plan.Steps {
-		key := state.ServiceKey(s.Stack, s.Service)
-		was, _ := before.Services.Get(key)
-		newRefusal := s.Action == ActRefuse && (changed[key] || !was.Value.Reason.SameAs(s.Reason))
-		switch {
-		case newRefusal, s.Action == ActStop && s.Reason.ID == ReasonPreempted:
-			steps = append(steps, s)
-		}
-	}
-	return steps
-}
-
-// countMoves counts the tasks that the step of a dry run takes to another node.
-func countMoves(s *Step) (n int) {
-	for _, p := range s.Places {
-		if p.From != "" {
-			n++
-		}
-	}
-	return n
-}
-
-// dryDecision simulates a decision and returns the services that could not be placed. The services
-// in late are decided last, which models a retry after others have freed resources.
-func dryDecision(v *state.View, now Now, late []string) (d *decision, nowhere []string) {
-	d = newDecision(v, now)
+// simulate implements [forecast.Simulator].
+func simulate(v *state.View, now Now, late []string) *DryRun {
+	d := NewIndex(v).decision(now)
 	d.dry = &dryRun{
 		places: map[string][]Placement{},
 		gone:   map[string]bool{},
@@ -135,10 +73,26 @@ func dryDecision(v *state.View, now Now, late []string) (d *decision, nowhere []
 		late:   late,
 	}
 	d.decideStacks(v.Stacks.All())
-	for _, s := range d.plan.Steps {
-		if key := state.ServiceKey(s.Stack, s.Service); s.Action == ActRefuse && !slices.Contains(nowhere, key) {
-			nowhere = append(nowhere, key)
-		}
-	}
-	return d, nowhere
+	return &DryRun{Steps: d.plan.Steps, Places: d.dry.places, Gone: d.dry.gone, HomeOf: d.homeOfTask}
+}
+
+// Preview returns what a revision would change, by running Accept and Decide on a fork of the state.
+func Preview(v *state.View, in Intake, now Now) (Plan, error) { return preview(v, in, now, simulate) }
+
+// Forecast is [Preview] for users: it adds the waits of each stack, and warnings about downtime.
+func Forecast(v *state.View, in Intake, now Now) (Plan, error) { return forUsers(v, in, now, simulate) }
+
+// DrainImpact describes the services that draining a node stops, and the ports that the node stops serving.
+func DrainImpact(v *state.View, node string, now Now) []string {
+	return drainImpact(v, node, now, simulate)
+}
+
+// CheckRestart returns why running tasks could not start again after a hold and the changes, or "".
+func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now) string {
+	return checkRestart(v, tasks, changes, now, simulate)
+}
+
+// ChooseVolume returns the changes that make a copy the real one, and a message for the user.
+func ChooseVolume(v *state.View, id string, now Now) (state.Item, string, error) {
+	return chooseVolume(v, id, now, simulate)
 }

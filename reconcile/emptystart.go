@@ -16,24 +16,24 @@ import (
 const ReasonStartsEmpty = "data.starts-empty"
 
 // checkEmptyStarts reports whether the revision needs approval because a service would start empty.
-func (a *acceptance) checkEmptyStarts(gone []string) (state.Reason, bool) {
+func (a *acceptance) checkEmptyStarts() (state.Reason, bool) {
 	if _, isPreview := state.ParentSource(a.in.Source); isPreview { // its data is disposable
 		return state.Reason{}, false
 	}
 	var found []string
-	_, isRenamed := a.checkRename(gone)
+	_, isRenamed := a.checkRename()
 	for i := range a.in.Bundle.Stacks {
 		next := &a.in.Bundle.Stacks[i]
 		if a.in.Unchanged[next.Name] || a.in.Reviews[next.Name].Deny || a.checkStackOwner(next.Name).ID != "" {
 			continue
 		}
 		starts := slices.DeleteFunc(a.emptyStarts(next), func(start data.EmptyStart) bool {
-			return isRenamed && len(gone) == 1 && start.From == gone[0] // that has a reason of its own
+			return isRenamed && len(a.gone) == 1 && start.From == a.gone[0] // that has a reason of its own
 		})
 		if len(starts) == 0 || a.wasAccepted(next) {
 			continue
 		}
-		deleted, _ := a.lostVolumes(gone)
+		deleted, _ := a.lostVolumes(a.gone)
 		for _, start := range starts {
 			found = append(found, start.Describe(deleted))
 		}

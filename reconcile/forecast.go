@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -18,25 +19,25 @@ import (
 // ReasonDowntime is the warning of a step that leaves a running service without a ready task.
 const ReasonDowntime = "plan.downtime"
 
-// Forecast is [Preview] for users. It adds the changes that a suspension or a pin holds back, the approval or
+// forUsers is [Preview] for users. It adds the changes that a suspension or a pin holds back, the approval or
 // sync window that each stack would wait for, warnings about downtime, and the ports of new services.
-func Forecast(v *state.View, in Intake, now Now) (Plan, error) {
-	p, err := Preview(v, in, now)
+func forUsers(v *state.View, in Intake, now Now, simulate Simulator) (Plan, error) {
+	p, err := preview(v, in, now, simulate)
 	if err != nil {
 		return p, err
 	}
-	if p.Steps, err = withHeldChanges(p.Steps, v, in, now); err != nil {
+	if p.Steps, err = withHeldChanges(p.Steps, v, in, now, simulate); err != nil {
 		return p, err
 	}
-	a := newAcceptance(v, in, v.Sources.Ref(in.Source).Value)
+	revision := &change.Revision{View: v, Source: in.Source, Bundle: in.Bundle, Unchanged: in.Unchanged}
 	// Approving the whole revision also approves its removals.
-	approvesRemovals := a.isApproved() || slices.ContainsFunc(p.Steps, func(s Step) bool {
+	approvesRemovals := isApproved(&v.Sources.Ref(in.Source).Value, in.Bundle.Revision) || slices.ContainsFunc(p.Steps, func(s Step) bool {
 		return s.Action == ActWait && s.Stack == ""
 	})
 	var steps []Step
 	checked := map[string]bool{}
 	for _, s := range p.Steps {
-		spec := a.revision.Rendered(s.Stack)
+		spec := revision.Rendered(s.Stack)
 		if s.Changes() && !checked[s.Stack] && (spec != nil || !approvesRemovals) {
 			checked[s.Stack] = true
 			if why := pendingGate(v, s, spec, now); why != nil {
@@ -51,7 +52,7 @@ func Forecast(v *state.View, in Intake, now Now) (Plan, error) {
 			s.Warnings = append(s.Warnings, why)
 		}
 		if spec != nil {
-			s.Warnings = append(s.Warnings, a.jointDowntime(s, spec, p.Steps)...)
+			s.Warnings = append(s.Warnings, jointDowntime(revision, s, spec, p.Steps)...)
 		}
 		if spec != nil && s.Action == ActCreate && spec.Service(s.Service) != nil {
 			s.Reason.Message += describePorts(spec.Service(s.Service).Ports)
@@ -89,7 +90,7 @@ func waitStep(held Step, why state.Reason) Step {
 }
 
 // withHeldChanges plans the suspended and pinned stacks as if they followed Git, each after its wait.
-func withHeldChanges(steps []Step, v *state.View, in Intake, now Now) ([]Step, error) {
+func withHeldChanges(steps []Step, v *state.View, in Intake, now Now, simulate Simulator) ([]Step, error) {
 	held := map[string]state.Reason{}
 	bundle := *in.Bundle
 	bundle.Stacks = slices.Clone(bundle.Stacks)
@@ -119,7 +120,7 @@ func withHeldChanges(steps []Step, v *state.View, in Intake, now Now) ([]Step, e
 		}
 	}
 	in.Bundle = &bundle
-	resumed, err := Preview(fork.View(), in, now)
+	resumed, err := preview(fork.View(), in, now, simulate)
 	for _, name := range state.Keys(held) {
 		isOwn := func(s Step) bool { return s.Stack == name }
 		own := slices.DeleteFunc(slices.Clone(resumed.Steps), func(s Step) bool { return !isOwn(s) })

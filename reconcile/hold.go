@@ -145,34 +145,3 @@ func awaitsStoppedDependency(v *state.View, st *ServiceStatus, svc state.Service
 		return false
 	})
 }
-
-// CheckRestart returns why running tasks could not start again if a hold stopped them and the
-// changes were applied meanwhile. It returns "" if they could.
-func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now) string {
-	item := slices.Clone(changes)
-	for _, t := range tasks {
-		svc, _ := v.Services.Get(t.Key())
-		spec, _ := v.Specs.Get(t.Spec)
-		if node, _ := v.Nodes.Get(t.Node); spec.Value.Service.IsGlobal() && node.Value.Availability != state.Active {
-			return t.Key() + " is global, and " + v.NodeName(t.Node) + " accepts no new tasks"
-		}
-		task, _ := v.Tasks.Get(t.ID)
-		svc.Value.Hold = state.HoldStopped
-		item = append(append(item, state.Set(t.Key(), svc.Value)), plan.DeleteTask(v, t.ID, task.Version)...)
-	}
-	fork := state.Fork(v)
-	if err := plan.ApplyToFork(fork, now, item); err != nil {
-		return err.Error()
-	}
-	d, _ := dryDecision(fork.View(), now, nil)
-	for _, step := range d.plan.Steps {
-		key := state.ServiceKey(step.Stack, step.Service)
-		isUnplaced := func(t state.Task) bool {
-			return t.Key() == key && slices.Contains(d.dry.places[key], Placement{Slot: t.Slot})
-		}
-		if step.Action == ActRefuse && slices.ContainsFunc(tasks, isUnplaced) {
-			return key + ": " + step.Reason.Message
-		}
-	}
-	return ""
-}

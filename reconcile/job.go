@@ -7,20 +7,11 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reasons that jobs and schedules give.
-const (
-	ReasonTick        = "job.tick"
-	ReasonScheduled   = "job.scheduled"
-	ReasonMissed      = "job.missed"
-	ReasonReplacedRun = "job.replaced"
-	ReasonJobDeadline = "job.deadline"
-	ReasonHistory     = "job.history"
 )
 
 // A job without a schedule runs once per spec and is rolled out like any service, with the
@@ -29,11 +20,6 @@ const (
 // again.
 
 const (
-	// maxAhead is how far handled ticks may be ahead of the wall clock. Anything later came from a
-	// wrong clock and is discarded, unless log time shows that this clock is the slow one.
-	maxAhead = 24 * time.Hour
-	// minStartTime is the least time that a run gets to pull its image and report its start.
-	minStartTime = time.Minute
 	// maxRetainedTasks limits the tasks that a one-time job keeps from earlier runs. They use
 	// addresses and disk space.
 	maxRetainedTasks = 10
@@ -124,7 +110,7 @@ func (s *serviceRun) endJobs(
 				continue
 			}
 			isOver, next := t.Report.HasFinished(), t.Task
-			switch why := cmp.Or(s.cancelReason(svc, t.Task), s.checkJobDeadline(t.Task, target)); {
+			switch why := cmp.Or(s.cancelReason(svc, t.Task), jobs.CheckDeadline(&s.plan, &t.Task, target, s.now)); {
 			case isOver && t.Ended.IsZero():
 				next.Ended = s.now.Log
 			case !isOver && !t.Ended.IsZero(): // a new restart policy restarted it
@@ -146,28 +132,6 @@ func (s *serviceRun) endJobs(
 		}
 	}
 	return item
-}
-
-// latestRuns maps each slot of a one-time job to its newest task generation.
-type latestRuns map[int]int
-
-// latestRunsOf returns the latest run of a one-time job, or nil for any other service.
-func latestRunsOf(v *state.View, key string, target *manifest.Service) latestRuns {
-	if !target.Job() || target.Schedule != nil {
-		return nil
-	}
-	newest := latestRuns{}
-	for _, t := range v.TasksOf(key) {
-		if t.Value.Desired != state.DesiredStop {
-			newest[t.Value.Slot] = max(newest[t.Value.Slot], t.Value.Gen)
-		}
-	}
-	return newest
-}
-
-// isEarlier reports whether a task is only retained as the history of an earlier run.
-func (l latestRuns) isEarlier(t state.Task, r state.Report) bool {
-	return t.Gen < l[t.Slot] && t.Desired != state.DesiredStop && r.HasFinished() && !t.Ended.IsZero()
 }
 
 // trimRunHistory removes a one-time job's oldest tasks beyond the history limit.
@@ -259,33 +223,22 @@ func runOneJob(
 	return state.Item{state.Put(key, e.Version, next)}, key + " is starting", nil
 }
 
-// checkJobDeadline returns a reason if a task has exceeded the job's deadline, counted from when it
-// was told to run.
-func (s *stackRun) checkJobDeadline(t state.Task, spec *manifest.Service) state.Reason {
-	limit := spec.JobLimit.Deadline
-	if limit == 0 || t.Desired != state.DesiredRun || t.End.ID != "" {
-		return state.Reason{}
+// decideSchedule returns the task changes of a scheduled service, which has no rollout.
+func (s *serviceRun) decideSchedule(svc *state.Service, target *manifest.Service) state.Item {
+	if s.rollBackWithOthers(svc) {
+		return nil
 	}
-	if end := t.Made.Add(limit.Std()); s.now.Log.Before(end) {
-		s.plan.WakeAt(s.name, end)
-		return state.Reason{}
+	isNew := svc.Step != state.StepDone
+	svc.Step, svc.Failed, svc.Stage, svc.StageAt = state.StepDone, nil, 0, time.Time{}
+	svc.Aside, svc.After, svc.Watches = nil, nil, false
+	svc.Stable, svc.StableRevision, svc.Kept = svc.Target, svc.Revision, nil
+	if s.dry != nil {
+		return nil
 	}
-	return plan.Reasonf(ReasonJobDeadline, "exceeded its deadline of %s", limit)
-}
-
-// hasRunFailed reports whether a run failed. Being replaced by the next run is not a failure.
-func hasRunFailed(t state.Task, r state.Report) bool {
-	return r.Phase == state.PhaseFailed && t.End.ID != ReasonReplacedRun
-}
-
-// runFailureReason explains a failed run.
-func runFailureReason(r state.Report) state.Reason {
-	if r.Reason.ID == ReasonMissed {
-		return r.Reason
+	createTask := func(m rollout.Move, tick time.Time, request string) state.Item {
+		s.run = state.Task{Tick: tick, Request: request}
+		return s.createTask(svc, target, m)
 	}
-	return state.Reason{
-		ID:      ReasonJobFailed,
-		Message: "run failed: " + cmp.Or(r.Reason.Message, fmt.Sprintf("exited with code %d", r.ExitCode)),
-		Next:    r.Reason.Next,
-	}
+	in := Schedule{View: s.v, Now: s.now, Stack: s.name, Service: s.service, CreateTask: createTask}
+	return in.Decide(&s.plan, svc, target, isNew)
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Preview returns what a revision would change, by running Accept and Decide on a fork of the
+// preview returns what a revision would change, by running Accept and Decide on a fork of the
 // state. A revision that needs approval is shown as if approved, together with what it waits for.
-func Preview(v *state.View, in Intake, now Now) (Plan, error) {
+func preview(v *state.View, in Intake, now Now, simulate Simulator) (Plan, error) {
 	src, ok := v.Sources.Get(in.Source)
 	if !ok {
 		return Plan{}, fmt.Errorf("plan: source %s not found", in.Source)
@@ -23,8 +23,7 @@ func Preview(v *state.View, in Intake, now Now) (Plan, error) {
 	in.Bundle = CarryOver(v, in.Bundle, in.Format)
 	fork := state.Fork(v)
 	var out Plan
-	asking := newAcceptance(v, in, src.Value)
-	for _, why := range asking.approvalReasons(asking.prunableStacks()) {
+	for _, why := range waitsOf(v, in, src.Value) {
 		out.Steps = append(out.Steps, Step{
 			Action:   ActWait,
 			Cause:    CauseRevision,
@@ -36,8 +35,7 @@ func Preview(v *state.View, in Intake, now Now) (Plan, error) {
 	if in.Unsigned != nil { // it cannot be approved and was not rendered
 		return out, nil
 	}
-	in.approved = true
-	first := Accept(fork.View(), in)
+	first := asApproved(fork.View(), in)
 	if err := plan.ApplyToFork(fork, now, first.Items...); err != nil {
 		return out, err
 	}
@@ -55,7 +53,7 @@ func Preview(v *state.View, in Intake, now Now) (Plan, error) {
 		}
 	}
 	out.Steps = append(out.Steps, standingRefusals(after, in, first)...)
-	out.Steps = addPlacements(out.Steps, v, after, now)
+	out.Steps = addPlacements(out.Steps, v, after, now, simulate)
 	for i := range out.Steps {
 		if s := &out.Steps[i]; s.Node != "" {
 			s.NodeName = v.NodeName(s.Node)

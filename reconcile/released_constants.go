@@ -4,6 +4,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -101,3 +102,10 @@ const StandbyCovers = volumes.StandbyCovers
 const UndoneJobs = volumes.UndoneJobs
 const ReasonJobUndone = volumes.ReasonJobUndone
 const ReasonFewServers = volumes.ReasonFewServers
+
+const ReasonTick = jobs.ReasonTick
+const ReasonScheduled = jobs.ReasonScheduled
+const ReasonMissed = jobs.ReasonMissed
+const ReasonReplacedRun = jobs.ReasonReplacedRun
+const ReasonJobDeadline = jobs.ReasonJobDeadline
+const ReasonHistory = jobs.ReasonHistory

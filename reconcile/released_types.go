@@ -3,6 +3,7 @@ package reconcile
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -65,3 +66,6 @@ type Split = volumes.Split
 
 // LocalTask is a task as its own node observes it.
 type LocalTask = volumes.LocalTask
+
+// Schedule is the input of a decision about a scheduled service.
+type Schedule = jobs.Schedule

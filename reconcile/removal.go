@@ -97,14 +97,14 @@ func (a *acceptance) successors(old state.Stack) []string {
 
 // prune records what happens to each unlisted stack. Decide stops the tasks. The changes go first in
 // the plan, so that a renamed stack is never in the log before its old name is marked.
-func (a *acceptance) prune(gone []string) {
+func (a *acceptance) prune() {
 	var items []state.Item
 	for _, name := range a.revision.UnlistedStacks() {
 		e := a.v.Stacks.Ref(name)
 		next := e.Value
 		next.Successors = nil
 		var step Step
-		if _, prunable := slices.BinarySearch(gone, name); prunable {
+		if _, prunable := slices.BinarySearch(a.gone, name); prunable {
 			step = a.markRemoved(&next)
 		} else {
 			step = a.markRetained(&next, a.successors(e.Value))
@@ -119,8 +119,7 @@ func (a *acceptance) prune(gone []string) {
 			items = append(items, state.Item{state.Put(name, e.Version, next)})
 		}
 		if step.Action != "" {
-			step.Cause, step.Source, step.Stack, step.Revision = CausePrune, a.in.Source, name, a.in.Bundle.Revision
-			a.plan.Steps = append(a.plan.Steps, step)
+			a.addStep(step.Action, CausePrune, name, step.Reason)
 		}
 	}
 	a.plan.Items = append(items, a.plan.Items...)

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -130,7 +131,7 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 			Revision: revision,
 			Restart:  svc.Restart,
 			Gen:      svc.Gen,
-			Ticks:    suspendedTicks(svc.Ticks),
+			Ticks:    jobs.SuspendedTicks(svc.Ticks),
 		}
 		deployment.BeginRollout(svc, s.now.Log)
 	case svc.Target != want && svc.Bad != want:
@@ -191,7 +192,7 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 
 // decideTasks advances a service that has no schedule, and appends the task changes to item.
 func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, item state.Item) state.Item {
-	svc.Ticks = suspendedTicks(svc.Ticks)
+	svc.Ticks = jobs.SuspendedTicks(svc.Ticks)
 	if target.Autoscale == nil && svc.Step == state.StepDone && svc.Bad == "" {
 		svc.Scale = nil
 	}

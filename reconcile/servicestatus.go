@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
+	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -116,7 +117,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 
 // addTasks lists the tasks of the service and counts the current ones.
 func (b *statusBuilder) addTasks(key string) {
-	v, runs := b.v, latestRunsOf(b.v, key, b.target)
+	v, runs := b.v, jobs.LatestRunsOf(b.v, key, b.target)
 	for id, t := range v.TasksOf(key) {
 		r, _ := v.Reports.Get(id)
 		node, _ := v.Nodes.Get(t.Value.Node)
@@ -140,7 +141,7 @@ func (b *statusBuilder) addTasks(key string) {
 		if spec := v.Specs.Ref(t.Value.Spec); spec != nil {
 			ts.Image, ts.Pod = spec.Value.Service.Main().Image, podName(&spec.Value.Service, &ts.Task)
 		}
-		ts.Earlier = runs.isEarlier(t.Value, r.Value)
+		ts.Earlier = runs.IsEarlier(t.Value, r.Value)
 		b.st.Tasks = append(b.st.Tasks, ts)
 		switch isAbsent := node.Version == 0 || node.Value.Gone != nil; {
 		case ts.Earlier:
@@ -367,9 +368,9 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 		st.worsen(Degraded)
 		st.Reason = plan.Reasonf(t.Report.Reason.ID, "%s cannot start and will be retried: ", t.ID).Quote(t.Report.Reason)
 		st.Reason.Cause = converge.Blame(t.ID, t.Report)
-	case last != nil && hasRunFailed(last.Task, last.Report):
+	case last != nil && jobs.HasRunFailed(last.Task, last.Report):
 		st.worsen(Degraded)
-		st.Reason = runFailureReason(last.Report)
+		st.Reason = jobs.RunFailureReason(last.Report)
 		if st.Reason.ID == ReasonJobFailed {
 			st.Reason = st.Reason.Advise("see `gitopsctl job logs %s %d`", last.Key(), last.Gen)
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -30,7 +31,7 @@ func (s *serviceRun) gatherSlots(
 	for i, n := range numbers {
 		slots[i].Number, at[n] = n, i
 	}
-	runs := latestRunsOf(s.v, s.key, target)
+	runs := jobs.LatestRunsOf(s.v, s.key, target)
 	gone := map[int][]rollout.Task{}
 	effects := map[string]manifest.Effect{} // by spec hash
 	for _, e := range s.v.TasksOf(s.key) {
@@ -42,7 +43,7 @@ func (s *serviceRun) gatherSlots(
 				s.board().Fail(t.Node, s.key, t.Report.Failures)
 			}
 		}
-		if runs.isEarlier(t.Task, t.Report) {
+		if runs.IsEarlier(t.Task, t.Report) {
 			s.earlierRuns = append(s.earlierRuns, t)
 			continue
 		}

@@ -97,9 +97,9 @@ func (s *serviceRun) updateHomeRecord(key string, slot int, spec *manifest.Servi
 	return isDuplicated
 }
 
-// ChooseVolume returns the changes that make a copy the real one, and a message for the user. Tasks on the other copies
+// chooseVolume returns the changes that make a copy the real one, and a message for the user. Tasks on the other copies
 // stop and start again on this one, except those of jobs and global services. No data is deleted.
-func ChooseVolume(v *state.View, id string, now Now) (state.Item, string, error) {
+func chooseVolume(v *state.View, id string, now Now, simulate Simulator) (state.Item, string, error) {
 	chosen, known := v.Volumes.Get(id)
 	vol, on := chosen.Value, v.NodeName(chosen.Value.Node)
 	key := data.HomeKey(vol)
@@ -139,7 +139,7 @@ func ChooseVolume(v *state.View, id string, now Now) (state.Item, string, error)
 	}
 	message := fmt.Sprintf("the copy of volume %s on %s is the real one; the others stay on disk until you run "+
 		"`gitopsctl volume rm`", vol.Name, on)
-	if why := CheckRestart(v, leaving, item, now); why != "" {
+	if why := checkRestart(v, leaving, item, now, simulate); why != "" {
 		message += "; a service stops and cannot start yet: " + why
 	}
 	for _, t := range leaving {

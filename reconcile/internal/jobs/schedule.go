@@ -1,4 +1,4 @@
-package reconcile
+package jobs
 
 import (
 	"cmp"
@@ -28,9 +28,20 @@ import (
 // A run is never rescheduled. If its node is lost, the next run starts anyway, and the old run is
 // canceled when the node returns.
 
-// cronRun decides one scheduled service.
+// Schedule is the input of a decision about a scheduled service.
+type Schedule struct {
+	View           *state.View
+	Now            plan.Now
+	Stack, Service string
+	// CreateTask places and creates the task of a run, which has a tick or a request. It returns nothing if the task
+	// has to wait.
+	CreateTask func(m rollout.Move, tick time.Time, request string) state.Item
+}
+
+// cronRun is one run of Schedule.Decide.
 type cronRun struct {
-	*serviceRun
+	Schedule
+	plan    *plan.Plan
 	svc     *state.Service
 	target  *manifest.Service
 	tasks   []rollout.Task  // by generation
@@ -38,31 +49,28 @@ type cronRun struct {
 	item    state.Item
 }
 
-// decideSchedule returns the task changes of a scheduled service.
-func (s *serviceRun) decideSchedule(svc *state.Service, target *manifest.Service) state.Item {
-	if s.rollBackWithOthers(svc) {
-		return nil
+// Decide advances the ticks of svc, adds steps and a wake time to p, and returns the changes of its tasks. isNew is set
+// in the first decision about the target.
+func (s Schedule) Decide(p *plan.Plan, svc *state.Service, target *manifest.Service, isNew bool) state.Item {
+	r := cronRun{Schedule: s, plan: p, svc: svc, target: target, changed: map[string]bool{}}
+	r.loadRuns()
+	tick := r.dueTick()
+	if isNew {
+		r.announceSchedule()
 	}
-	r := cronRun{serviceRun: s, svc: svc, target: target, changed: map[string]bool{}}
-	news := svc.Step != state.StepDone
-	svc.Step, svc.Failed, svc.Stage, svc.StageAt = state.StepDone, nil, 0, time.Time{}
-	svc.Aside, svc.After, svc.Watches = nil, nil, false
-	svc.Stable, svc.StableRevision, svc.Kept = svc.Target, svc.Revision, nil
-	if s.dry == nil {
-		r.loadRuns()
-		tick := r.dueTick()
-		if news {
-			r.announceSchedule()
-		}
-		r.startRun(tick)
-		r.trimHistory()
-		for _, t := range r.tasks {
-			if r.changed[t.ID] {
-				r.item = append(r.item, state.Put(t.ID, t.Version, t.Task))
-			}
+	r.startRun(tick)
+	r.trimHistory()
+	for _, t := range r.tasks {
+		if r.changed[t.ID] {
+			r.item = append(r.item, state.Put(t.ID, t.Version, t.Task))
 		}
 	}
 	return r.item
+}
+
+func (r *cronRun) addStep(st plan.Step) {
+	st.Stack = r.Stack
+	r.plan.Steps = append(r.plan.Steps, st)
 }
 
 // announceSchedule emits an event with the first run time of a new spec.
@@ -71,23 +79,23 @@ func (r *cronRun) announceSchedule() {
 	if t := r.svc.Ticks; t != nil && !t.Next.IsZero() {
 		why.Message = "next run at " + r.svc.Ticks.Next.Format(plan.TimeLayout)
 	}
-	r.addStep(Step{Action: ActUpdate, Cause: CauseRevision, Service: r.service, Revision: r.svc.Revision, Reason: why})
+	r.addStep(plan.Step{Action: plan.ActUpdate, Cause: plan.CauseRevision, Service: r.Service, Revision: r.svc.Revision, Reason: why})
 }
 
 // loadRuns reads the service's tasks and processes their latest reports.
 func (r *cronRun) loadRuns() {
 	learnt := map[string]bool{}
-	for id, e := range r.v.TasksOf(r.key) {
+	for id, e := range r.View.TasksOf(state.ServiceKey(r.Stack, r.Service)) {
 		t := rollout.Task{Task: e.Value, Version: e.Version}
-		if rep, ok := r.v.Reports.Get(id); ok {
+		if rep, ok := r.View.Reports.Get(id); ok {
 			t.Report, t.Since = rep.Value, rep.At
 		}
-		r.item = append(r.item, images.RecordDigests(r.v, &t, learnt)...)
+		r.item = append(r.item, images.RecordDigests(r.View, &t, learnt)...)
 		stops := t.Desired == state.DesiredStop
 		removed := stops && t.Report.Phase == state.PhaseGone
-		orphaned := r.node(t.Node) == nil && (stops || !t.Report.HasFinished())
+		orphaned := !r.View.Nodes.Has(t.Node) && (stops || !t.Report.HasFinished())
 		if removed || orphaned {
-			r.item = append(r.item, plan.DeleteTask(r.v, id, t.Version)...)
+			r.item = append(r.item, plan.DeleteTask(r.View, id, t.Version)...)
 			continue
 		}
 		r.tasks = append(r.tasks, t)
@@ -95,7 +103,7 @@ func (r *cronRun) loadRuns() {
 	slices.SortFunc(r.tasks, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
 	for i := range r.tasks {
 		t := &r.tasks[i]
-		spec, _ := r.spec(t.Spec)
+		spec := r.View.FindSpec(t.Spec)
 		switch {
 		case t.Desired == state.DesiredStop:
 		case spec == nil || spec.Schedule == nil:
@@ -103,7 +111,7 @@ func (r *cronRun) loadRuns() {
 		case t.Report.HasFinished():
 			r.recordEnd(t)
 			r.releaseAddresses(t)
-		case t.End.ID == "" && t.Report.Reason.ID == converge.ReasonSuperseded && dependency.GateOf(r.v, &t.Task).ID == t.Report.Reason.ID:
+		case t.End.ID == "" && t.Report.Reason.ID == converge.ReasonSuperseded && dependency.GateOf(r.View, &t.Task).ID == t.Report.Reason.ID:
 			r.replaceRun(t)
 		default:
 			r.enforceDeadlines(t, spec)
@@ -114,7 +122,7 @@ func (r *cronRun) loadRuns() {
 func (r *cronRun) stop(t *rollout.Task, why state.Reason) {
 	t.Desired, t.StopWhy = state.DesiredStop, why
 	r.changed[t.ID] = true
-	r.addStep(plan.TaskStep(ActStop, CauseRevision, &t.Task, why))
+	r.addStep(plan.TaskStep(plan.ActStop, plan.CauseRevision, &t.Task, why))
 }
 
 // replaceRun requests a run of the target instead of one that its node has refused to start.
@@ -130,10 +138,10 @@ func (r *cronRun) recordEnd(t *rollout.Task) {
 	if !t.Ended.IsZero() {
 		return
 	}
-	t.Ended = r.now.Log
+	t.Ended = r.Now.Log
 	r.changed[t.ID] = true
-	if hasRunFailed(t.Task, t.Report) {
-		r.addStep(plan.TaskStep(ActFinish, CauseHeal, &t.Task, runFailureReason(t.Report)))
+	if HasRunFailed(t.Task, t.Report) {
+		r.addStep(plan.TaskStep(plan.ActFinish, plan.CauseHeal, &t.Task, RunFailureReason(t.Report)))
 	}
 }
 
@@ -152,7 +160,7 @@ func (r *cronRun) cancel(t *rollout.Task, why state.Reason) {
 	}
 	t.End = why
 	r.changed[t.ID] = true
-	r.addStep(plan.TaskStep(ActStop, CauseHeal, &t.Task, why))
+	r.addStep(plan.TaskStep(plan.ActStop, plan.CauseHeal, &t.Task, why))
 }
 
 // enforceDeadlines cancels a run that took too long or did not start in time.
@@ -161,7 +169,7 @@ func (r *cronRun) enforceDeadlines(t *rollout.Task, spec *manifest.Service) {
 	if spec.JobLimit.Deadline == 0 { // a commit that adds a deadline also ends the run that hangs
 		limited = r.target
 	}
-	if why := r.checkJobDeadline(t.Task, limited); why.ID != "" {
+	if why := CheckDeadline(r.plan, &t.Task, limited, r.Now); why.ID != "" {
 		r.cancel(t, why)
 	} else if why := r.checkStartingDeadline(t, spec.Schedule); why.ID != "" {
 		r.cancel(t, why)
@@ -174,21 +182,21 @@ func (r *cronRun) checkStartingDeadline(t *rollout.Task, sched *manifest.Schedul
 	limit := sched.StartingDeadline.Std()
 	noDeadline := limit == 0 || t.Tick.IsZero()
 	notPending := t.Desired != state.DesiredRun || t.End.ID != "" || converge.HasBegun(t.Report)
-	nodeHeld := r.isNodeAbsent(t.Node) && !r.isLost(t)
+	nodeHeld := nodes.IsAbsent(r.View, t.Node) && !r.isLost(t)
 	if noDeadline || notPending || nodeHeld {
 		return state.Reason{}
 	}
-	if end := t.Tick.Add(limit); r.now.Wall.Before(end) {
-		r.plan.WakeAt(r.name, plan.RecheckAt(r.now, end))
+	if end := t.Tick.Add(limit); r.Now.Wall.Before(end) {
+		r.plan.WakeAt(r.Stack, plan.RecheckAt(r.Now, end))
 		return state.Reason{}
 	}
-	if end := t.Made.Add(minStartTime); r.now.Log.Before(end) {
-		r.plan.WakeAt(r.name, end)
+	if end := t.Made.Add(minStartTime); r.Now.Log.Before(end) {
+		r.plan.WakeAt(r.Stack, end)
 		return state.Reason{}
 	}
 	because := t.Report.Reason
-	if r.isNodeAbsent(t.Node) {
-		because = state.Reason{Message: "it was on " + nodes.DescribeAbsent(r.v, t.Node)}
+	if nodes.IsAbsent(r.View, t.Node) {
+		because = state.Reason{Message: "it was on " + nodes.DescribeAbsent(r.View, t.Node)}
 	}
 	return missedRunReason(t.Tick, sched, because)
 }
@@ -205,9 +213,9 @@ func missedRunReason(tick time.Time, sched *manifest.Schedule, because state.Rea
 
 // dueTick returns the tick that should start a run now, or the zero time.
 func (r *cronRun) dueTick() time.Time {
-	sched, cal, wall := r.target.Schedule, r.now.Calendar, r.now.Wall.UTC().Round(0)
+	sched, cal, wall := r.target.Schedule, r.Now.Calendar, r.Now.Wall.UTC().Round(0)
 	if sched.Suspend || cal == nil {
-		r.svc.Ticks = suspendedTicks(r.svc.Ticks)
+		r.svc.Ticks = SuspendedTicks(r.svc.Ticks)
 		if r.svc.Reason.ID == ReasonMissed {
 			r.clearSkipReason()
 		}
@@ -216,7 +224,7 @@ func (r *cronRun) dueTick() time.Time {
 	of := strings.TrimSpace(sched.TimeZone + " " + sched.Cron)
 	was := r.svc.Ticks
 	ahead := was != nil && was.Until.After(wall.Add(maxAhead))
-	wrongClock := ahead && wall.Add(maxAhead).After(r.now.Log)
+	wrongClock := ahead && wall.Add(maxAhead).After(r.Now.Log)
 	if was == nil || was.Of != of || wrongClock { // start counting ticks from now
 		from := wall
 		if was != nil && !ahead && was.Until.After(wall) {
@@ -229,7 +237,7 @@ func (r *cronRun) dueTick() time.Time {
 	case next.IsZero():
 		return next
 	case wall.Before(next):
-		r.plan.WakeAt(r.name, plan.RecheckAt(r.now, next))
+		r.plan.WakeAt(r.Stack, plan.RecheckAt(r.Now, next))
 		return time.Time{}
 	}
 	last := cal.Last(sched.Cron, sched.TimeZone, wall)
@@ -239,9 +247,9 @@ func (r *cronRun) dueTick() time.Time {
 	return last
 }
 
-// suspendedTicks returns the state of an inactive schedule. Ticks during the suspension are
+// SuspendedTicks returns the state of an inactive schedule. Ticks during the suspension are
 // skipped.
-func suspendedTicks(t *state.Ticks) *state.Ticks {
+func SuspendedTicks(t *state.Ticks) *state.Ticks {
 	if t == nil || t.Of == "" {
 		return t
 	}
@@ -251,9 +259,9 @@ func suspendedTicks(t *state.Ticks) *state.Ticks {
 // markTicksHandled records that no tick up to the given time starts a run.
 func (r *cronRun) markTicksHandled(of string, until time.Time) {
 	sched := r.target.Schedule
-	r.svc.Ticks = &state.Ticks{Of: of, Until: until, Next: r.now.Calendar.Next(sched.Cron, sched.TimeZone, until)}
+	r.svc.Ticks = &state.Ticks{Of: of, Until: until, Next: r.Now.Calendar.Next(sched.Cron, sched.TimeZone, until)}
 	if next := r.svc.Ticks.Next; !next.IsZero() {
-		r.plan.WakeAt(r.name, plan.RecheckAt(r.now, next))
+		r.plan.WakeAt(r.Stack, plan.RecheckAt(r.Now, next))
 	}
 }
 
@@ -278,13 +286,15 @@ func (r *cronRun) startRun(tick time.Time) {
 		return
 	}
 	why := state.Reason{ID: ReasonTick, Message: "scheduled for " + tick.Format(plan.TimeLayout)}
+	request, runTick := "", tick
 	if asked != nil {
-		why, r.run.Request = asked.Why, asked.Request
+		why = asked.Why
+		request = asked.Request
+		runTick = time.Time{}
 	} else {
-		r.run.Tick = tick
 		if limit := sched.StartingDeadline.Std(); limit > 0 {
 			end := tick.Add(limit)
-			if !r.now.Wall.Before(end) {
+			if !r.Now.Wall.Before(end) {
 				r.markTicksHandled(r.svc.Ticks.Of, tick)
 				var because state.Reason
 				if plan.IsUnschedulable(r.svc.Reason) {
@@ -293,10 +303,10 @@ func (r *cronRun) startRun(tick time.Time) {
 					because = plan.OfTask(before, state.Reason{Message: before + " is still running"})
 				}
 				r.svc.Reason = missedRunReason(tick, sched, because)
-				r.addStep(Step{Action: ActRefuse, Service: r.service, Revision: r.svc.Revision, Reason: r.svc.Reason})
+				r.addStep(plan.Step{Action: plan.ActRefuse, Service: r.Service, Revision: r.svc.Revision, Reason: r.svc.Reason})
 				return
 			}
-			r.plan.WakeAt(r.name, plan.RecheckAt(r.now, end))
+			r.plan.WakeAt(r.Stack, plan.RecheckAt(r.Now, end))
 		}
 	}
 	slot, busy := r.freeSlot()
@@ -304,8 +314,8 @@ func (r *cronRun) startRun(tick time.Time) {
 		r.reportBlockedSchedule(tick)
 		return
 	}
-	made := r.createTask(r.svc, r.target, rollout.Move{Verb: rollout.Make, Slot: slot, Ready: busy &&
-		sched.Concurrency == manifest.ConcurrencyReplace, Why: why})
+	replacesRun := busy && sched.Concurrency == manifest.ConcurrencyReplace
+	made := r.CreateTask(rollout.Move{Verb: rollout.Make, Slot: slot, Ready: replacesRun, Why: why}, runTick, request)
 	if len(made) == 0 {
 		return
 	}
@@ -313,15 +323,15 @@ func (r *cronRun) startRun(tick time.Time) {
 	if r.svc.Reason.ID == ReasonMissed {
 		r.clearSkipReason()
 	}
-	id := state.TaskID(r.name, r.service, slot, r.svc.Gen)
+	id := state.TaskID(r.Stack, r.Service, slot, r.svc.Gen)
 	for i := range r.tasks {
 		t := &r.tasks[i]
 		switch {
 		case !r.mayBeRunning(t):
 		case r.isLost(t):
 			r.cancel(t,
-				plan.Reasonf(ReasonNodeGone, "%s started without waiting for this run, which was on %s",
-					id, nodes.DescribeAbsent(r.v, t.Node)))
+				plan.Reasonf(plan.ReasonNodeGone, "%s started without waiting for this run, which was on %s",
+					id, nodes.DescribeAbsent(r.View, t.Node)))
 		case sched.Concurrency == manifest.ConcurrencyReplace:
 			r.cancel(t, plan.Reasonf(ReasonReplacedRun, "replaced by %s (concurrency: replace)", id))
 		}
@@ -347,19 +357,19 @@ func (r *cronRun) reportBlockedSchedule(tick time.Time) {
 	first := r.svc.Ticks.Next
 	limit := first
 	for i := 1; i < maxBlockedTicks && !limit.IsZero(); i++ {
-		limit = r.now.Calendar.Next(r.target.Schedule.Cron, r.target.Schedule.TimeZone, limit)
+		limit = r.Now.Calendar.Next(r.target.Schedule.Cron, r.target.Schedule.TimeZone, limit)
 	}
 	if latest := first.Add(maxBlockedTime); limit.IsZero() || limit.After(latest) {
 		limit = latest
 	}
-	if r.now.Wall.Before(limit) {
-		r.plan.WakeAt(r.name, plan.RecheckAt(r.now, limit))
+	if r.Now.Wall.Before(limit) {
+		r.plan.WakeAt(r.Stack, plan.RecheckAt(r.Now, limit))
 		return
 	}
 	run := r.activeRun()
 	r.svc.Reason = plan.OfTask(run, plan.Reasonf(ReasonMissed, "the run scheduled for %s has not started, because %s is still "+
 		"running", first.Format(plan.TimeLayout), run).Advise("set x-gitops.job.deadline to end runs that hang"))
-	r.addStep(Step{Action: ActRefuse, Service: r.service, Revision: r.svc.Revision, Reason: r.svc.Reason})
+	r.addStep(plan.Step{Action: plan.ActRefuse, Service: r.Service, Revision: r.svc.Revision, Reason: r.svc.Reason})
 }
 
 // mayBeRunning reports whether the task has not been seen to end.
@@ -369,8 +379,8 @@ func (r *cronRun) mayBeRunning(t *rollout.Task) bool {
 
 // isLost reports whether a task is on a lost node that is not held.
 func (r *cronRun) isLost(t *rollout.Task) bool {
-	e, _ := r.v.Nodes.Get(t.Node)
-	return r.isNodeAbsent(t.Node) && (e.Value.Gone == nil || !e.Value.Gone.Held)
+	e, _ := r.View.Nodes.Get(t.Node)
+	return nodes.IsAbsent(r.View, t.Node) && (e.Value.Gone == nil || !e.Value.Gone.Held)
 }
 
 // activeRun returns the ID of the newest run that is still active, or "".
@@ -410,9 +420,9 @@ func (r *cronRun) startPreparedRuns() {
 		if slices.ContainsFunc(r.tasks[:i], func(o rollout.Task) bool { return r.mayBeRunning(&o) && !r.isLost(&o) }) {
 			continue
 		}
-		t.Desired, t.Made = state.DesiredRun, r.now.Log
+		t.Desired, t.Made = state.DesiredRun, r.Now.Log
 		r.changed[t.ID] = true
-		r.addStep(plan.TaskStep(ActStart, CauseHeal, &t.Task, t.Why))
+		r.addStep(plan.TaskStep(plan.ActStart, plan.CauseHeal, &t.Task, t.Why))
 	}
 }
 
@@ -427,8 +437,8 @@ func (r *cronRun) trimHistory() {
 		if kept++; kept <= r.target.Schedule.History || r.changed[t.ID] {
 			continue
 		}
-		if r.node(t.Node) == nil {
-			r.item = append(r.item, plan.DeleteTask(r.v, t.ID, t.Version)...)
+		if !r.View.Nodes.Has(t.Node) {
+			r.item = append(r.item, plan.DeleteTask(r.View, t.ID, t.Version)...)
 			continue
 		}
 		t.Desired, t.StopWhy = state.DesiredStop, plan.Reasonf(ReasonHistory, "the service keeps %s",
@@ -436,3 +446,11 @@ func (r *cronRun) trimHistory() {
 		r.changed[t.ID] = true
 	}
 }
+
+const (
+	// maxAhead is how far handled ticks may be ahead of the wall clock. Anything later came from a
+	// wrong clock and is discarded, unless log time shows that this clock is the slow one.
+	maxAhead = 24 * time.Hour
+	// minStartTime is the least time that a run gets to pull its image and report its start.
+	minStartTime = time.Minute
+)

@@ -1,0 +1,123 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Simulator runs a decision in which every rollout succeeds at once. The services in late are decided last, which models
+// a retry after others have freed resources.
+type Simulator func(v *state.View, now Now, late []string) *DryRun
+
+// DryRun is the result of a [Simulator].
+type DryRun struct {
+	Steps  []Step
+	Places map[string][]Placement // of the new tasks, by service
+	Gone   map[string]bool        // IDs of the tasks that stop
+	// HomeOf returns a volume that ties a task to its node, or nil.
+	HomeOf func(t state.Task, spec *manifest.Service) *state.Volume
+}
+
+// unplaced returns the services that fit nowhere.
+func (d *DryRun) unplaced() (keys []string) {
+	for _, s := range d.Steps {
+		if key := state.ServiceKey(s.Stack, s.Service); s.Action == ActRefuse && !slices.Contains(keys, key) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// placements returns the nodes of a service's new tasks, ordered by slot.
+func (d *DryRun) placements(key string) []Placement {
+	out := d.Places[key]
+	slices.SortFunc(out, func(a, b Placement) int { return cmp.Compare(a.Slot, b.Slot) })
+	return out
+}
+
+// addPlacements adds the chosen nodes to the steps, and appends steps for unplaced and preempted
+// tasks.
+func addPlacements(steps []Step, before, after *state.View, now Now, simulate Simulator) []Step {
+	d := simulate(after, now, nil)
+	nowhere := d.unplaced()
+	for late := nowhere; len(nowhere) > 0; {
+		next := simulate(after, now, late)
+		still := next.unplaced()
+		if len(still) >= len(nowhere) {
+			break
+		}
+		late = append(slices.DeleteFunc(late, func(key string) bool { return slices.Contains(still, key) }), still...)
+		d, nowhere = next, still
+	}
+	changed := map[string]bool{}
+	for i := range steps {
+		s := &steps[i]
+		key := state.ServiceKey(s.Stack, s.Service)
+		if s.Service == "" || s.Volume != "" {
+			continue
+		}
+		changed[key] = true
+		if after.Nodes.Len() > 1 && s.Action != ActRemove {
+			s.Places, s.Warnings = d.placements(key), d.portWarnings(after, key)
+		}
+		if moved := countMoves(s); moved > 0 && s.Action == ActUpdate {
+			s.Action, s.Reason = ActReplace, plan.Reasonf(ReasonDisplaced,
+				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
+		}
+	}
+	for _, s := range d.Steps {
+		key := state.ServiceKey(s.Stack, s.Service)
+		was, _ := before.Services.Get(key)
+		newRefusal := s.Action == ActRefuse && (changed[key] || !was.Value.Reason.SameAs(s.Reason))
+		switch {
+		case newRefusal, s.Action == ActStop && s.Reason.ID == ReasonPreempted:
+			steps = append(steps, s)
+		}
+	}
+	return steps
+}
+
+// countMoves counts the tasks that the step of a dry run takes to another node.
+func countMoves(s *Step) (n int) {
+	for _, p := range s.Places {
+		if p.From != "" {
+			n++
+		}
+	}
+	return n
+}
+
+// checkRestart returns why running tasks could not start again if a hold stopped them and the
+// changes were applied meanwhile. It returns "" if they could.
+func checkRestart(v *state.View, tasks []state.Task, changes state.Item, now Now, simulate Simulator) string {
+	item := slices.Clone(changes)
+	for _, t := range tasks {
+		svc, _ := v.Services.Get(t.Key())
+		spec, _ := v.Specs.Get(t.Spec)
+		if node, _ := v.Nodes.Get(t.Node); spec.Value.Service.IsGlobal() && node.Value.Availability != state.Active {
+			return t.Key() + " is global, and " + v.NodeName(t.Node) + " accepts no new tasks"
+		}
+		task, _ := v.Tasks.Get(t.ID)
+		svc.Value.Hold = state.HoldStopped
+		item = append(append(item, state.Set(t.Key(), svc.Value)), plan.DeleteTask(v, t.ID, task.Version)...)
+	}
+	fork := state.Fork(v)
+	if err := plan.ApplyToFork(fork, now, item); err != nil {
+		return err.Error()
+	}
+	d := simulate(fork.View(), now, nil)
+	for _, step := range d.Steps {
+		key := state.ServiceKey(step.Stack, step.Service)
+		isUnplaced := func(t state.Task) bool {
+			return t.Key() == key && slices.Contains(d.Places[key], Placement{Slot: t.Slot})
+		}
+		if step.Action == ActRefuse && slices.ContainsFunc(tasks, isUnplaced) {
+			return key + ": " + step.Reason.Message
+		}
+	}
+	return ""
+}
