@@ -19,8 +19,7 @@ import (
 
 // Reasons that Decide gives.
 const (
-	ReasonNoAddress  = "network.full"
-	ReasonDependency = rollout.ReasonDependency
+	ReasonNoAddress = "network.full"
 )
 
 // Decide plans the changes that move the cluster toward the accepted revisions, and when to decide

@@ -75,24 +75,3 @@ func simulate(v *state.View, now Now, late []string) *DryRun {
 	d.decideStacks(v.Stacks.All())
 	return &DryRun{Steps: d.plan.Steps, Places: d.dry.places, Gone: d.dry.gone, HomeOf: d.homeOfTask}
 }
-
-// Preview returns what a revision would change, by running Accept and Decide on a fork of the state.
-func Preview(v *state.View, in Intake, now Now) (Plan, error) { return preview(v, in, now, simulate) }
-
-// Forecast is [Preview] for users: it adds the waits of each stack, and warnings about downtime.
-func Forecast(v *state.View, in Intake, now Now) (Plan, error) { return forUsers(v, in, now, simulate) }
-
-// DrainImpact describes the services that draining a node stops, and the ports that the node stops serving.
-func DrainImpact(v *state.View, node string, now Now) []string {
-	return drainImpact(v, node, now, simulate)
-}
-
-// CheckRestart returns why running tasks could not start again after a hold and the changes, or "".
-func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now) string {
-	return checkRestart(v, tasks, changes, now, simulate)
-}
-
-// ChooseVolume returns the changes that make a copy the real one, and a message for the user.
-func ChooseVolume(v *state.View, id string, now Now) (state.Item, string, error) {
-	return chooseVolume(v, id, now, simulate)
-}

@@ -12,12 +12,6 @@ import (
 
 // This file connects the decision loop to package data, which finds the node that holds a slot's local data.
 
-// Reasons why local data keeps a task from being placed.
-const (
-	ReasonVolumesApart = data.ReasonVolumesApart
-	ReasonVolumeSplit  = data.ReasonVolumeSplit
-)
-
 // locator returns the decision's data locator, creating it if needed.
 func (d *decision) locator() *data.Locator {
 	if d.located == nil {

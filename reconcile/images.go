@@ -1,9 +1,6 @@
 package reconcile
 
 import (
-	"fmt"
-	"strings"
-
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -67,17 +64,3 @@ func (s *serviceRun) pinnedDigests(hash string, spec *manifest.Service) map[stri
 	}
 	return out
 }
-
-// describeDigests tells a plan's reader which unchanged tags may lead to another image.
-func describeDigests(v *state.View, stack string, spec *manifest.Service) string {
-	var out strings.Builder
-	for i := range spec.Containers {
-		c := &spec.Containers[i]
-		if digest := images.CurrentDigest(v, stack, spec.Name, c); digest != "" && images.FollowsTag(c) {
-			fmt.Fprintf(&out, "; image %s may change from %s (pull_policy: always)", c.Image, shortDigest(digest))
-		}
-	}
-	return out.String()
-}
-
-func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }

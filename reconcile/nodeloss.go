@@ -240,7 +240,7 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 	if runsElsewhere || nodeWorks {
 		return state.Reason{}
 	}
-	if vol.Kind == writtenKind {
+	if vol.Kind == volumes.WrittenKind {
 		return explainWrittenHome(vol, nodes.DescribeAbsent(s.v, vol.Node))
 	}
 	out := fmt.Sprintf("its data (%s %s) is on %s", vol.Kind, vol.Name, nodes.DescribeAbsent(s.v, vol.Node))

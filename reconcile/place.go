@@ -199,7 +199,7 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 	} else if e.Value.Availability != state.Drained {
 		return state.Reason{}
 	}
-	if home := s.homeVolume(ask.Spec, slot); home != nil && home.Kind == writtenKind {
+	if home := s.homeVolume(ask.Spec, slot); home != nil && home.Kind == volumes.WrittenKind {
 		return plan.PassOn(ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
 			explainWrittenHome(home, s.v.NodeName(ask.Home)+", which is "+status))
 	}

@@ -20,9 +20,6 @@ import (
 // freed capacity. Victims are rescheduled normally. Ranks strictly decrease along a chain of
 // preemptions, so there are no cycles.
 
-// ReasonPreempted is given when a task is stopped for one of higher priority.
-const ReasonPreempted = "task.preempted"
-
 // orderServices sorts services with dependencies first, then by name, and returns their non-zero
 // ranks.
 func (d *decision) orderServices(rel *state.Release, names []string) (order []string, rank map[string]int) {

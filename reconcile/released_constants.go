@@ -1,15 +1,20 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 )
 
 const ActCreate = plan.ActCreate
@@ -109,3 +114,61 @@ const ReasonMissed = jobs.ReasonMissed
 const ReasonReplacedRun = jobs.ReasonReplacedRun
 const ReasonJobDeadline = jobs.ReasonJobDeadline
 const ReasonHistory = jobs.ReasonHistory
+
+const ReasonPreempted = plan.ReasonPreempted
+
+// ReasonPruneWaiting is given while the removal of a stack waits for its possible new name to deploy.
+const ReasonPruneWaiting = change.ReasonPruneWaiting
+
+// Reasons that acceptance gives.
+const (
+	ReasonPolicy = rollout.ReasonPolicy
+)
+
+// Reasons why local data keeps a task from being placed.
+const (
+	ReasonVolumesApart = data.ReasonVolumesApart
+	ReasonVolumeSplit  = data.ReasonVolumeSplit
+)
+
+// The roles of a copy. The only copy of a volume, and the copies of a global service, have none.
+const (
+	CopySplit    = data.CopySplit    // no copy has been chosen
+	CopyChosen   = data.CopyChosen   // the real one
+	CopyRejected = data.CopyRejected // another one was chosen
+)
+
+// Reasons that Decide gives.
+const (
+	ReasonDependency = rollout.ReasonDependency
+)
+
+const RelationFirst = accept.RelationFirst
+const RelationSame = accept.RelationSame
+const RelationForward = accept.RelationForward
+const RelationRewind = accept.RelationRewind
+const RelationDiverged = accept.RelationDiverged
+const RelationUnknown = accept.RelationUnknown
+const ReasonFirst = accept.ReasonFirst
+const ReasonRewind = accept.ReasonRewind
+const ReasonUnsigned = accept.ReasonUnsigned
+const ReasonBudget = accept.ReasonBudget
+const ReasonChanges = accept.ReasonChanges
+const ReasonRenamed = accept.ReasonRenamed
+const ReasonBadPolicy = accept.ReasonBadPolicy
+const ReasonOwned = accept.ReasonOwned
+const ReasonVolume = accept.ReasonVolume
+const ReasonUpgrade = accept.ReasonUpgrade
+const ReasonGeneratedLost = accept.ReasonGeneratedLost
+const ReasonStartsEmpty = accept.ReasonStartsEmpty
+const ReasonDataHidden = accept.ReasonDataHidden
+const ReasonSecondWriter = accept.ReasonSecondWriter
+const ReasonSourceMissing = accept.ReasonSourceMissing
+const ReasonValueFailed = accept.ReasonValueFailed
+const DataStartsEmpty = accept.DataStartsEmpty
+const DataLeftBehind = accept.DataLeftBehind
+const NoteReplacesData = accept.NoteReplacesData
+const NoteLeftBehind = accept.NoteLeftBehind
+const ReasonPluginOptions = accept.ReasonPluginOptions
+const ReasonDowntime = forecast.ReasonDowntime
+const ReasonPortMoves = forecast.ReasonPortMoves

@@ -1,11 +1,17 @@
 package reconcile
 
 import (
+	"cmp"
 	"iter"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
@@ -247,4 +253,79 @@ func AdmitCopies(v *state.View, moved []state.Volume, to string) (item state.Ite
 // exclusive data.
 func DataGates(v *state.View, tasks []LocalTask) map[string]state.Reason {
 	return volumes.DataGates(v, tasks)
+}
+
+// Rendered reassembles a stack from a release and its specs. It returns false if a part has been
+// garbage-collected.
+func Rendered(v *state.View, release string) (manifest.Stack, bool) { return v.Rendered(release) }
+
+// PredatesReading reports whether an earlier release may have deployed what a stack exposes.
+func PredatesReading(v *state.View, s *state.Stack) bool { return compat.PredatesReading(v, s) }
+
+// IgnoresComposeFile reports whether a notice marks a stack that was deployed without COMPOSE_FILE.
+func IgnoresComposeFile(p manifest.Problem) bool { return compat.IgnoresComposeFile(p) }
+
+// UnreadOrigin returns the origin that a [manifest.RuleStoreUnread] problem is about. Clients up to 0.3.0 send no
+// subject.
+func UnreadOrigin(p manifest.Problem) string {
+	return cmp.Or(p.Subject, sentence.StoreOrigin(p.Message))
+}
+
+// WithDeferralNotices adds the earlier notices that keep formerly ignored settings inactive.
+func WithDeferralNotices(problems, earlier []manifest.Problem) []manifest.Problem {
+	return compat.WithDeferralNotices(problems, earlier)
+}
+
+// KeepDeployed keeps the stacks of a carried-over bundle as they are deployed, if only an upgrade of gitopsd makes them
+// render differently. isFirst is set for a leader's first rendering of the source.
+func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bundle {
+	return compat.KeepDeployed(v, b, isFirst)
+}
+
+// Preview returns what a revision would change, by running Accept and Decide on a fork of the state.
+func Preview(v *state.View, in Intake, now Now) (Plan, error) {
+	return forecast.Preview(v, in, now, simulate)
+}
+
+// Forecast is [Preview] for users: it adds the waits of each stack, and warnings about downtime.
+func Forecast(v *state.View, in Intake, now Now) (Plan, error) {
+	return forecast.ForUsers(v, in, now, simulate)
+}
+
+// DrainImpact describes the services that draining a node stops, and the ports that the node stops serving.
+func DrainImpact(v *state.View, node string, now Now) []string {
+	return forecast.DrainImpact(v, node, now, simulate)
+}
+
+// CheckRestart returns why running tasks could not start again after a hold and the changes, or "".
+func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now) string {
+	return forecast.CheckRestart(v, tasks, changes, now, simulate)
+}
+
+// ChooseVolume returns the changes that make a copy the real one, and a message for the user.
+func ChooseVolume(v *state.View, id string, now Now) (state.Item, string, error) {
+	return chooseVolume(v, id, now, simulate)
+}
+
+// RoleOf returns the role of a volume's copy.
+func RoleOf(v *state.View, vol state.Volume) CopyRole { return data.RoleOf(v, vol) }
+
+// Accept plans the effect of a revision: which stacks follow it, are blocked, fail, or are removed.
+func Accept(v *state.View, in Intake) Plan { return accept.Revision(v, in) }
+
+// Earlier gathers every spec that the stack could roll back to into one stack, for policy to evaluate.
+func Earlier(v *state.View, stack string) (manifest.Stack, bool) { return accept.Earlier(v, stack) }
+
+// CarryOver adapts a freshly rendered bundle to the deployed stacks, so that a newer renderer alone changes none of
+// them, and adds notices about changes that have no effect.
+func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
+	return accept.CarryOver(v, b, format)
+}
+
+// Data lists the volumes and directories that a revision would create empty or leave behind.
+func Data(v *state.View, b *manifest.Bundle) []DataNote { return accept.Data(v, b) }
+
+// Back previews a manual rollback of a stack to a stored release.
+func Back(v *state.View, stack string, to state.Applied, now Now) ([]Step, error) {
+	return forecast.Back(v, stack, to, now)
 }

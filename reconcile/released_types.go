@@ -1,7 +1,10 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
@@ -69,3 +72,27 @@ type LocalTask = volumes.LocalTask
 
 // Schedule is the input of a decision about a scheduled service.
 type Schedule = jobs.Schedule
+
+// CopyRole says how a copy of a volume relates to the others.
+type CopyRole = data.CopyRole
+
+// Relation describes how a source's new tip relates to the accepted commit.
+type Relation = accept.Relation
+
+// Review is the policy result for one stack of a revision, covering both its spec and its plan.
+type Review = accept.Review
+
+// Intake is a rendered and reviewed revision of a source.
+type Intake = accept.Intake
+
+// DataNote describes a plan's effect on a volume or directory.
+type DataNote = accept.DataNote
+
+// DataEffect is the code of a [DataNote].
+type DataEffect = accept.DataEffect
+
+// Simulator runs a decision in which every rollout succeeds at once.
+type Simulator = forecast.Simulator
+
+// DryRun is the result of a [Simulator].
+type DryRun = forecast.DryRun

@@ -16,7 +16,9 @@ func TestDeployedRoutesKeepPort80(t *testing.T) {
 	deployed, log := stackWith(manifest.Route{Host: "old.test", Port: 80}), state.New()
 	entry, err := state.Encode(state.Command{At: time.Unix(1, 0), Format: state.Format, Items: []state.Item{{
 		state.Set("shop", state.Stack{Name: "shop", Wanted: state.Wanted{Release: "r"}}),
-		state.Set("r", releaseOf(&deployed)),
+		state.Set("r", state.Release{
+			Stack: manifest.Stack{Name: "shop"}, Services: map[string]string{"web": manifest.Hash(&deployed.Services[0])},
+		}),
 		state.Set(manifest.Hash(&deployed.Services[0]), state.Spec{Service: deployed.Services[0]}),
 	}}})
 	if err == nil {

@@ -276,7 +276,7 @@ func (s *serviceRun) updateInPlace(
 		s.simulateUpdate(t.Task, target)
 		t.Spec, t.Revision = svc.Target, svc.Revision
 		item = append(item, state.Put(t.ID, t.Version, t.Task))
-		step := plan.TaskStep(ActUpdate, CauseRevision, &t.Task, inPlaceReason)
+		step := plan.TaskStep(ActUpdate, CauseRevision, &t.Task, plan.InPlaceReason)
 		step.Fields = fields
 		s.addStep(step)
 	}

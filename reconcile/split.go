@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -17,19 +18,6 @@ import (
 
 // ReasonVolumeChosen is given for the tasks that leave a rejected copy.
 const ReasonVolumeChosen = "volume.chosen"
-
-// CopyRole says how a copy of a volume relates to the others.
-type CopyRole = data.CopyRole
-
-// The roles of a copy. The only copy of a volume, and the copies of a global service, have none.
-const (
-	CopySplit    = data.CopySplit    // no copy has been chosen
-	CopyChosen   = data.CopyChosen   // the real one
-	CopyRejected = data.CopyRejected // another one was chosen
-)
-
-// RoleOf returns the role of a volume's copy.
-func RoleOf(v *state.View, vol state.Volume) CopyRole { return data.RoleOf(v, vol) }
 
 // trackCopies records which of the service's volumes have several copies, and returns the changes that pin its slots.
 // They belong in the service's item, so that no task is deleted before its node is recorded.
@@ -139,7 +127,7 @@ func chooseVolume(v *state.View, id string, now Now, simulate Simulator) (state.
 	}
 	message := fmt.Sprintf("the copy of volume %s on %s is the real one; the others stay on disk until you run "+
 		"`gitopsctl volume rm`", vol.Name, on)
-	if why := checkRestart(v, leaving, item, now, simulate); why != "" {
+	if why := forecast.CheckRestart(v, leaving, item, now, simulate); why != "" {
 		message += "; a service stops and cannot start yet: " + why
 	}
 	for _, t := range leaving {

@@ -74,14 +74,11 @@ func (d *decision) writtenHome(local data.Service, spec *manifest.Service, slot 
 	for node, written := range volumes.WrittenTo(d.v, local.Stack) {
 		isCandidate := len(written.Files) > 0 && slices.Contains(sources, written.Source) && d.ix.nodes.MeetsConstraints(spec, node)
 		if isCandidate && (home == nil || current[node] && !current[home.Node]) {
-			home = &state.Volume{Name: written.Source, Kind: writtenKind, Stack: local.Stack, Node: node}
+			home = &state.Volume{Name: written.Source, Kind: volumes.WrittenKind, Stack: local.Stack, Node: node}
 		}
 	}
 	return home
 }
-
-// writtenKind marks the results of writtenHome.
-const writtenKind manifest.MountKind = "written"
 
 // explainWrittenHome says why a service waits for a node, which is described by where.
 func explainWrittenHome(home *state.Volume, where string) state.Reason {

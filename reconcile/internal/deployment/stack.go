@@ -151,3 +151,16 @@ var SnapshotAwaited = state.Reason{
 	ID:      ReasonSnapshotAwaited,
 	Message: "the update is waiting for a snapshot of the data",
 }.Advise("see `gitopsctl volume operations`")
+
+// FreezeReason returns why a stack does not follow Git: it is pinned or suspended.
+func FreezeReason(old state.Stack, spec *manifest.Stack) *state.Reason {
+	switch {
+	case old.Pinned != nil:
+		return old.Pinned
+	case old.Suspended != nil:
+		return old.Suspended
+	case spec != nil && spec.Suspended:
+		return &state.Reason{ID: plan.ReasonSuspended, Message: "suspended in Git (suspend: true)"}
+	}
+	return nil
+}

@@ -26,6 +26,7 @@ const (
 	ReasonNodeGone    = "task.node-gone"       // its node is gone
 	ReasonDisplaced   = "task.displaced"       // it may not stay on its node
 	ReasonRebalanced  = "task.rebalanced"      // it moves for a more even spread
+	ReasonPreempted   = "task.preempted"       // it stops for one of higher priority
 	ReasonStopped     = "task.stopped"         // it is no job, but exited with code 0 and is not restarted
 	ReasonJobFailed   = "job.failed"           // a run of a job has failed
 )
@@ -64,3 +65,6 @@ func IsUnschedulable(why state.Reason) bool { return why.Is(state.ClassUnplaced)
 func AwaitsData(why state.Reason) bool { return why.Is(state.ClassData) }
 
 func ShortCommit(r manifest.Revision) string { return r.Commit[:min(8, len(r.Commit))] }
+
+// InPlaceReason is the reason for an update that restarts nothing.
+var InPlaceReason = state.Reason{ID: ReasonRevision, Message: "in place: no task restarts"}

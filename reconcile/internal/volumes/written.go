@@ -55,3 +55,6 @@ func WrittenTo(v *state.View, stack string) iter.Seq2[string, WrittenFiles] {
 		}
 	}
 }
+
+// WrittenKind marks a home that stands for written files which have no volume yet.
+const WrittenKind manifest.MountKind = "written"

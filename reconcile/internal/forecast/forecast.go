@@ -1,10 +1,13 @@
-package reconcile
+// Package forecast predicts what a revision, a rollback, a drain or a restart would do. It applies the change to a fork
+// of the state, and reads a dry run of the decision that follows, which its caller provides as a [Simulator].
+package forecast
 
 import (
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
@@ -19,10 +22,10 @@ import (
 // ReasonDowntime is the warning of a step that leaves a running service without a ready task.
 const ReasonDowntime = "plan.downtime"
 
-// forUsers is [Preview] for users. It adds the changes that a suspension or a pin holds back, the approval or
+// ForUsers is [Preview] for users. It adds the changes that a suspension or a pin holds back, the approval or
 // sync window that each stack would wait for, warnings about downtime, and the ports of new services.
-func forUsers(v *state.View, in Intake, now Now, simulate Simulator) (Plan, error) {
-	p, err := preview(v, in, now, simulate)
+func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) (plan.Plan, error) {
+	p, err := Preview(v, in, now, simulate)
 	if err != nil {
 		return p, err
 	}
@@ -31,10 +34,10 @@ func forUsers(v *state.View, in Intake, now Now, simulate Simulator) (Plan, erro
 	}
 	revision := &change.Revision{View: v, Source: in.Source, Bundle: in.Bundle, Unchanged: in.Unchanged}
 	// Approving the whole revision also approves its removals.
-	approvesRemovals := isApproved(&v.Sources.Ref(in.Source).Value, in.Bundle.Revision) || slices.ContainsFunc(p.Steps, func(s Step) bool {
-		return s.Action == ActWait && s.Stack == ""
+	approvesRemovals := accept.IsApproved(&v.Sources.Ref(in.Source).Value, in.Bundle.Revision) || slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
+		return s.Action == plan.ActWait && s.Stack == ""
 	})
-	var steps []Step
+	var steps []plan.Step
 	checked := map[string]bool{}
 	for _, s := range p.Steps {
 		spec := revision.Rendered(s.Stack)
@@ -46,7 +49,7 @@ func forUsers(v *state.View, in Intake, now Now, simulate Simulator) (Plan, erro
 		}
 		if spec != nil && s.Service != "" && stopsEveryTask(v, s, spec, spec.Service(s.Service)) {
 			why := plan.Reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready", s.Stack, s.Service)
-			if s.Action == ActUpdate {
+			if s.Action == plan.ActUpdate {
 				why = plan.Reasonf(ReasonDowntime, "%s/%s goes down: it is scaled to 0", s.Stack, s.Service)
 			}
 			s.Warnings = append(s.Warnings, why)
@@ -54,7 +57,7 @@ func forUsers(v *state.View, in Intake, now Now, simulate Simulator) (Plan, erro
 		if spec != nil {
 			s.Warnings = append(s.Warnings, jointDowntime(revision, s, spec, p.Steps)...)
 		}
-		if spec != nil && s.Action == ActCreate && spec.Service(s.Service) != nil {
+		if spec != nil && s.Action == plan.ActCreate && spec.Service(s.Service) != nil {
 			s.Reason.Message += describePorts(spec.Service(s.Service).Ports)
 		}
 		steps = append(steps, s)
@@ -83,20 +86,20 @@ func describePorts(ports manifest.Ports) string {
 	return ", publishing " + strings.Join(list, ", ")
 }
 
-func waitStep(held Step, why state.Reason) Step {
-	return Step{
-		Action: ActWait, Cause: held.Cause, Source: held.Source, Stack: held.Stack, Revision: held.Revision, Reason: why,
+func waitStep(held plan.Step, why state.Reason) plan.Step {
+	return plan.Step{
+		Action: plan.ActWait, Cause: held.Cause, Source: held.Source, Stack: held.Stack, Revision: held.Revision, Reason: why,
 	}
 }
 
 // withHeldChanges plans the suspended and pinned stacks as if they followed Git, each after its wait.
-func withHeldChanges(steps []Step, v *state.View, in Intake, now Now, simulate Simulator) ([]Step, error) {
+func withHeldChanges(steps []plan.Step, v *state.View, in accept.Intake, now plan.Now, simulate Simulator) ([]plan.Step, error) {
 	held := map[string]state.Reason{}
 	bundle := *in.Bundle
 	bundle.Stacks = slices.Clone(bundle.Stacks)
 	for i := range bundle.Stacks {
 		if spec := &bundle.Stacks[i]; spec.Suspended {
-			held[spec.Name], spec.Suspended = *freezeReason(state.Stack{}, spec), false
+			held[spec.Name], spec.Suspended = *deployment.FreezeReason(state.Stack{}, spec), false
 		}
 	}
 	var resume state.Item
@@ -105,7 +108,7 @@ func withHeldChanges(steps []Step, v *state.View, in Intake, now Now, simulate S
 		if deployment.WentBack(s) && s.Suspended == nil { // any change in Git ends this pin
 			continue
 		}
-		if why := freezeReason(s, nil); why != nil && s.Source == in.Source {
+		if why := deployment.FreezeReason(s, nil); why != nil && s.Source == in.Source {
 			held[name], s.Suspended, s.Pinned = *why, nil, nil
 			resume = append(resume, state.Set(name, s))
 		}
@@ -120,12 +123,12 @@ func withHeldChanges(steps []Step, v *state.View, in Intake, now Now, simulate S
 		}
 	}
 	in.Bundle = &bundle
-	resumed, err := preview(fork.View(), in, now, simulate)
+	resumed, err := Preview(fork.View(), in, now, simulate)
 	for _, name := range state.Keys(held) {
-		isOwn := func(s Step) bool { return s.Stack == name }
-		own := slices.DeleteFunc(slices.Clone(resumed.Steps), func(s Step) bool { return !isOwn(s) })
-		if slices.ContainsFunc(own, Step.Changes) {
-			steps = slices.Concat(slices.DeleteFunc(steps, isOwn), []Step{waitStep(own[0], held[name])}, own)
+		isOwn := func(s plan.Step) bool { return s.Stack == name }
+		own := slices.DeleteFunc(slices.Clone(resumed.Steps), func(s plan.Step) bool { return !isOwn(s) })
+		if slices.ContainsFunc(own, plan.Step.Changes) {
+			steps = slices.Concat(slices.DeleteFunc(steps, isOwn), []plan.Step{waitStep(own[0], held[name])}, own)
 		}
 	}
 	return steps, err
@@ -133,7 +136,7 @@ func withHeldChanges(steps []Step, v *state.View, in Intake, now Now, simulate S
 
 // pendingGate returns what the changes of a stack would wait for, or nil. spec is nil for a removal, which uses
 // the applied settings.
-func pendingGate(v *state.View, s Step, spec *manifest.Stack, now Now) *state.Reason {
+func pendingGate(v *state.View, s plan.Step, spec *manifest.Stack, now plan.Now) *state.Reason {
 	if e, _ := v.Stacks.Get(s.Stack); spec == nil && e.Value.Applied != nil {
 		rel, _ := v.Releases.Get(e.Value.Applied.Release)
 		spec = &rel.Value.Stack
@@ -146,9 +149,9 @@ func pendingGate(v *state.View, s Step, spec *manifest.Stack, now Now) *state.Re
 }
 
 // stopsEveryTask reports whether a step stops all ready tasks of a service before a new one is ready.
-func stopsEveryTask(v *state.View, step Step, stack *manifest.Stack, next *manifest.Service) bool {
+func stopsEveryTask(v *state.View, step plan.Step, stack *manifest.Stack, next *manifest.Service) bool {
 	action := step.Action
-	if next == nil || next.Job() || (action != ActReplace && action != ActUpdate) {
+	if next == nil || next.Job() || (action != plan.ActReplace && action != plan.ActUpdate) {
 		return false
 	}
 	tasks, ready := deployment.TasksOf(v, state.ServiceKey(stack.Name, next.Name)), 0
@@ -158,9 +161,9 @@ func stopsEveryTask(v *state.View, step Step, stack *manifest.Stack, next *manif
 		}
 	}
 	switch {
-	case ready == 0, step.Reason.ID == ReasonDisplaced && countMoves(&step) < ready:
+	case ready == 0, step.Reason.ID == plan.ReasonDisplaced && countMoves(&step) < ready:
 		return false
-	case action == ActUpdate:
+	case action == plan.ActUpdate:
 		return next.Replicas == 0 && next.Autoscale == nil && !next.IsGlobal()
 	}
 	scope := data.ExclusionOf(v.FindSpec, stack, next, []rollout.Slot{{Tasks: tasks}}).Scope

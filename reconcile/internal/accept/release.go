@@ -1,4 +1,4 @@
-package reconcile
+package accept
 
 import (
 	"fmt"
@@ -19,10 +19,6 @@ func releaseOf(spec *manifest.Stack) state.Release {
 	}
 	return r
 }
-
-// Rendered reassembles a stack from a release and its specs. It returns false if a part has been
-// garbage-collected.
-func Rendered(v *state.View, release string) (manifest.Stack, bool) { return v.Rendered(release) }
 
 // Earlier gathers every spec that the stack could roll back to into one stack, for policy to
 // evaluate. It returns false if there are none.

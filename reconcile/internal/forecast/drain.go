@@ -1,4 +1,4 @@
-package reconcile
+package forecast
 
 import (
 	"fmt"
@@ -16,9 +16,9 @@ import (
 // ReasonPortMoves warns that a node will stop serving a published port.
 const ReasonPortMoves = "port.moves"
 
-// drainImpact describes, in full sentences, the services that draining a node stops and the ports
+// DrainImpact describes, in full sentences, the services that draining a node stops and the ports
 // that the node stops serving. The view may be from before or after the node was marked as drained.
-func drainImpact(v *state.View, node string, now Now, simulate Simulator) []string {
+func DrainImpact(v *state.View, node string, now plan.Now, simulate Simulator) []string {
 	e, known := v.Nodes.Get(node)
 	e.Value.Availability = state.Drained
 	fork := state.Fork(v)
@@ -53,14 +53,14 @@ func drainImpact(v *state.View, node string, now Now, simulate Simulator) []stri
 				v.NodeName(volumes.SwitchTarget(v, t)))
 		case d.HomeOf(t, spec) != nil:
 			what := "has a local volume"
-			if home := d.HomeOf(t, spec); home.Kind == writtenKind {
+			if home := d.HomeOf(t, spec); home.Kind == volumes.WrittenKind {
 				what = "has written to " + home.Name + " on this node"
 			}
 			add("%s %s and %s.", t.Key(), what, fate)
 			if hint := volumes.RelocationHint(v, t.Stack, spec, node, t.Slot); hint != "" {
 				add("To start %s on another node, %s.", t.Key(), hint)
 			}
-		case slices.Contains(d.Places[t.Key()], Placement{Slot: t.Slot}):
+		case slices.Contains(d.Places[t.Key()], plan.Placement{Slot: t.Slot}):
 			add("%s fits on no other node and %s.", t.Key(), fate)
 		}
 		if ports := nodeLocalPorts(v, t.Key(), spec); ports != "" {

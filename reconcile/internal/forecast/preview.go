@@ -1,32 +1,36 @@
-package reconcile
+package forecast
 
 import (
 	"fmt"
 	"slices"
+	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// preview returns what a revision would change, by running Accept and Decide on a fork of the
+// Preview returns what a revision would change, by running Accept and Decide on a fork of the
 // state. A revision that needs approval is shown as if approved, together with what it waits for.
-func preview(v *state.View, in Intake, now Now, simulate Simulator) (Plan, error) {
+func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) (plan.Plan, error) {
 	src, ok := v.Sources.Get(in.Source)
 	if !ok {
-		return Plan{}, fmt.Errorf("plan: source %s not found", in.Source)
+		return plan.Plan{}, fmt.Errorf("plan: source %s not found", in.Source)
 	}
-	in.Bundle = CarryOver(v, in.Bundle, in.Format)
+	in.Bundle = accept.CarryOver(v, in.Bundle, in.Format)
 	fork := state.Fork(v)
-	var out Plan
-	for _, why := range waitsOf(v, in, src.Value) {
-		out.Steps = append(out.Steps, Step{
-			Action:   ActWait,
-			Cause:    CauseRevision,
+	var out plan.Plan
+	for _, why := range accept.WaitsOf(v, in, src.Value) {
+		out.Steps = append(out.Steps, plan.Step{
+			Action:   plan.ActWait,
+			Cause:    plan.CauseRevision,
 			Source:   in.Source,
 			Revision: in.Bundle.Revision,
 			Reason:   why,
@@ -35,16 +39,16 @@ func preview(v *state.View, in Intake, now Now, simulate Simulator) (Plan, error
 	if in.Unsigned != nil { // it cannot be approved and was not rendered
 		return out, nil
 	}
-	first := asApproved(fork.View(), in)
+	first := accept.AsApproved(fork.View(), in)
 	if err := plan.ApplyToFork(fork, now, first.Items...); err != nil {
 		return out, err
 	}
 	after := fork.View()
 	for _, s := range first.Steps {
 		switch s.Action {
-		case ActAccept:
+		case plan.ActAccept:
 			out.Steps = append(out.Steps, serviceSteps(v, after, s)...)
-		case ActRemove:
+		case plan.ActRemove:
 			out.Steps = append(out.Steps, s)
 			out.Steps = append(out.Steps, serviceRemovalSteps(v, s)...)
 			out.Steps = appendVolumeRemovals(out.Steps, after, s)
@@ -63,15 +67,15 @@ func preview(v *state.View, in Intake, now Now, simulate Simulator) (Plan, error
 }
 
 // Back previews a manual rollback of a stack to a stored release.
-func Back(v *state.View, stack string, to state.Applied, now Now) ([]Step, error) {
+func Back(v *state.View, stack string, to state.Applied, now plan.Now) ([]plan.Step, error) {
 	fork := state.Fork(v)
 	e, _ := v.Stacks.Get(stack)
 	deployment.Follow(&e.Value, to, now.Log)
 	if err := plan.ApplyToFork(fork, now, state.Item{state.Set(stack, e.Value)}); err != nil {
 		return nil, err
 	}
-	return serviceSteps(v, fork.View(), Step{
-		Cause:    CausePerson,
+	return serviceSteps(v, fork.View(), plan.Step{
+		Cause:    plan.CausePerson,
 		Source:   e.Value.Source,
 		Stack:    stack,
 		Revision: to.Revision,
@@ -80,15 +84,15 @@ func Back(v *state.View, stack string, to state.Applied, now Now) ([]Step, error
 
 // standingRefusals returns steps for the stacks that were already Blocked or Failed. Accept reports
 // only changes.
-func standingRefusals(v *state.View, in Intake, told Plan) []Step {
-	var out []Step
+func standingRefusals(v *state.View, in accept.Intake, told plan.Plan) []plan.Step {
+	var out []plan.Step
 	news := told.Stacks()
 	for name, e := range v.Stacks.All() {
 		if w := e.Value.Wanted; e.Value.Source == in.Source && change.AwaitsSuccessor(w) && !e.Value.Removing &&
 			!slices.Contains(news, name) {
-			out = append(out, Step{
-				Action:   ActWait,
-				Cause:    CausePrune,
+			out = append(out, plan.Step{
+				Action:   plan.ActWait,
+				Cause:    plan.CausePrune,
 				Source:   in.Source,
 				Stack:    name,
 				Revision: w.Revision,
@@ -102,9 +106,9 @@ func standingRefusals(v *state.View, in Intake, told Plan) []Step {
 		if _, is := slices.BinarySearch(news, f.Name); is || !ok || e.Value.Source != in.Source || len(w.Reasons) == 0 {
 			continue
 		}
-		s := Step{
-			Action:   ActBlock,
-			Cause:    CauseRevision,
+		s := plan.Step{
+			Action:   plan.ActBlock,
+			Cause:    plan.CauseRevision,
 			Source:   in.Source,
 			Stack:    f.Name,
 			Revision: in.Bundle.Revision,
@@ -112,7 +116,7 @@ func standingRefusals(v *state.View, in Intake, told Plan) []Step {
 		}
 		switch w.Decision {
 		case state.DecisionFailed:
-			s.Action = ActFail
+			s.Action = plan.ActFail
 		case state.DecisionBlocked:
 		default:
 			continue
@@ -123,33 +127,33 @@ func standingRefusals(v *state.View, in Intake, told Plan) []Step {
 }
 
 // serviceSteps describes the change to each service of an accepted stack.
-func serviceSteps(before, after *state.View, s Step) []Step {
+func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 	st, _ := after.Stacks.Get(s.Stack)
 	if st.Value.Applied == nil {
 		return nil
 	}
 	rel, _ := after.Releases.Get(st.Value.Applied.Release)
 	old, had := before.Stacks.Get(s.Stack)
-	var out []Step
+	var out []plan.Step
 	if !had || old.Value.Applied == nil {
-		out = append(out, Step{
-			Action:   ActCreate,
-			Cause:    CauseRevision,
+		out = append(out, plan.Step{
+			Action:   plan.ActCreate,
+			Cause:    plan.CauseRevision,
 			Source:   s.Source,
 			Stack:    s.Stack,
 			Revision: s.Revision,
-			Reason:   state.Reason{ID: ReasonRevision, Message: "new stack"},
+			Reason:   state.Reason{ID: plan.ReasonRevision, Message: "new stack"},
 		})
 	}
 	follows := restartedDependents(before, after, s.Stack, rel.Value)
 	for _, name := range rel.Value.Names() {
 		spec, _ := after.Specs.Get(rel.Value.Services[name])
-		step := Step{Cause: s.Cause, Source: s.Source, Stack: s.Stack, Service: name, Revision: s.Revision}
+		step := plan.Step{Cause: s.Cause, Source: s.Source, Stack: s.Stack, Service: name, Revision: s.Revision}
 		svc, known := before.Services.Get(state.ServiceKey(s.Stack, name))
 		was, ok := before.Specs.Get(svc.Value.Target)
 		if !known || !ok {
-			step.Action = ActCreate
-			step.Reason = plan.Reasonf(ReasonRevision, "%s of %s",
+			step.Action = plan.ActCreate
+			step.Reason = plan.Reasonf(plan.ReasonRevision, "%s of %s",
 				describeReplicas(&spec.Value.Service, spec.Value.Service.Replicas), spec.Value.Service.Main().Image)
 			step.Reason.Message += describeRoutes(&spec.Value.Service)
 			out = append(out, step)
@@ -160,7 +164,7 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 		svc.Value.Scale = deployment.InitialScale(svc.Value, &was.Value.Service, &spec.Value.Service)
 		switch dep, freed := follows[name], countReleasedByPartition(before, svc.Value, &spec.Value.Service, s.Stack); {
 		case dep != "" && effect != manifest.Replace:
-			step.Action, step.Reason = ActReplace, plan.Reasonf(rollout.ReasonRestart,
+			step.Action, step.Reason = plan.ActReplace, plan.Reasonf(rollout.ReasonRestart,
 				"restarts after its dependency %s is replaced (depends_on with restart: true)", dep)
 		case effect == manifest.Same:
 			relocated := ""
@@ -171,22 +175,22 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 			if relocated == "" {
 				continue
 			}
-			step.Action, step.Reason = ActReplace, state.Reason{
-				ID:      ReasonRevision,
+			step.Action, step.Reason = plan.ActReplace, state.Reason{
+				ID:      plan.ReasonRevision,
 				Message: relocated + " has a new location; existing data is not copied",
 			}
 		case effect == manifest.InPlace && freed > 0:
-			step.Action, step.Reason = ActReplace, state.Reason{
-				ID:      ReasonRevision,
+			step.Action, step.Reason = plan.ActReplace, state.Reason{
+				ID:      plan.ReasonRevision,
 				Message: state.Count(freed, "task") + " that the partition kept at an older version",
 			}
 		case effect == manifest.InPlace:
-			step.Action, step.Reason = ActUpdate, inPlaceReason
+			step.Action, step.Reason = plan.ActUpdate, plan.InPlaceReason
 		default:
 			next := &spec.Value.Service
 			update := describeSafeUpdate(before, &rel.Value.Stack, next, svc.Value.Replicas(next))
-			step.Action, step.Reason = ActReplace, state.Reason{
-				ID:      ReasonRevision,
+			step.Action, step.Reason = plan.ActReplace, state.Reason{
+				ID:      plan.ReasonRevision,
 				Message: update + describeDigests(before, s.Stack, next),
 			}
 		}
@@ -195,20 +199,20 @@ func serviceSteps(before, after *state.View, s Step) []Step {
 	for key := range before.Services.Below(s.Stack + "/") {
 		name := key[len(s.Stack)+1:]
 		if change.DepartureOf(&st.Value, &rel.Value, name).AwaitsPruning() {
-			step := Step{
-				Action:   ActRemove,
-				Cause:    CausePrune,
+			step := plan.Step{
+				Action:   plan.ActRemove,
+				Cause:    plan.CausePrune,
 				Source:   s.Source,
 				Stack:    s.Stack,
 				Service:  name,
 				Revision: s.Revision,
-				Reason:   state.Reason{ID: ReasonPruned, Message: "no longer in Git"},
+				Reason:   state.Reason{ID: plan.ReasonPruned, Message: "no longer in Git"},
 			}
 			out = appendVolumeRemovals(append(out, step), after, step)
 		}
 	}
 	for i := range out {
-		if h := rel.Value.Stack.Hooks; h != nil && h.OnFailure != "" && out[i].Service == h.OnFailure && out[i].Action != ActRemove {
+		if h := rel.Value.Stack.Hooks; h != nil && h.OnFailure != "" && out[i].Service == h.OnFailure && out[i].Action != plan.ActRemove {
 			out[i].Reason.Message += "; it runs only if the revision fails"
 		}
 	}
@@ -264,7 +268,7 @@ func restartedDependents(before, after *state.View, stack string, rel state.Rele
 }
 
 // stackSettingSteps describes changes to networks, volumes and stack settings.
-func stackSettingSteps(before *state.View, s Step, old state.Stack, rel state.Release) []Step {
+func stackSettingSteps(before *state.View, s plan.Step, old state.Stack, rel state.Release) []plan.Step {
 	was, ok := before.Releases.Get(old.Applied.Release)
 	if !ok {
 		return nil
@@ -273,23 +277,23 @@ func stackSettingSteps(before *state.View, s Step, old state.Stack, rel state.Re
 	if len(fields) == 0 {
 		return nil
 	}
-	return []Step{{
-		Action:   ActUpdate,
-		Cause:    CauseRevision,
+	return []plan.Step{{
+		Action:   plan.ActUpdate,
+		Cause:    plan.CauseRevision,
 		Source:   s.Source,
 		Stack:    s.Stack,
 		Revision: s.Revision,
 		Fields:   fields,
-		Reason:   state.Reason{ID: ReasonRevision, Message: "no task restarts"},
+		Reason:   state.Reason{ID: plan.ReasonRevision, Message: "no task restarts"},
 	}}
 }
 
-func serviceRemovalSteps(v *state.View, s Step) []Step {
-	var out []Step
+func serviceRemovalSteps(v *state.View, s plan.Step) []plan.Step {
+	var out []plan.Step
 	for key := range v.Services.Below(s.Stack + "/") {
-		out = append(out, Step{
-			Action:   ActRemove,
-			Cause:    CausePrune,
+		out = append(out, plan.Step{
+			Action:   plan.ActRemove,
+			Cause:    plan.CausePrune,
 			Source:   s.Source,
 			Stack:    s.Stack,
 			Service:  key[len(s.Stack)+1:],
@@ -337,5 +341,107 @@ func describeReplicas(s *manifest.Service, replicas int) string {
 	return state.Count(replicas, "task")
 }
 
-// inPlaceReason is the reason for an update that restarts nothing.
-var inPlaceReason = state.Reason{ID: ReasonRevision, Message: "in place: no task restarts"}
+// describeSafeUpdate describes the replacement of a service's tasks, including any change of
+// strategy that exclusive data forces.
+func describeSafeUpdate(v *state.View, stack *manifest.Stack, spec *manifest.Service, replicas int) string {
+	tasks := deployment.TasksOf(v, state.ServiceKey(stack.Name, spec.Name))
+	e := data.ExclusionOf(v.FindSpec, stack, spec, []rollout.Slot{{Tasks: tasks}})
+	requested := describeStrategy(spec, replicas)
+	if e.Mount.Target == "" {
+		return requested
+	}
+	safe := *spec
+	safe.Update.StartFirst, safe.BlueGreen = false, nil
+	budget := ""
+	if e.Scope == rollout.ExcludeService && spec.Disruption != (manifest.Disruption{}) {
+		budget = ", exceeding the disruption budget"
+	}
+	if e.Scope == rollout.ExcludeService && (replicas > 1 || spec.IsGlobal()) {
+		safe.Update.Parallelism, safe.Canary = 0, nil
+	}
+	if forced := describeStrategy(&safe, replicas) + budget; forced != requested {
+		return fmt.Sprintf("%s, because %s; set x-gitops.shareData if old and new tasks can share it",
+			forced, e.Cause())
+	}
+	return requested
+}
+
+// describeDigests tells a plan's reader which unchanged tags may lead to another image.
+func describeDigests(v *state.View, stack string, spec *manifest.Service) string {
+	var out strings.Builder
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		if digest := images.CurrentDigest(v, stack, spec.Name, c); digest != "" && images.FollowsTag(c) {
+			fmt.Fprintf(&out, "; image %s may change from %s (pull_policy: always)", c.Image, shortDigest(digest))
+		}
+	}
+	return out.String()
+}
+
+func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
+
+// changesAccessRules reports whether a release has other access rules than the applied one. A plan always shows them,
+// because they affect other stacks.
+func changesAccessRules(v *state.View, stack *state.Stack, next *manifest.Stack) bool {
+	if stack.Applied == nil {
+		return false
+	}
+	applied, _ := v.Releases.Get(stack.Applied.Release)
+	return manifest.Hash(applied.Value.Stack.AccessRules) != manifest.Hash(next.AccessRules)
+}
+
+// describeRoutes lists the routes of a new service in a plan.
+func describeRoutes(s *manifest.Service) string {
+	const maxListed = 10
+	if len(s.Routes) == 0 {
+		return ""
+	}
+	var urls []string
+	for i := range min(len(s.Routes), maxListed) {
+		urls = append(urls, s.Routes[i].URL(s.Name))
+	}
+	if more := len(s.Routes) - maxListed; more > 0 {
+		urls = append(urls, state.Count(more, "more route"))
+	}
+	return ", at " + strings.Join(urls, ", ")
+}
+
+// appendVolumeRemovals appends a step for each volume that the pruning step would delete.
+func appendVolumeRemovals(out []plan.Step, v *state.View, step plan.Step) []plan.Step {
+	st, _ := v.Stacks.Get(step.Stack)
+	if st.Value.Applied == nil {
+		return out
+	}
+	rel, _ := v.Releases.Get(st.Value.Applied.Release)
+	src, _ := v.Sources.Get(st.Value.Source)
+	goes := st.Value.WithVolumes
+	if !st.Value.Removing {
+		goes = volumes.ArePruned(rel.Value, src.Value.PruneVolumes)
+	}
+	for _, key := range volumes.LeftBy(v, step.Stack, step.Service) {
+		e, _ := v.Volumes.Get(key)
+		// listed for another service
+		told := slices.ContainsFunc(out, func(s plan.Step) bool {
+			return s.Volume == e.Value.Name && s.Node == e.Value.Node
+		})
+		if !goes || told || volumes.IsClaimed(v, e.Value) || !volumes.IsPrunable(v, rel.Value, e.Value) || isUsedAfterRollout(v, rel.Value, e.Value) {
+			continue
+		}
+		one := step
+		one.Volume, one.Node = e.Value.Name, e.Value.Node
+		one.Reason.Message = "with its data: " + step.Reason.Message
+		out = append(out, one)
+	}
+	return out
+}
+
+// isUsedAfterRollout reports whether a service still uses a volume once its stack has deployed a release. Pruning
+// waits for that, so the versions that the release replaces do not protect the volume.
+func isUsedAfterRollout(v *state.View, rel state.Release, vol state.Volume) bool {
+	return slices.ContainsFunc(data.ServicesUsing(v, vol), func(user string) bool {
+		name, isOwn := strings.CutPrefix(user, vol.Stack+"/")
+		next := v.Specs.Ref(rel.Services[name])
+		return !isOwn || next == nil || next.Value.Service.Partition > 0 ||
+			data.UsesVolume(vol.Stack, &next.Value.Service, vol)
+	})
+}

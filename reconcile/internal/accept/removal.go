@@ -1,4 +1,4 @@
-package reconcile
+package accept
 
 import (
 	"reflect"
@@ -8,16 +8,14 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-const submoduleRule = manifest.RuleTree + "submodule"
-
 // This file decides what a revision does to the stacks that it no longer contains.
 
-// ReasonPruneWaiting is given while the removal of a stack waits for its possible new name to deploy.
-const ReasonPruneWaiting = change.ReasonPruneWaiting
+const submoduleRule = manifest.RuleTree + "submodule"
 
 // submoduleStacks holds the directory of each stack that gitops.yaml listed inside a submodule. It
 // distinguishes a removed entry from a stack whose directory became a submodule.
@@ -103,7 +101,7 @@ func (a *acceptance) prune() {
 		e := a.v.Stacks.Ref(name)
 		next := e.Value
 		next.Successors = nil
-		var step Step
+		var step plan.Step
 		if _, prunable := slices.BinarySearch(a.gone, name); prunable {
 			step = a.markRemoved(&next)
 		} else {
@@ -113,13 +111,13 @@ func (a *acceptance) prune() {
 			next.Unlisted = true
 		}
 		if !next.Removing && isSameRemoval(e.Value.Wanted, next.Wanted) {
-			next.Wanted, step = e.Value.Wanted, Step{}
+			next.Wanted, step = e.Value.Wanted, plan.Step{}
 		}
 		if !reflect.DeepEqual(&next, &e.Value) {
 			items = append(items, state.Item{state.Put(name, e.Version, next)})
 		}
 		if step.Action != "" {
-			a.addStep(step.Action, CausePrune, name, step.Reason)
+			a.addStep(step.Action, plan.CausePrune, name, step.Reason)
 		}
 	}
 	a.plan.Items = append(items, a.plan.Items...)
@@ -131,7 +129,7 @@ func isSameRemoval(old, next state.Wanted) bool {
 }
 
 // markRetained keeps an unlisted stack, because pruning is off or it may have been renamed.
-func (a *acceptance) markRetained(s *state.Stack, successors []string) Step {
+func (a *acceptance) markRetained(s *state.Stack, successors []string) plan.Step {
 	if a.isPruneOff(*s) {
 		if pending := s.Wanted.Removal() || change.AwaitsSuccessor(s.Wanted); pending && s.Applied != nil {
 			s.Wanted = state.Wanted{
@@ -140,9 +138,9 @@ func (a *acceptance) markRetained(s *state.Stack, successors []string) Step {
 				Decision: state.DecisionAccepted,
 			}
 		}
-		return Step{}
+		return plan.Step{}
 	}
-	why := plan.Reasonf(ReasonPruneWaiting, "%s is no longer in Git but keeps running: it may have been renamed to %s, "+
+	why := plan.Reasonf(change.ReasonPruneWaiting, "%s is no longer in Git but keeps running: it may have been renamed to %s, "+
 		"which cannot be deployed", s.Name, state.ListSome(successors)).Advise("fix or remove that stack")
 	s.Wanted = state.Wanted{
 		Revision: a.in.Bundle.Revision,
@@ -152,11 +150,11 @@ func (a *acceptance) markRetained(s *state.Stack, successors []string) Step {
 	if a.v.Format >= state.DataSafetyFormat {
 		s.Successors = successors
 	}
-	return Step{Action: ActWait, Reason: why}
+	return plan.Step{Action: plan.ActWait, Reason: why}
 }
 
 // markRemoved starts the removal of a stack, unless policy, a suspension or a gate delays it.
-func (a *acceptance) markRemoved(s *state.Stack) Step {
+func (a *acceptance) markRemoved(s *state.Stack) plan.Step {
 	rev := a.in.Bundle.Revision
 	if deployment.WentBack(*s) {
 		s.Pinned = nil
@@ -164,22 +162,71 @@ func (a *acceptance) markRemoved(s *state.Stack) Step {
 	if review := a.in.Reviews[s.Name]; review.Deny {
 		s.Wanted = state.Wanted{Revision: rev}
 		review.applyTo(&s.Wanted)
-		return Step{Action: ActBlock, Reason: s.Wanted.Reasons[0]}
+		return plan.Step{Action: plan.ActBlock, Reason: s.Wanted.Reasons[0]}
 	}
-	why := plan.Reasonf(ReasonPruned, "removed from Git in %s", rev)
+	why := plan.Reasonf(plan.ReasonPruned, "removed from Git in %s", rev)
 	if rev.Commit == "" { // a plan of uncommitted files
 		why.Message = "no longer in the directory"
 	}
 	pending := state.Wanted{Revision: rev, Decision: state.DecisionAccepted, Reasons: []state.Reason{why}}
-	switch held := freezeReason(*s, nil); {
+	switch held := deployment.FreezeReason(*s, nil); {
 	case s.Applied == nil:
 	case held != nil:
 		s.Wanted = pending
-		return Step{Action: ActWait, Reason: *held}
+		return plan.Step{Action: plan.ActWait, Reason: *held}
 	case a.isGated(*s) && !a.isApproved():
 		s.Wanted = pending
-		return Step{} // Decide reports what the gate waits for
+		return plan.Step{} // Decide reports what the gate waits for
 	}
 	s.Removing, s.WithVolumes = true, a.prunesVolumes(*s)
-	return Step{Action: ActRemove, Reason: why}
+	return plan.Step{Action: plan.ActRemove, Reason: why}
+}
+
+// prunesVolumes reports whether a removed stack's volumes are deleted with it.
+func (a *acceptance) prunesVolumes(s state.Stack) bool {
+	if s.Applied == nil {
+		return false
+	}
+	rel, _ := a.v.Releases.Get(s.Applied.Release)
+	return volumes.ArePruned(rel.Value, a.in.Bundle.Settings.PruneVolumes)
+}
+
+// isGated reports whether changes to a stack wait for approval or a sync window.
+func (a *acceptance) isGated(s state.Stack) bool {
+	rel, _ := a.v.Releases.Get(s.Applied.Release)
+	return rel.Value.Stack.Gated()
+}
+
+func (a *acceptance) isPruneOff(s state.Stack) bool {
+	if off := a.in.Bundle.Settings.PruneOff; off || s.Applied == nil {
+		return off
+	}
+	r, _ := a.v.Releases.Get(s.Applied.Release)
+	return r.Value.Stack.PruneOff
+}
+
+// withUnreadableStacks adds the stacks whose directory exists but cannot be read, such as a
+// submodule or a case collision. They are still in Git, so they fail instead of being pruned.
+func withUnreadableStacks(v *state.View, in Intake) *manifest.Bundle {
+	out := *in.Bundle
+	for _, p := range in.Bundle.Problems {
+		if !strings.HasPrefix(p.Rule, manifest.RuleTree) {
+			continue
+		}
+		for name, e := range v.Stacks.All() {
+			s := e.Value
+			elsewhere := s.Dir != p.File && !strings.HasPrefix(s.Dir, p.File+"/")
+			if s.Source != in.Source || s.Removing || elsewhere {
+				continue
+			}
+			isFound := slices.ContainsFunc(out.Found, func(f manifest.FoundStack) bool { return f.Name == name })
+			if isFound || isEntryRemoved(v, in.Bundle, &s, p) {
+				continue
+			}
+			p.Stack, p.Severity = name, manifest.Error
+			out.Found = append(slices.Clip(out.Found), manifest.FoundStack{Name: name, Dir: s.Dir})
+			out.Problems = append(slices.Clip(out.Problems), p)
+		}
+	}
+	return &out
 }

@@ -1,4 +1,4 @@
-package reconcile
+package accept
 
 import (
 	"fmt"
@@ -36,8 +36,8 @@ var guards = []guard{
 	{(*acceptance).checkChangeBudget, "review `gitopsctl plan`, then run `%s`"},
 }
 
-// waitsOf lists why [Accept] would hold a whole revision of a source. The bundle must be carried over.
-func waitsOf(v *state.View, in Intake, src state.Source) []state.Reason {
+// WaitsOf lists why [Revision] would hold a whole revision of a source. The bundle must be carried over.
+func WaitsOf(v *state.View, in Intake, src state.Source) []state.Reason {
 	return newAcceptance(v, in, src).approvalReasons()
 }
 
@@ -80,11 +80,11 @@ func (a *acceptance) checkUnknownHistory() (state.Reason, bool) {
 }
 
 func (a *acceptance) isApproved() bool {
-	return a.in.approved || isApproved(&a.src, a.in.Bundle.Revision)
+	return a.in.approved || IsApproved(&a.src, a.in.Bundle.Revision)
 }
 
-// isApproved reports whether a user has approved this commit of a source.
-func isApproved(src *state.Source, rev manifest.Revision) bool {
+// IsApproved reports whether a user has approved this commit of a source.
+func IsApproved(src *state.Source, rev manifest.Revision) bool {
 	return rev.Commit != "" && src.Approved == rev.Commit
 }
 
@@ -220,4 +220,18 @@ func (a *acceptance) checkPruneBudget() (state.Reason, bool) {
 			len(data), of, strings.Join(data, ", "), limit(len(data), of)), true
 	}
 	return state.Reason{}, false
+}
+
+// ReasonGeneratedLost is given when a chart would use existing data with other generated values.
+const ReasonGeneratedLost = manifest.RuleGeneratedLost
+
+// checkGeneratedValues reports whether the revision needs approval because rendering has found such a chart.
+func (a *acceptance) checkGeneratedValues() (state.Reason, bool) {
+	var found []string
+	for _, p := range a.in.Bundle.Problems {
+		if p.Rule == manifest.RuleGeneratedLost && a.revision.Rendered(p.Stack) != nil && a.checkStackOwner(p.Stack).ID == "" {
+			found = append(found, "in stack "+p.Stack+", "+p.Message)
+		}
+	}
+	return plan.Reasonf(manifest.RuleGeneratedLost, "%s", state.ListSome(found)), len(found) > 0
 }

@@ -1,4 +1,4 @@
-package reconcile
+package forecast
 
 import (
 	"cmp"
@@ -11,13 +11,13 @@ import (
 
 // Simulator runs a decision in which every rollout succeeds at once. The services in late are decided last, which models
 // a retry after others have freed resources.
-type Simulator func(v *state.View, now Now, late []string) *DryRun
+type Simulator func(v *state.View, now plan.Now, late []string) *DryRun
 
 // DryRun is the result of a [Simulator].
 type DryRun struct {
-	Steps  []Step
-	Places map[string][]Placement // of the new tasks, by service
-	Gone   map[string]bool        // IDs of the tasks that stop
+	Steps  []plan.Step
+	Places map[string][]plan.Placement // of the new tasks, by service
+	Gone   map[string]bool             // IDs of the tasks that stop
 	// HomeOf returns a volume that ties a task to its node, or nil.
 	HomeOf func(t state.Task, spec *manifest.Service) *state.Volume
 }
@@ -25,7 +25,7 @@ type DryRun struct {
 // unplaced returns the services that fit nowhere.
 func (d *DryRun) unplaced() (keys []string) {
 	for _, s := range d.Steps {
-		if key := state.ServiceKey(s.Stack, s.Service); s.Action == ActRefuse && !slices.Contains(keys, key) {
+		if key := state.ServiceKey(s.Stack, s.Service); s.Action == plan.ActRefuse && !slices.Contains(keys, key) {
 			keys = append(keys, key)
 		}
 	}
@@ -33,15 +33,15 @@ func (d *DryRun) unplaced() (keys []string) {
 }
 
 // placements returns the nodes of a service's new tasks, ordered by slot.
-func (d *DryRun) placements(key string) []Placement {
+func (d *DryRun) placements(key string) []plan.Placement {
 	out := d.Places[key]
-	slices.SortFunc(out, func(a, b Placement) int { return cmp.Compare(a.Slot, b.Slot) })
+	slices.SortFunc(out, func(a, b plan.Placement) int { return cmp.Compare(a.Slot, b.Slot) })
 	return out
 }
 
 // addPlacements adds the chosen nodes to the steps, and appends steps for unplaced and preempted
 // tasks.
-func addPlacements(steps []Step, before, after *state.View, now Now, simulate Simulator) []Step {
+func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, simulate Simulator) []plan.Step {
 	d := simulate(after, now, nil)
 	nowhere := d.unplaced()
 	for late := nowhere; len(nowhere) > 0; {
@@ -61,20 +61,20 @@ func addPlacements(steps []Step, before, after *state.View, now Now, simulate Si
 			continue
 		}
 		changed[key] = true
-		if after.Nodes.Len() > 1 && s.Action != ActRemove {
+		if after.Nodes.Len() > 1 && s.Action != plan.ActRemove {
 			s.Places, s.Warnings = d.placements(key), d.portWarnings(after, key)
 		}
-		if moved := countMoves(s); moved > 0 && s.Action == ActUpdate {
-			s.Action, s.Reason = ActReplace, plan.Reasonf(ReasonDisplaced,
+		if moved := countMoves(s); moved > 0 && s.Action == plan.ActUpdate {
+			s.Action, s.Reason = plan.ActReplace, plan.Reasonf(plan.ReasonDisplaced,
 				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
 		}
 	}
 	for _, s := range d.Steps {
 		key := state.ServiceKey(s.Stack, s.Service)
 		was, _ := before.Services.Get(key)
-		newRefusal := s.Action == ActRefuse && (changed[key] || !was.Value.Reason.SameAs(s.Reason))
+		newRefusal := s.Action == plan.ActRefuse && (changed[key] || !was.Value.Reason.SameAs(s.Reason))
 		switch {
-		case newRefusal, s.Action == ActStop && s.Reason.ID == ReasonPreempted:
+		case newRefusal, s.Action == plan.ActStop && s.Reason.ID == plan.ReasonPreempted:
 			steps = append(steps, s)
 		}
 	}
@@ -82,7 +82,7 @@ func addPlacements(steps []Step, before, after *state.View, now Now, simulate Si
 }
 
 // countMoves counts the tasks that the step of a dry run takes to another node.
-func countMoves(s *Step) (n int) {
+func countMoves(s *plan.Step) (n int) {
 	for _, p := range s.Places {
 		if p.From != "" {
 			n++
@@ -91,9 +91,9 @@ func countMoves(s *Step) (n int) {
 	return n
 }
 
-// checkRestart returns why running tasks could not start again if a hold stopped them and the
+// CheckRestart returns why running tasks could not start again if a hold stopped them and the
 // changes were applied meanwhile. It returns "" if they could.
-func checkRestart(v *state.View, tasks []state.Task, changes state.Item, now Now, simulate Simulator) string {
+func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now plan.Now, simulate Simulator) string {
 	item := slices.Clone(changes)
 	for _, t := range tasks {
 		svc, _ := v.Services.Get(t.Key())
@@ -113,9 +113,9 @@ func checkRestart(v *state.View, tasks []state.Task, changes state.Item, now Now
 	for _, step := range d.Steps {
 		key := state.ServiceKey(step.Stack, step.Service)
 		isUnplaced := func(t state.Task) bool {
-			return t.Key() == key && slices.Contains(d.Places[key], Placement{Slot: t.Slot})
+			return t.Key() == key && slices.Contains(d.Places[key], plan.Placement{Slot: t.Slot})
 		}
-		if step.Action == ActRefuse && slices.ContainsFunc(tasks, isUnplaced) {
+		if step.Action == plan.ActRefuse && slices.ContainsFunc(tasks, isUnplaced) {
 			return key + ": " + step.Reason.Message
 		}
 	}

@@ -1,4 +1,4 @@
-package reconcile
+package forecast
 
 import (
 	"slices"
@@ -14,7 +14,7 @@ import (
 
 // jointDowntime returns the warning of a step that takes over from a removed service, or that only works once another
 // service is updated too. Its cause names that other service.
-func jointDowntime(r *change.Revision, step Step, stack *manifest.Stack, steps []Step) []state.Reason {
+func jointDowntime(r *change.Revision, step plan.Step, stack *manifest.Stack, steps []plan.Step) []state.Reason {
 	next := stack.Service(step.Service)
 	if next == nil || next.Job() || !step.Changes() || step.Volume != "" {
 		return nil
@@ -24,10 +24,10 @@ func jointDowntime(r *change.Revision, step Step, stack *manifest.Stack, steps [
 		var why state.Reason
 		switch other := &steps[i]; {
 		case other.Service == "" || other.Volume != "":
-		case other.Action == ActRemove:
+		case other.Action == plan.ActRemove:
 			why = takeoverDowntime(r, stack, next, other)
 		case other.Stack == step.Stack && other.Service == step.Service:
-		case step.Action == ActReplace && neighbors[other.Stack] != nil:
+		case step.Action == plan.ActReplace && neighbors[other.Stack] != nil:
 			why = couplingDowntime(r.View, &step, other, next, neighbors[other.Stack].Service(other.Service))
 		}
 		if why.ID != "" {
@@ -63,7 +63,7 @@ func servingTask(v *state.View, stack, service string) (*state.Task, *state.Repo
 }
 
 // takeoverDowntime returns a warning if a removed service stops before next is ready to replace it.
-func takeoverDowntime(r *change.Revision, stack *manifest.Stack, next *manifest.Service, removal *Step) state.Reason {
+func takeoverDowntime(r *change.Revision, stack *manifest.Stack, next *manifest.Service, removal *plan.Step) state.Reason {
 	task, report := servingTask(r.View, removal.Stack, removal.Service)
 	if task == nil || r.View.ServiceSpec(task.Spec).Job() {
 		return state.Reason{}
@@ -95,7 +95,7 @@ func isAwaitedByCallers(stack *manifest.Stack, backend *manifest.Service) bool {
 }
 
 // couplingDowntime returns a warning if the new tasks of a step and the old tasks of another cannot reach each other.
-func couplingDowntime(v *state.View, step, other *Step, next, nextPeer *manifest.Service) state.Reason {
+func couplingDowntime(v *state.View, step, other *plan.Step, next, nextPeer *manifest.Service) state.Reason {
 	task, report := servingTask(v, step.Stack, step.Service)
 	peerTask, _ := servingTask(v, other.Stack, other.Service)
 	if task == nil || peerTask == nil || nextPeer == nil || nextPeer.Job() || !other.Changes() {

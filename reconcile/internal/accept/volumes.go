@@ -1,0 +1,148 @@
+package accept
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// ReasonPluginOptions is given when a revision changes the options of a volume that a plugin has created.
+const ReasonPluginOptions = "volume.plugin-options"
+
+// lostVolumes lists the volumes that the revision would delete, and counts the source's prunable
+// volumes.
+func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
+	for key, vol := range a.v.Volumes.All() {
+		st, ok := a.v.Stacks.Get(vol.Value.Stack)
+		if !ok || st.Value.Source != a.in.Source || st.Value.Removing || st.Value.Applied == nil {
+			continue
+		}
+		rel, _ := a.v.Releases.Get(st.Value.Applied.Release)
+		if !volumes.IsPrunable(a.v, rel.Value, vol.Value) {
+			continue
+		}
+		of++
+		next := rel.Value
+		kept := a.revision.Rendered(vol.Value.Stack)
+		switch {
+		case slices.ContainsFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return volumes.HasClaim(a.v, &s, vol.Value) }):
+			continue
+		case slices.Contains(gone, vol.Value.Stack):
+		case kept == nil || kept.PruneOff || !a.dropsVolume(vol.Value, kept, rel.Value):
+			continue
+		default:
+			next.Stack = *kept
+		}
+		if volumes.ArePruned(next, a.in.Bundle.Settings.PruneVolumes) && !a.isKeptByAnotherStack(vol.Value, gone) {
+			lost = append(lost, key)
+		}
+	}
+	return lost, of
+}
+
+// isKeptByAnotherStack reports whether a stack other than a volume's own uses it after the revision.
+func (a *acceptance) isKeptByAnotherStack(vol state.Volume, gone []string) bool {
+	for i := range a.in.Bundle.Stacks {
+		stack := &a.in.Bundle.Stacks[i]
+		usesVolume := func(svc manifest.Service) bool { return data.UsesVolume(stack.Name, &svc, vol) }
+		if stack.Name != vol.Stack && slices.ContainsFunc(stack.Services, usesVolume) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(data.ServicesUsing(a.v, vol), func(user string) bool {
+		stack, _, _ := strings.Cut(user, "/")
+		next := a.revision.Rendered(stack)
+		keepsItsServices := next == nil && !slices.Contains(gone, stack) || next != nil && next.PruneOff
+		return stack != vol.Stack && keepsItsServices
+	})
+}
+
+// dropsVolume reports whether only services that the revision removes use the volume.
+func (a *acceptance) dropsVolume(vol state.Volume, next *manifest.Stack, rel state.Release) bool {
+	usedIt := func(name string) bool { return data.UsesVolume(next.Name, a.v.ServiceSpec(rel.Services[name]), vol) }
+	usesIt := func(svc manifest.Service) bool { return data.UsesVolume(next.Name, &svc, vol) }
+	return slices.ContainsFunc(change.Dropped(&rel, next), usedIt) && !slices.ContainsFunc(next.Services, usesIt)
+}
+
+// volumeOwner is the stack that a named volume belongs to. own is false if every stack declares it
+// as external.
+type volumeOwner struct {
+	stack, source string
+	own           bool
+}
+
+// checkVolumeOwners returns a reason if a stack names a volume of another source. Stacks of one
+// source may share volumes, and all sources may share external ones.
+func (a *acceptance) checkVolumeOwners(spec *manifest.Stack) *state.Reason {
+	if a.owners == nil && len(spec.Volumes) > 0 {
+		a.owners = volumeOwners(a.v)
+	}
+	for _, vol := range spec.Volumes {
+		if h, ok := a.owners[vol.Name]; ok && h.source != a.in.Source && (h.own || vol.Own()) {
+			return &state.Reason{
+				ID: ReasonVolume,
+				Message: fmt.Sprintf("volume %s belongs to stack %s of source %s: rename one of the volumes, "+
+					"or keep both stacks in one source", vol.Name, h.stack, h.source),
+			}
+		}
+	}
+	return nil
+}
+
+// volumeOwners finds the owner of each named volume: the stack that created its data, else one that
+// declares it, else one that refers to it.
+func volumeOwners(v *state.View) map[string]volumeOwner {
+	out := map[string]volumeOwner{}
+	add := func(volume, stack string, own bool) {
+		st, ok := v.Stacks.Get(stack)
+		if _, known := out[volume]; ok && !known && !st.Value.Removing {
+			out[volume] = volumeOwner{stack, st.Value.Source, own}
+		}
+	}
+	for _, vol := range v.Volumes.All() {
+		if vol.Value.Kind == manifest.MountVolume && vol.Value.Own {
+			add(vol.Value.Name, vol.Value.Stack, true)
+		}
+	}
+	for _, own := range []bool{true, false} {
+		for name, st := range v.Stacks.All() {
+			if st.Value.Applied == nil {
+				continue
+			}
+			rel, _ := v.Releases.Get(st.Value.Applied.Release)
+			for _, vol := range rel.Value.Stack.Volumes {
+				if vol.Own() == own {
+					add(vol.Name, name, own)
+				}
+			}
+		}
+	}
+	return out
+}
+
+// checkPluginOptions returns a reason if a stack changes options that the plugin would never receive.
+func (a *acceptance) checkPluginOptions(spec *manifest.Stack) *state.Reason {
+	for _, vol := range spec.Volumes {
+		e := a.v.Stacks.Ref(spec.Name)
+		if !vol.IsPlugin() || e == nil || e.Value.Applied == nil {
+			continue
+		}
+		applied, _ := a.v.Releases.Get(e.Value.Applied.Release)
+		for _, was := range applied.Value.Stack.Volumes {
+			if was.Name == vol.Name && !maps.Equal(was.Options, vol.Options) {
+				pos := spec.Origin("volumes." + vol.Key)
+				return new(plan.Reasonf(ReasonPluginOptions, "%s:%d: plugin %s cannot change the driver_opts of volume %s; "+
+					"revert them, or set another name: for a new volume", pos.File, pos.Line, vol.Driver, vol.Key))
+			}
+		}
+	}
+	return nil
+}
