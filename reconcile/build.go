@@ -54,18 +54,3 @@ func (s *stackRun) recordBuildPlatforms() {
 		}
 	}
 }
-
-// RetryBuilds returns the changes that queue a stack's failed builds again, or nil if there are none.
-func RetryBuilds(v *state.View, stack string) (changes []state.Change) {
-	for name, e := range Builds.Below(v, stack+"/") {
-		if e.Value.Phase == BuildFailed {
-			e.Value.Phase, e.Value.Error = BuildPending, ""
-			changes = append(changes, Builds.Put(name, e.Version, e.Value))
-		}
-	}
-	if e, _ := v.Stacks.Get(stack); len(changes) > 0 && builds.IsBlocked(&e.Value) {
-		e.Value.Waits = nil // status must not show the old failure until the next decision
-		changes = append(changes, state.Put(stack, e.Version, e.Value))
-	}
-	return changes
-}

@@ -101,30 +101,3 @@ func (d *decision) credentialsForTask(spec *manifest.Service) uint64 {
 	}
 	return d.v.Index
 }
-
-// addRotation adds the progress or the problem of a rotation to the status of a service.
-func (b *statusBuilder) addRotation() {
-	st := &b.st
-	if why := b.svc.Unrotated; why.ID != "" {
-		st.worsen(Degraded)
-		if st.Step != state.StepPaused {
-			st.Reason = why
-		}
-		return
-	}
-	if !b.v.HasCredentials() {
-		return
-	}
-	for i := 0; i < len(st.Tasks) && st.Health == Healthy; i++ {
-		t := &st.Tasks[i]
-		if t.Desired != state.DesiredRun || !t.Report.Running() {
-			continue
-		}
-		spec := b.v.Specs.Ref(t.Spec)
-		if spec != nil && !spec.Value.Service.Job() &&
-			state.CredentialsOf(&t.Task, &t.Report) < b.v.CredentialNeedsOf(&spec.Value.Service).Newest {
-			st.worsen(Progressing)
-			st.Reason = plan.Reasonf(rollout.ReasonRotated, "its tasks are getting new credentials")
-		}
-	}
-}

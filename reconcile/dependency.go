@@ -75,16 +75,3 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 	}
 	return stack.HoldReason(svc, target)
 }
-
-// RestartDelay returns what a requested restart has to wait for, or an empty reason. svc is the service with the
-// request applied.
-func RestartDelay(v *state.View, stack state.Stack, svc state.Service) state.Reason {
-	target := v.FindSpec(svc.Target)
-	switch {
-	case target == nil:
-		return state.Reason{}
-	case svc.Hold != "":
-		return plan.Reasonf(ReasonDependency, "it is stopped, or held by a volume operation")
-	}
-	return dependency.Stack{View: v, Stack: &stack}.HoldReason(&svc, target)
-}

@@ -1,17 +1,13 @@
 package reconcile
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -91,57 +87,4 @@ func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 		}
 	}
 	return stacks
-}
-
-// addHoldStatus shows a deliberate stop as Suspended. The start after it and a refresh that waits for
-// a snapshot are Progressing.
-func addHoldStatus(v *state.View, st *ServiceStatus) {
-	if st.Step != state.StepRollback && images.HasPending(v, st.Stack, st.Name) {
-		st.worsen(Progressing)
-		st.Step = state.StepUpdating
-	}
-	if holds := deployment.HoldsOn(v, st.Stack, st.Name); len(holds) > 0 {
-		st.Health, st.Reason = Suspended, holds[0].Reason
-		return
-	}
-	if st.Health == Healthy {
-		return
-	}
-	e, _ := v.Services.Get(state.ServiceKey(st.Stack, st.Name))
-	svc := e.Value
-	if svc.Hold != "" && rollout.Awaits(svc.Reason) && st.Ready < st.Desired { // its tasks were stopped on a lost node
-		st.worsen(Degraded)
-	}
-	if st.Health != Degraded && st.Health != Missing {
-		return
-	}
-	blocked := svc.Step == state.StepPaused || plan.IsUnschedulable(svc.Reason) || rollout.Awaits(svc.Reason)
-	failing := slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
-		r := t.Report
-		unwell := r.Health == state.HealthUnhealthy || r.Phase == state.PhaseUnknown
-		return t.Desired != state.DesiredStop && cmp.Or(r.Failures > 0, r.Retry, unwell, t.Over())
-	})
-	if svc.Hold != "" && !blocked && !failing && !awaitsStoppedDependency(v, st, svc) {
-		st.Health = Progressing
-	}
-}
-
-// awaitsStoppedDependency reports whether a task cannot start because something that it depends on is still held.
-func awaitsStoppedDependency(v *state.View, st *ServiceStatus, svc state.Service) bool {
-	spec := v.Specs.Ref(svc.Target)
-	isGated := func(t TaskStatus) bool { return t.Desired != state.DesiredStop && converge.Gated(t.Report.Reason) }
-	if spec == nil || !slices.ContainsFunc(st.Tasks, isGated) {
-		return false
-	}
-	isHeld := func(dep manifest.Dependency) bool { return len(deployment.HoldsOn(v, st.Stack, dep.Service)) > 0 }
-	if slices.ContainsFunc(spec.Value.Service.DependsOn, isHeld) {
-		return true
-	}
-	stack, _ := v.Stacks.Get(st.Stack)
-	return slices.ContainsFunc(v.ReleaseOf(&stack.Value, st.Name, svc.Target).Stack.DependsOn, func(other string) bool {
-		for range state.Holds.Below(v, other+"/") {
-			return true
-		}
-		return false
-	})
 }

@@ -28,14 +28,3 @@ func (s *serviceRun) holdForImageData(svc *state.Service, moves []rollout.Move) 
 		Advise("to start without that data, run `gitopsctl approve %s`", s.name))
 	return slices.DeleteFunc(moves, isHandover)
 }
-
-// ApproveImageData returns the changes that end a stack's waits with [ReasonImageMovedData].
-func ApproveImageData(v *state.View, stack *state.Stack) (item state.Item) {
-	for key, e := range v.Services.Below(stack.Name + "/") {
-		if t, problem := migration.FindMovedImageData(v, stack, key, &e.Value); problem != "" {
-			t.Task.MayStartEmpty = true
-			item = append(item, state.Put(t.ID, t.Version, t.Task))
-		}
-	}
-	return item
-}

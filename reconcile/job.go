@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -166,61 +165,6 @@ func (s *stackRun) countActiveTasks(slots []rollout.Slot) int {
 		}
 	}
 	return n
-}
-
-// RunJob returns the change that runs a job now, and a message for the user. The new tasks carry
-// the request ID. A schedule is not affected. The other jobs of its gang run too.
-func RunJob(
-	v *state.View, stack, service, request string, why state.Reason, now time.Time,
-) (state.Item, string, error) {
-	item, message, err := runOneJob(v, stack, service, request, why, now)
-	gangOf := func(svc state.Service) string {
-		spec, _ := v.Specs.Get(svc.Target)
-		return spec.Value.Service.JobLimit.Gang
-	}
-	own, _ := v.Services.Get(state.ServiceKey(stack, service))
-	for key, e := range v.Services.Below(stack + "/") {
-		if name := key[len(stack)+1:]; err == nil && name != service && gangOf(e.Value) != "" && gangOf(e.Value) == gangOf(own.Value) {
-			var more state.Item
-			more, _, err = runOneJob(v, stack, name, request, why, now)
-			item, message = append(item, more...), "gang "+gangOf(e.Value)+" of "+stack+" is starting"
-		}
-	}
-	if err != nil {
-		return nil, "", err
-	}
-	return item, message, nil
-}
-
-func runOneJob(
-	v *state.View, stack, service, request string, why state.Reason, now time.Time,
-) (state.Item, string, error) {
-	key := state.ServiceKey(stack, service)
-	e, _ := v.Services.Get(key)
-	spec, known := v.Specs.Get(e.Value.Target)
-	target, next := &spec.Value.Service, e.Value
-	switch {
-	case !known || next.Removing:
-		return nil, "", fmt.Errorf("%s is not deployed", key)
-	case !target.Job():
-		return nil, "", fmt.Errorf("%s is not a job: run `gitopsctl restart %s` to replace its tasks", key, key)
-	case next.Asked != nil && target.Schedule != nil:
-		return nil, "", fmt.Errorf("a run of %s is already waiting to start", key)
-	}
-	next.Asked = &state.Asked{Request: request, Why: why}
-	if target.Schedule == nil {
-		next.Restart++
-		next.Step, next.Started, next.Failed, next.Reason = state.StepUpdating, now, nil, state.Reason{}
-	}
-	for id, t := range v.TasksOf(state.ServiceKey(stack, service)) {
-		r, _ := v.Reports.Get(id)
-		goesOn := !r.Value.HasEnded() && t.Value.Desired != state.DesiredStop
-		forbidden := target.Schedule == nil || target.Schedule.Concurrency == manifest.ConcurrencyForbid
-		if n, _ := v.Nodes.Get(t.Value.Node); goesOn && n.Value.Gone == nil && forbidden {
-			return nil, "", fmt.Errorf("%s is still running: wait for it to finish before running %s again", id, key)
-		}
-	}
-	return state.Item{state.Put(key, e.Version, next)}, key + " is starting", nil
 }
 
 // decideSchedule returns the task changes of a scheduled service, which has no rollout.

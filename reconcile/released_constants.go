@@ -12,7 +12,10 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/operate"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/scaling"
+	"github.com/gitopsd/gitopsd/reconcile/internal/status"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 )
@@ -172,3 +175,24 @@ const NoteLeftBehind = accept.NoteLeftBehind
 const ReasonPluginOptions = accept.ReasonPluginOptions
 const ReasonDowntime = forecast.ReasonDowntime
 const ReasonPortMoves = forecast.ReasonPortMoves
+
+const Synced = status.Synced
+const OutOfSync = status.OutOfSync
+const Blocked = status.Blocked
+const Failed = status.Failed
+const Healthy = status.Healthy
+const Suspended = status.Suspended
+const Progressing = status.Progressing
+const Missing = status.Missing
+const Degraded = status.Degraded
+const ReasonBalancingDisabled = status.ReasonBalancingDisabled
+const ReasonNoVIP = status.ReasonNoVIP
+const ReasonUnencrypted = status.ReasonUnencrypted
+const ReasonPortShared = status.ReasonPortShared
+const ReasonOverlayUnreachable = status.ReasonOverlayUnreachable
+const ReasonOverlayRestored = status.ReasonOverlayRestored
+const ReasonVolumeChosen = operate.ReasonVolumeChosen
+const ReasonAutoscale = scaling.ReasonAutoscale
+const ReasonUnmeasured = scaling.ReasonUnmeasured
+const ReasonAsleep = scaling.ReasonAsleep
+const ReasonWoken = scaling.ReasonWoken

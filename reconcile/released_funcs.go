@@ -5,6 +5,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/autoscale"
 	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
@@ -12,11 +13,15 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/internal/gc"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/operate"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/scaling"
+	"github.com/gitopsd/gitopsd/reconcile/internal/status"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -304,7 +309,7 @@ func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now
 
 // ChooseVolume returns the changes that make a copy the real one, and a message for the user.
 func ChooseVolume(v *state.View, id string, now Now) (state.Item, string, error) {
-	return chooseVolume(v, id, now, simulate)
+	return operate.ChooseVolume(v, id, now, simulate)
 }
 
 // RoleOf returns the role of a volume's copy.
@@ -329,3 +334,111 @@ func Data(v *state.View, b *manifest.Bundle) []DataNote { return accept.Data(v, 
 func Back(v *state.View, stack string, to state.Applied, now Now) ([]Step, error) {
 	return forecast.Back(v, stack, to, now)
 }
+
+// StatusOf returns the status of a stack, or false if it does not exist.
+func StatusOf(v *state.View, name string) (StackStatus, bool) { return status.OfStack(v, name) }
+
+// Statuses returns the status of every stack, sorted by name.
+func Statuses(v *state.View) []StackStatus { return status.All(v) }
+
+// LastRun returns the newest finished run, or nil.
+func LastRun(runs []TaskStatus) *TaskStatus { return status.LastRun(runs) }
+
+// ExpireLeases corrects the statuses of a node that has had no leader for some time, and so cannot report to the log.
+func ExpireLeases(v *state.View, stacks []StackStatus, self string, leaderless time.Duration) {
+	status.ExpireLeases(v, stacks, self, leaderless)
+}
+
+// NetworkNotices returns the notices for the whole cluster.
+func NetworkNotices(v *state.View) []NetworkNotice { return status.NetworkNotices(v) }
+
+// OverlayFaults returns the faults that nodes report.
+func OverlayFaults(v *state.View) []OverlayFault { return status.OverlayFaults(v) }
+
+// OverlayChanges returns the events for a node that replaces its list of unreachable peers.
+func OverlayChanges(v *state.View, node string, unreachable []string) []state.Reason {
+	return status.OverlayChanges(v, node, unreachable)
+}
+
+// Abort returns the change that rolls a service back at a user's request, and its stack too with rollback: stack.
+func Abort(v *state.View, stack, service string, why state.Reason, now time.Time) state.Item {
+	return operate.Abort(v, stack, service, why, now)
+}
+
+// RollbackTarget returns the entry of a stack's history that a manual rollback selects.
+func RollbackTarget(v *state.View, stack state.Stack, commit string) (target state.Outcome, found bool) {
+	return operate.RollbackTarget(v, stack, commit)
+}
+
+// RollBackStack makes an earlier release the applied one of a stack, and pins it with a message.
+func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message string, now time.Time) state.Item {
+	return operate.RollBackStack(v, stack, to, message, now)
+}
+
+// ResetRollouts returns the changes that make a stopped stack deploy as if for the first time.
+func ResetRollouts(v *state.View, stack string, now time.Time) (item state.Item) {
+	return operate.ResetRollouts(v, stack, now)
+}
+
+// RestartDelay returns what a requested restart has to wait for, or an empty reason.
+func RestartDelay(v *state.View, stack state.Stack, svc state.Service) state.Reason {
+	return operate.RestartDelay(v, stack, svc)
+}
+
+// ApproveImageData returns the changes that end a stack's waits with [ReasonImageMovedData].
+func ApproveImageData(v *state.View, stack *state.Stack) (item state.Item) {
+	return operate.ApproveImageData(v, stack)
+}
+
+// RetryBuilds returns the changes that queue a stack's failed builds again, or nil if there are none.
+func RetryBuilds(v *state.View, stack string) (changes []state.Change) {
+	return operate.RetryBuilds(v, stack)
+}
+
+// RunJob returns the change that runs a job now, and a message for the user.
+func RunJob(
+	v *state.View, stack, service, request string, why state.Reason, now time.Time,
+) (state.Item, string, error) {
+	return operate.RunJob(v, stack, service, request, why, now)
+}
+
+// ConfirmGone returns the change that releases a held node's tasks for rescheduling, and a message for the user.
+func ConfirmGone(v *state.View, id string) (item state.Item, message string, err error) {
+	return operate.ConfirmGone(v, id)
+}
+
+// RemoveNode returns the change that removes a node from the cluster.
+func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item, message string, err error) {
+	return operate.RemoveNode(v, id, force, now)
+}
+
+// SetBalancing returns the changes for a request and a summary for the operator.
+func SetBalancing(v *state.View, b Balancing) (items []state.Item, summary string, err error) {
+	return operate.SetBalancing(v, b)
+}
+
+// Scale plans a service's replica count from one sample per metric, and returns the memory for the next call.
+func Scale(
+	v *state.View, key string, samples []autoscale.Sample, memory autoscale.Memory, now Now,
+) (Plan, autoscale.Memory) {
+	return scaling.Scale(v, key, samples, memory, now)
+}
+
+// CanSleep reports whether a service may be scaled to zero for lack of requests.
+func CanSleep(v *state.View, key string) bool { return scaling.CanSleep(v, key) }
+
+// Sleep plans to scale an idle service to zero.
+func Sleep(v *state.View, key string) Plan { return scaling.Sleep(v, key) }
+
+// Wake plans to restore the tasks of a sleeping service.
+func Wake(v *state.View, key string) Plan { return scaling.Wake(v, key) }
+
+// Collect plans the deletion of unreferenced objects: releases, specs, former secrets, digests, networks, idle subnets,
+// tasks and records of removed nodes, and the oldest events.
+func Collect(v *state.View) Plan { return gc.Collect(v) }
+
+// Blobs returns the sorted digests of all files that stored specs use.
+func Blobs(v *state.View) []string { return gc.Blobs(v) }
+
+// BlobsOf returns the digests of a service's mounted files and seccomp profiles, possibly with duplicates.
+func BlobsOf(s *manifest.Service) []string { return gc.BlobsOf(s) }

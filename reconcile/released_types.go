@@ -9,7 +9,9 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/operate"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/status"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 )
 
@@ -96,3 +98,30 @@ type Simulator = forecast.Simulator
 
 // DryRun is the result of a [Simulator].
 type DryRun = forecast.DryRun
+
+// Sync describes whether a stack matches Git.
+type Sync = status.Sync
+
+// Health describes how well a stack or service is running.
+type Health = status.Health
+
+// StackStatus is the current status of a stack.
+type StackStatus = status.StackStatus
+
+// ServiceStatus is the current status of a service.
+type ServiceStatus = status.ServiceStatus
+
+// ScaleStatus is the autoscaling status of a service.
+type ScaleStatus = status.ScaleStatus
+
+// TaskStatus is the current status of a task.
+type TaskStatus = status.TaskStatus
+
+// NetworkNotice describes services that work, but without a virtual IP or the routing mesh.
+type NetworkNotice = status.NetworkNotice
+
+// OverlayFault is a pair of live nodes whose tasks cannot reach each other.
+type OverlayFault = status.OverlayFault
+
+// Balancing is a request to turn virtual IPs, the routing mesh and Docker's DNS names on or off.
+type Balancing = operate.Balancing

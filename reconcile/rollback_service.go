@@ -3,7 +3,6 @@ package reconcile
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
@@ -16,30 +15,6 @@ import (
 )
 
 // This file returns one service to its stable spec, alone or together with others. The applied release stays.
-
-// Abort returns the change that rolls a service back at a user's request, and its stack too with
-// rollback: stack. It is empty if there is nothing to abort.
-func Abort(v *state.View, stack, service string, why state.Reason, now time.Time) state.Item {
-	key := state.ServiceKey(stack, service)
-	st, _ := v.Stacks.Get(stack)
-	e, _ := v.Services.Get(key)
-	target, known := v.Specs.Get(e.Value.Target)
-	if !known || e.Value.Bad != "" || st.Value.Applied == nil || !deployment.CanRollBack(v, &st.Value, &e.Value) {
-		return nil
-	}
-	if e.Value.Step != state.StepPaused {
-		e.Value.Reason = why
-	}
-	deployment.RecordRollbackCause(v, &e.Value)
-	e.Value.Reason = why
-	rollout.GoBack(&e.Value, &target.Value.Service, deployment.TasksOf(v, key), now)
-	item := state.Item{state.Put(key, e.Version, e.Value)}
-	if rel, _ := v.Releases.Get(st.Value.Applied.Release); rel.Value.Stack.RollbackStack && st.Value.Back == nil {
-		st.Value.Back = deployment.StackRollbackReason(service, why)
-		item = append(item, state.Put(stack, st.Version, st.Value))
-	}
-	return item
-}
 
 // rollbackReason recovers the cause of a rollback after a placement problem has overwritten it.
 // Before format 5, only the stack's outcome has it.

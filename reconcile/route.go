@@ -1,26 +1,9 @@
 package reconcile
 
 import (
-	"fmt"
-
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// describeShare adds the canary's share of a routed service's requests to its status.
-func describeShare(svc *state.Service, target *manifest.Service, tasks []TaskStatus) string {
-	serving := map[bool]int{} // by whether the task is a canary
-	for i := range tasks {
-		if t := &tasks[i]; t.Desired == state.DesiredRun && t.Report.Ready() {
-			serving[t.Spec == svc.Target]++
-		}
-	}
-	if percent, ok := rollout.Share(svc, target, serving[true], serving[false]); ok && len(target.Routes) > 0 {
-		return fmt.Sprintf(", with %d%% of the requests", percent)
-	}
-	return ""
-}
 
 // canarySlots returns 1 while a service with a single task needs a second slot for its canary.
 func (s *serviceRun) canarySlots(svc *state.Service, target *manifest.Service) int {

@@ -1,4 +1,4 @@
-package reconcile
+package scaling
 
 import (
 	"strings"
@@ -31,9 +31,9 @@ func CanSleep(v *state.View, key string) bool {
 }
 
 // Sleep plans to scale an idle service to zero.
-func Sleep(v *state.View, key string) Plan {
+func Sleep(v *state.View, key string) plan.Plan {
 	if !CanSleep(v, key) {
-		return Plan{}
+		return plan.Plan{}
 	}
 	e, _ := v.Services.Get(key)
 	e.Value.Asleep = e.Value.Target
@@ -42,10 +42,10 @@ func Sleep(v *state.View, key string) Plan {
 }
 
 // Wake plans to restore the tasks of a sleeping service. It also clears the mark that an earlier target left.
-func Wake(v *state.View, key string) Plan {
+func Wake(v *state.View, key string) plan.Plan {
 	e, _ := v.Services.Get(key)
 	if e.Value.Asleep == "" {
-		return Plan{}
+		return plan.Plan{}
 	}
 	why := plan.Reasonf(ReasonWoken, "woken by a request")
 	if !e.Value.IsAsleep() {
@@ -55,8 +55,8 @@ func Wake(v *state.View, key string) Plan {
 	return sleepPlan(key, e, why)
 }
 
-func sleepPlan(key string, e state.Entry[state.Service], why state.Reason) Plan {
+func sleepPlan(key string, e state.Entry[state.Service], why state.Reason) plan.Plan {
 	stack, name, _ := strings.Cut(key, "/")
-	step := Step{Action: ActScale, Cause: CauseHeal, Stack: stack, Service: name, Revision: e.Value.Revision, Reason: why}
-	return Plan{Steps: []Step{step}, Items: []state.Item{{state.Put(key, e.Version, e.Value)}}}
+	step := plan.Step{Action: plan.ActScale, Cause: plan.CauseHeal, Stack: stack, Service: name, Revision: e.Value.Revision, Reason: why}
+	return plan.Plan{Steps: []plan.Step{step}, Items: []state.Item{{state.Put(key, e.Version, e.Value)}}}
 }

@@ -1,10 +1,11 @@
-package reconcile
+package operate
 
 import (
 	"fmt"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -36,7 +37,7 @@ const removedRetention = 90 * 24 * time.Hour
 // RemoveNode returns the change that removes a node from the cluster. Without force, it refuses a
 // node that holds data, or that is reachable and has tasks. The tasks are rescheduled. Volume
 // records stay, so their slots wait for `volume forget`.
-func RemoveNode(v *state.View, id string, force bool, now Now) (item state.Item, message string, err error) {
+func RemoveNode(v *state.View, id string, force bool, now plan.Now) (item state.Item, message string, err error) {
 	e, known := v.Nodes.Get(id)
 	if !known {
 		return nil, "", fmt.Errorf("node %s not found", id)

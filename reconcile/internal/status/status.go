@@ -1,4 +1,6 @@
-package reconcile
+// Package status derives the sync status, health and reasons of stacks and services from a view. It stores nothing, and
+// no decision depends on it.
+package status
 
 import (
 	"cmp"
@@ -151,8 +153,8 @@ func (t TaskStatus) OwesStopReport(joined string) bool {
 	return converge.OwesStopReport(t.Report, joined)
 }
 
-// StatusOf returns the status of a stack, or false if it does not exist.
-func StatusOf(v *state.View, name string) (StackStatus, bool) {
+// OfStack returns the status of a stack, or false if it does not exist.
+func OfStack(v *state.View, name string) (StackStatus, bool) {
 	e, ok := v.Stacks.Get(name)
 	if !ok {
 		return StackStatus{}, false
@@ -206,7 +208,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 	st.Undecided = st.Sync == OutOfSync && mayFollow && !deployment.IsUpToDate(s, s.Wanted) || deployment.HasChangedSinceRevert(&s)
 	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
 		st.Reasons = append(slices.Clip(st.Reasons),
-			plan.Reasonf(ReasonPruned, "no longer in Git; kept because pruning is off"))
+			plan.Reasonf(plan.ReasonPruned, "no longer in Git; kept because pruning is off"))
 	}
 	var own []state.Reason
 	if rel.Stack.HasBackups && volumes.IsSnapshotAwaited(v, &s) {
@@ -230,7 +232,7 @@ func StatusOf(v *state.View, name string) (StackStatus, bool) {
 		}
 	}
 	// specific causes come before the progress notice
-	if n := len(st.Reasons) - 1; n >= 0 && st.Reasons[n].ID == ReasonProgress {
+	if n := len(st.Reasons) - 1; n >= 0 && st.Reasons[n].ID == plan.ReasonProgress {
 		st.Reasons, own = st.Reasons[:n:n], append(own, st.Reasons[n])
 	}
 	st.Reasons = append(st.Reasons, own...)
@@ -260,17 +262,17 @@ func unlistedServices(v *state.View, s state.Stack, rel state.Release) []Service
 		if st.Step != state.StepPaused {
 			st.Step = state.StepDone // nothing continues its rollout
 		}
-		st.Reason = plan.OfService(name, plan.Reasonf(ReasonPruned, "not in %s: %s", s.Applied.Revision, why))
+		st.Reason = plan.OfService(name, plan.Reasonf(plan.ReasonPruned, "not in %s: %s", s.Applied.Revision, why))
 		out = append(out, st)
 	}
 	return out
 }
 
-// Statuses returns the status of every stack, sorted by name.
-func Statuses(v *state.View) []StackStatus {
+// All returns the status of every stack, sorted by name.
+func All(v *state.View) []StackStatus {
 	out := make([]StackStatus, 0, v.Stacks.Len())
 	for name := range v.Stacks.All() {
-		st, _ := StatusOf(v, name)
+		st, _ := OfStack(v, name)
 		out = append(out, st)
 	}
 	return out
@@ -306,14 +308,14 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 	switch {
 	case s.Removing:
 		return OutOfSync, []state.Reason{{
-			ID:      ReasonPruned,
+			ID:      plan.ReasonPruned,
 			Message: "being removed: the stack is no longer in its source",
 		}}
 	case s.Wanted.Decision == state.DecisionFailed:
 		return Failed, s.Wanted.Reasons
 	case len(src.Waiting) > 0:
 		return Blocked, src.Waiting
-	case src.Trouble != nil && src.Trouble.ID == ReasonRender:
+	case src.Trouble != nil && src.Trouble.ID == plan.ReasonRender:
 		return Failed, []state.Reason{*src.Trouble}
 	case s.Wanted.Decision == state.DecisionBlocked:
 		return Blocked, s.Wanted.Reasons
@@ -322,7 +324,7 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 		return OutOfSync, []state.Reason{latest.Reason}
 	case s.Pinned != nil:
 		return OutOfSync, append([]state.Reason{*s.Pinned}, goes...)
-	case s.Waits != nil && s.Waits.ID == ReasonApproval, builds.IsBlocked(&s):
+	case s.Waits != nil && s.Waits.ID == plan.ReasonApproval, builds.IsBlocked(&s):
 		return Blocked, append([]state.Reason{*s.Waits}, goes...)
 	case s.Waits != nil:
 		return OutOfSync, append([]state.Reason{*s.Waits}, goes...)
@@ -337,9 +339,9 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 	case s.Outcome.Kind == state.Deployed:
 		return Synced, why
 	case s.Outcome.Kind == "":
-		return OutOfSync, append(why, plan.Reasonf(ReasonProgress, "%s is being rolled out", s.Outcome.Change()))
+		return OutOfSync, append(why, plan.Reasonf(plan.ReasonProgress, "%s is being rolled out", s.Outcome.Change()))
 	case s.Outcome.Kind == state.RolledBack:
-		return OutOfSync, append(why, deployment.DescribeRollback(cmp.Or(s.Outcome.Reason.ID, ReasonRolledBack), s.Name, s.Outcome))
+		return OutOfSync, append(why, deployment.DescribeRollback(cmp.Or(s.Outcome.Reason.ID, plan.ReasonRolledBack), s.Name, s.Outcome))
 	}
 	return OutOfSync, append(why, s.Outcome.Reason)
 }

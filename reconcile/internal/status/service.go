@@ -1,18 +1,21 @@
-package reconcile
+package status
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -101,7 +104,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 		st.worsen(Degraded)
 	}
 	b.addRotation()
-	if st.Down = svc.Down; st.Down.ID != "" && st.Down.ID != ReasonPortUnused {
+	if st.Down = svc.Down; st.Down.ID != "" && st.Down.ID != answers.ReasonPortUnused {
 		st.worsen(Degraded)
 		st.Reason = cmp.Or(st.Reason, st.Down)
 	}
@@ -129,10 +132,10 @@ func (b *statusBuilder) addTasks(key string) {
 		switch {
 		case nodeLost:
 			r.Value = nodes.WithUnknownPhase(r.Value,
-				plan.Reasonf(ReasonNodeGone, "state unknown: it is on %s", nodes.DescribeAbsent(v, t.Value.Node)))
+				plan.Reasonf(plan.ReasonNodeGone, "state unknown: it is on %s", nodes.DescribeAbsent(v, t.Value.Node)))
 		case nodes.IsRuntimeDown(v, t.Value.Node):
 			r.Value = nodes.WithUnknownPhase(r.Value,
-				plan.Reasonf(ReasonRuntime, "state unknown: containerd on %s does not answer", v.NodeName(t.Value.Node)))
+				plan.Reasonf(nodes.ReasonRuntime, "state unknown: containerd on %s does not answer", v.NodeName(t.Value.Node)))
 		case lease.HasLapsed(v, t.Value):
 			r.Value = nodes.WithUnknownPhase(r.Value, plan.Reasonf(converge.ReasonLease,
 				"state unknown: %s has stopped renewing its lease, which ends the task", v.NodeName(t.Value.Node)))
@@ -147,7 +150,7 @@ func (b *statusBuilder) addTasks(key string) {
 		case ts.Earlier:
 		case ts.Desired == state.DesiredStop:
 			if nodeLost && b.svc.Removing {
-				b.problem = plan.Reasonf(ReasonNodeGone, "removal is waiting for %s on %s",
+				b.problem = plan.Reasonf(plan.ReasonNodeGone, "removal is waiting for %s on %s",
 					id, nodes.DescribeAbsent(v, ts.Node))
 			}
 		case isAbsent && b.target.IsGlobal(): // Desired does not count this node either
@@ -189,7 +192,7 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	}
 	switch {
 	case exited && (wasServer(t, b.target) || replacesWorker(svc, b.target)):
-		b.addProblem(t, plan.Reasonf(ReasonStopped, "exited with code 0 and is not restarted").Advise("run `gitopsctl restart %s`, "+
+		b.addProblem(t, plan.Reasonf(plan.ReasonStopped, "exited with code 0 and is not restarted").Advise("run `gitopsctl restart %s`, "+
 			"or set `deploy.mode: replicated-job` if it is meant to exit", t.Key()))
 	case !ready:
 		b.addProblem(t, t.Report.Reason)
@@ -221,7 +224,7 @@ func replacesWorker(svc *state.Service, spec *manifest.Service) bool {
 
 // addProblem records why a task is not ready.
 func (b *statusBuilder) addProblem(t *TaskStatus, why state.Reason) {
-	if why.ID == "" && t.Why.ID == ReasonNodeGone {
+	if why.ID == "" && t.Why.ID == plan.ReasonNodeGone {
 		why = t.Why
 	}
 	if why.ID == "" {
@@ -244,7 +247,7 @@ func (b *statusBuilder) chooseReason(key string, awaited state.Reason) {
 		st.Reason = migration.ExplainPause(b.v, key, svc)
 		st.NeedsDecision = st.Reason != svc.Reason
 	}
-	taskSaysMore := b.problem.ID != "" && (b.problem.ID != ReasonNodeGone || svc.Bad != "")
+	taskSaysMore := b.problem.ID != "" && (b.problem.ID != plan.ReasonNodeGone || svc.Bad != "")
 	if st.Reason.ID == "" || (!paused && taskSaysMore) {
 		st.Reason = cmp.Or(b.problem, b.crashLoop, b.drift)
 	}
@@ -282,7 +285,7 @@ func (b *statusBuilder) notice(spec *state.Spec, awaited state.Reason) (why stat
 		why = partitionNotice(b.st, b.svc, b.target)
 	}
 	if b.st.Asleep {
-		why = plan.Reasonf(ReasonAsleep, "asleep; the next request starts it")
+		why = plan.Reasonf(scaling.ReasonAsleep, "asleep; the next request starts it")
 	}
 	if b.st.Desired == 0 && b.target.IsGlobal() && !b.svc.Removing {
 		why = cmp.Or(why, nodes.ExplainNoEligibleNode(b.v, spec))
@@ -300,7 +303,7 @@ func (b *statusBuilder) awaitedDependency(stack *state.Stack) state.Reason {
 		return state.Reason{}
 	}
 	why := dependency.Stack{View: b.v, Stack: stack}.HoldReason(&b.svc, b.target)
-	if why.ID == ReasonDependency {
+	if why.ID == rollout.ReasonDependency {
 		return why
 	}
 	return state.Reason{}
@@ -312,7 +315,7 @@ func drainingTask(v *state.View, st ServiceStatus) state.Reason {
 		spec, _ := v.Specs.Get(t.Spec)
 		if d := spec.Value.Service.Drain; t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseStopping &&
 			len(d.Command) > 0 {
-			return plan.Reasonf(ReasonProgress, "%s is running its drain command, which may take up to %s", t.ID, d.Deadline)
+			return plan.Reasonf(plan.ReasonProgress, "%s is running its drain command, which may take up to %s", t.ID, d.Deadline)
 		}
 	}
 	return state.Reason{}
@@ -356,12 +359,12 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 	switch {
 	case svc.Removing:
 		st.worsen(Progressing)
-	case plan.IsUnschedulable(svc.Reason), svc.Reason.ID == ReasonMissed:
+	case plan.IsUnschedulable(svc.Reason), svc.Reason.ID == jobs.ReasonMissed:
 		st.worsen(Degraded)
 	case again >= 0:
 		t := &st.Tasks[again]
 		st.worsen(Degraded)
-		st.Reason = plan.Reasonf(ReasonJobFailed, "run failed and will be retried: ").Quote(t.Report.Reason).
+		st.Reason = plan.Reasonf(plan.ReasonJobFailed, "run failed and will be retried: ").Quote(t.Report.Reason).
 			Advise("see `gitopsctl job logs %s %d`", t.Key(), t.Gen)
 	case waits >= 0:
 		t := &st.Tasks[waits]
@@ -371,7 +374,7 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 	case last != nil && jobs.HasRunFailed(last.Task, last.Report):
 		st.worsen(Degraded)
 		st.Reason = jobs.RunFailureReason(last.Report)
-		if st.Reason.ID == ReasonJobFailed {
+		if st.Reason.ID == plan.ReasonJobFailed {
 			st.Reason = st.Reason.Advise("see `gitopsctl job logs %s %d`", last.Key(), last.Gen)
 		}
 	}
@@ -457,11 +460,52 @@ func isScalingOrMoving(svc state.Service, st ServiceStatus) bool {
 	}
 	return !slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
 		scaledUp := st.Autoscale != nil && t.Why.ID == rollout.ReasonMissing
-		asked := t.Why.ID == ReasonRebalanced || t.Why.ID == ReasonDisplaced || t.Why.ID == rollout.ReasonRotated || scaledUp
+		asked := t.Why.ID == plan.ReasonRebalanced || t.Why.ID == plan.ReasonDisplaced || t.Why.ID == rollout.ReasonRotated || scaledUp
 		// A reason in these states only describes progress.
 		starting := t.Report.Health == state.HealthStarting || (t.Report.Phase == state.PhasePulling && !t.Report.Retry)
 		untroubled := t.Report.Failures == 0 && (starting || t.Report.Reason.ID == "")
 		fresh := t.Done.IsZero() && asked && untroubled
 		return t.Desired != state.DesiredStop && !t.Report.Ready() && !fresh
 	})
+}
+
+// describeShare adds the canary's share of a routed service's requests to its status.
+func describeShare(svc *state.Service, target *manifest.Service, tasks []TaskStatus) string {
+	serving := map[bool]int{} // by whether the task is a canary
+	for i := range tasks {
+		if t := &tasks[i]; t.Desired == state.DesiredRun && t.Report.Ready() {
+			serving[t.Spec == svc.Target]++
+		}
+	}
+	if percent, ok := rollout.Share(svc, target, serving[true], serving[false]); ok && len(target.Routes) > 0 {
+		return fmt.Sprintf(", with %d%% of the requests", percent)
+	}
+	return ""
+}
+
+// addRotation adds the progress or the problem of a rotation to the status of a service.
+func (b *statusBuilder) addRotation() {
+	st := &b.st
+	if why := b.svc.Unrotated; why.ID != "" {
+		st.worsen(Degraded)
+		if st.Step != state.StepPaused {
+			st.Reason = why
+		}
+		return
+	}
+	if !b.v.HasCredentials() {
+		return
+	}
+	for i := 0; i < len(st.Tasks) && st.Health == Healthy; i++ {
+		t := &st.Tasks[i]
+		if t.Desired != state.DesiredRun || !t.Report.Running() {
+			continue
+		}
+		spec := b.v.Specs.Ref(t.Spec)
+		if spec != nil && !spec.Value.Service.Job() &&
+			state.CredentialsOf(&t.Task, &t.Report) < b.v.CredentialNeedsOf(&spec.Value.Service).Newest {
+			st.worsen(Progressing)
+			st.Reason = plan.Reasonf(rollout.ReasonRotated, "its tasks are getting new credentials")
+		}
+	}
 }

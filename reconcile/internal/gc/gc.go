@@ -1,4 +1,5 @@
-package reconcile
+// Package gc finds the stored objects and files that nothing refers to any more.
+package gc
 
 import (
 	"maps"
@@ -7,6 +8,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -14,7 +17,7 @@ import (
 // Collect plans the deletion of unreferenced objects: releases, specs, former secrets, digests,
 // networks, idle subnets, tasks and records of removed nodes, and the oldest events. It scans the
 // whole state, so call it only when the leader is idle.
-func Collect(v *state.View) Plan {
+func Collect(v *state.View) plan.Plan {
 	releases, specs := map[string]bool{}, map[string]bool{}
 	keep := func(release string) {
 		r, ok := v.Releases.Get(release)
@@ -43,6 +46,7 @@ func Collect(v *state.View) Plan {
 			specs[k.Spec] = true
 		}
 	}
+	type place struct{ node, network string }
 	busy := map[place]bool{}
 	for _, t := range v.Tasks.All() {
 		specs[t.Value.Spec] = true
@@ -74,7 +78,7 @@ func Collect(v *state.View) Plan {
 	for _, vol := range v.Volumes.All() { // a database that returns to Git needs the password that was generated for it
 		secrets[manifest.RememberedName(vol.Value.Stack)] = true
 	}
-	var p Plan
+	var p plan.Plan
 	deleteUnused(&p, v.Records, func(key string) bool {
 		node, isOfNode := state.RecordNode(key)
 		return isOfNode && !v.Nodes.Has(node)
@@ -148,7 +152,7 @@ func formerRouteSecrets(v *state.View, releases, specs map[string]bool) map[stri
 // hashLen is the length of the spec hash that starts each image key.
 const hashLen = 64
 
-func deleteUnused[T state.Object](p *Plan, t state.Table[T], unused func(key string) bool) {
+func deleteUnused[T state.Object](p *plan.Plan, t state.Table[T], unused func(key string) bool) {
 	for key, e := range t.All() {
 		if unused(key) {
 			p.Items = append(p.Items, state.Item{state.Delete[T](key, e.Version)})
@@ -180,4 +184,23 @@ func BlobsOf(s *manifest.Service) []string {
 		out = append(out, c.BuildBlobs()...)
 	}
 	return slices.DeleteFunc(out, func(digest string) bool { return digest == "" }) // mounts without content
+}
+
+// collectCopyRecords plans the deletion of the home records and pins whose volumes are gone.
+func collectCopyRecords(p *plan.Plan, v *state.View) {
+	for key, e := range state.VolumeHomes.All(v) {
+		if nodes := data.RecordedCopies(v, key); len(nodes) <= 1 && len(data.AcceptedCopies(v, key, nodes)) == len(nodes) {
+			p.Items = append(p.Items, state.Item{state.VolumeHomes.Delete(key, e.Version)})
+		}
+	}
+	for stack, e := range state.FormerOwners.All(v) {
+		if v.Stacks.Has(stack) && v.Stacks.Ref(stack).Value.Applied != nil || !volumes.HasVolumes(v, stack) {
+			p.Items = append(p.Items, state.Item{state.FormerOwners.Delete(stack, e.Version)})
+		}
+	}
+	for slot, e := range state.SlotPins.All(v) {
+		if !v.Volumes.Has(e.Value) {
+			p.Items = append(p.Items, state.Item{state.SlotPins.Delete(slot, e.Version)})
+		}
+	}
 }

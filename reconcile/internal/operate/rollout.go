@@ -1,0 +1,131 @@
+// Package operate turns the commands of operators into changes of the log. Each function checks its request against a
+// view, and returns the changes for its caller to commit. The next decision acts on them.
+package operate
+
+import (
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// Abort returns the change that rolls a service back at a user's request, and its stack too with
+// rollback: stack. It is empty if there is nothing to abort.
+func Abort(v *state.View, stack, service string, why state.Reason, now time.Time) state.Item {
+	key := state.ServiceKey(stack, service)
+	st, _ := v.Stacks.Get(stack)
+	e, _ := v.Services.Get(key)
+	target, known := v.Specs.Get(e.Value.Target)
+	if !known || e.Value.Bad != "" || st.Value.Applied == nil || !deployment.CanRollBack(v, &st.Value, &e.Value) {
+		return nil
+	}
+	if e.Value.Step != state.StepPaused {
+		e.Value.Reason = why
+	}
+	deployment.RecordRollbackCause(v, &e.Value)
+	e.Value.Reason = why
+	rollout.GoBack(&e.Value, &target.Value.Service, deployment.TasksOf(v, key), now)
+	item := state.Item{state.Put(key, e.Version, e.Value)}
+	if rel, _ := v.Releases.Get(st.Value.Applied.Release); rel.Value.Stack.RollbackStack && st.Value.Back == nil {
+		st.Value.Back = deployment.StackRollbackReason(service, why)
+		item = append(item, state.Put(stack, st.Version, st.Value))
+	}
+	return item
+}
+
+// RollbackTarget returns the entry of a stack's history that a manual rollback selects. commit is a
+// prefix; if it is empty, the newest deployed entry is selected. One commit can have several
+// releases, because variables and secrets change, so a deployed entry precedes a newer failed one.
+func RollbackTarget(v *state.View, stack state.Stack, commit string) (target state.Outcome, found bool) {
+	for _, o := range stack.History {
+		if !strings.HasPrefix(o.Revision.Commit, commit) || !v.Releases.Has(o.Release) {
+			continue
+		}
+		if commit == "" && stack.Outcome.Trigger.Kind == state.TriggerImage && o.Release == stack.Outcome.Release {
+			continue // a release has no digests, so this would change nothing
+		}
+		if o.Kind == state.Deployed {
+			return o, true
+		}
+		if commit != "" && !found {
+			target, found = o, true
+		}
+	}
+	return target, found
+}
+
+// RollBackStack makes an earlier release the applied one of a stack, and pins it with a message. The caller writes the
+// stack in one item with the returned changes.
+func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message string, now time.Time) state.Item {
+	rel, _ := v.Releases.Get(to.Release)
+	item := deployment.RestartRelocated(v, stack, rel.Value, now)
+	deployment.Follow(stack, to, now)
+	stack.Pinned = &state.Reason{ID: plan.ReasonPinned, Message: message}
+	return item
+}
+
+// ResetRollouts returns the changes that make a stopped stack deploy as if for the first time. Earlier
+// failures and completed jobs are forgotten, because they concern data that has been replaced.
+func ResetRollouts(v *state.View, stack string, now time.Time) (item state.Item) {
+	e, _ := v.Stacks.Get(stack)
+	if e.Value.Applied == nil {
+		return nil
+	}
+	for id, task := range v.Tasks.Below(stack + "/") {
+		item = append(item, plan.DeleteTask(v, id, task.Version)...)
+	}
+	retired, _ := v.Retired.Get(state.RetiredKey)
+	for key, service := range v.Services.Below(stack + "/") {
+		retired.Value.Gen = max(retired.Value.Gen, service.Value.Gen)
+		item = append(item, state.Delete[state.Service](key, service.Version))
+	}
+	next := e.Value
+	next.Stable, next.History = nil, nil
+	deployment.Follow(&next, *next.Applied, now)
+	return append(item, state.Put(state.RetiredKey, retired.Version, retired.Value), state.Put(stack, e.Version, next))
+}
+
+// RestartDelay returns what a requested restart has to wait for, or an empty reason. svc is the service with the
+// request applied.
+func RestartDelay(v *state.View, stack state.Stack, svc state.Service) state.Reason {
+	target := v.FindSpec(svc.Target)
+	switch {
+	case target == nil:
+		return state.Reason{}
+	case svc.Hold != "":
+		return plan.Reasonf(rollout.ReasonDependency, "it is stopped, or held by a volume operation")
+	}
+	return dependency.Stack{View: v, Stack: &stack}.HoldReason(&svc, target)
+}
+
+// ApproveImageData returns the changes that end a stack's waits with [ReasonImageMovedData].
+func ApproveImageData(v *state.View, stack *state.Stack) (item state.Item) {
+	for key, e := range v.Services.Below(stack.Name + "/") {
+		if t, problem := migration.FindMovedImageData(v, stack, key, &e.Value); problem != "" {
+			t.Task.MayStartEmpty = true
+			item = append(item, state.Put(t.ID, t.Version, t.Task))
+		}
+	}
+	return item
+}
+
+// RetryBuilds returns the changes that queue a stack's failed builds again, or nil if there are none.
+func RetryBuilds(v *state.View, stack string) (changes []state.Change) {
+	for name, e := range builds.Builds.Below(v, stack+"/") {
+		if e.Value.Phase == builds.BuildFailed {
+			e.Value.Phase, e.Value.Error = builds.BuildPending, ""
+			changes = append(changes, builds.Builds.Put(name, e.Version, e.Value))
+		}
+	}
+	if e, _ := v.Stacks.Get(stack); len(changes) > 0 && builds.IsBlocked(&e.Value) {
+		e.Value.Waits = nil // status must not show the old failure until the next decision
+		changes = append(changes, state.Put(stack, e.Version, e.Value))
+	}
+	return changes
+}
