@@ -1,13 +1,45 @@
 // Package reconcile plans the changes that make the cluster match Git.
 //
-// [Accept] decides which stacks follow a reviewed revision. [Decide] compares the accepted releases
-// with the existing tasks, using package rollout for pacing and package schedule for placement.
-// [Observe] turns gossip observations into node records. [Preview] runs Accept and Decide as a dry
-// run, and [StatusOf] derives a stack's status.
+// Everything is a pure function of a View and a time. There are no clocks, goroutines or logging. A [Plan] is data: steps
+// for users and items for the Raft log. The leader proposes the items and decides again when the log advances or a wake
+// time arrives. It keeps an [Index] between decisions, so that their cost depends on what changed.
 //
-// A [Plan] is data: steps for users and items for the Raft log. The leader proposes the items and
-// decides again when the log advances or a wake time arrives. It keeps an [Index] between
-// decisions, so that their cost depends on what changed.
+// # Jobs
 //
-// Everything is a pure function of a View and a time. There are no clocks, goroutines or logging.
+// This package has the code of [Decide], which compares the applied releases with the existing tasks. The other jobs are
+// packages in internal, and the files released_*.go export them:
+//
+//	accept     Accept: which stacks follow a revision, and the guards that hold it
+//	forecast   Forecast, Preview, DrainImpact: dry runs for users
+//	status     StatusOf: sync status, health and reasons
+//	operate    Abort, RunJob, RemoveNode and the other commands of operators
+//	nodes      Observe: node records from gossip, and the condition of a node
+//	scaling, builds, images, lease, gc   what the controllers of these features decide
+//
+// They share rules with Decide through the other packages there:
+//
+//	change       what a revision changes: who leaves, and who takes over a name, port, route or data
+//	answers      whether ports and routes answer, and which change is to blame
+//	deployment   outcomes, pins and holds
+//	dependency, jobs, migration   waits for other services, schedules, and data that a new image may have changed
+//	data, volumes                 where local data is, and who may use or delete it
+//	plan         Plan, Step and the shared reasons
+//	compat       what earlier releases have stored
+//
+// # The files of Decide
+//
+// Start with decide.go, which lists the steps for a stack, and service.go, which lists those for a service. Package
+// rollout sets the pace of an update, and package schedule picks nodes.
+//
+//	run.go, index.go, due.go     the state of one decision, what is kept between them, and which stacks need one
+//	gate.go, hook.go, dependency.go, hold.go   what an update waits for
+//	slots.go, tasks.go, job.go   from tasks to a rollout, and from its moves back to tasks
+//	place.go, home.go, subnet.go, ports.go     the node, data, addresses and host ports of a new task
+//	nodeloss.go, evacuate.go, rebalance.go, priority.go   why a task moves
+//	handover_tasks.go            a removed service stops for its successor
+//	handover_ports.go            a port moves while both services run
+//	rollback_service.go          one service returns to its stable spec
+//	rollback_stack.go            the whole stack returns to its stable release, and the causes of that
+//	prune.go, volume.go          what has left Git is removed
+//	outcome.go                   the result of a deployment
 package reconcile

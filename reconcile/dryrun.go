@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -64,7 +65,7 @@ func (d *decision) simulateUpdate(t state.Task, spec *manifest.Service) {
 }
 
 // simulate implements [forecast.Simulator].
-func simulate(v *state.View, now Now, late []string) *DryRun {
+func simulate(v *state.View, now Now, late []string) *forecast.DryRun {
 	d := NewIndex(v).decision(now)
 	d.dry = &dryRun{
 		places: map[string][]Placement{},
@@ -73,5 +74,5 @@ func simulate(v *state.View, now Now, late []string) *DryRun {
 		late:   late,
 	}
 	d.decideStacks(v.Stacks.All())
-	return &DryRun{Steps: d.plan.Steps, Places: d.dry.places, Gone: d.dry.gone, HomeOf: d.homeOfTask}
+	return &forecast.DryRun{Steps: d.plan.Steps, Places: d.dry.places, Gone: d.dry.gone, HomeOf: d.homeOfTask}
 }

@@ -9,8 +9,10 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Due is [Index.Due] for a view without an index.
@@ -87,4 +89,36 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		}
 	}
 	return state.Keys(set)
+}
+
+// stacksWithChangedHolds returns the stacks whose holds, update gates, pending images or standby covers
+// changed after an index.
+func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
+	keys, _ := v.Since(after, "records")
+	for _, key := range keys {
+		kind, name, _ := strings.Cut(key, "/")
+		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) ||
+			kind == string(StandbyCovers) {
+			stack, _, _ := strings.Cut(name, "/")
+			stacks = append(stacks, stack)
+		}
+	}
+	return stacks
+}
+
+// haveFoundVolumesChanged reports whether a node's list of directories has changed after an index.
+func haveFoundVolumesChanged(v *state.View, after uint64) bool {
+	keys, _ := v.Since(after, "records")
+	return slices.ContainsFunc(keys, func(key string) bool {
+		node, _ := state.RecordNode(key)
+		return key == state.FoundVolumes.OnNode(node).Key(state.FoundVolumesName)
+	})
+}
+
+// affectsSplit reports whether a change to a volume's record may create or end a split.
+func (ix *Index) affectsSplit(id string) bool {
+	vol := data.ParseCopyKey(id)
+	key := data.HomeKey(vol)
+	isDuplicate := vol.Kind != manifest.MountBind && ix.volumeIndex().Copies(key) > 1
+	return isDuplicate || ix.v.Records.Has(state.VolumeHomes.Key(key))
 }

@@ -24,7 +24,7 @@ import (
 // slotNumbers returns the slots that the service should have.
 func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) []int {
 	if target.IsGlobal() {
-		s.slotNodes = s.ix.nodes.GlobalSlots(s.name, target, s.index().platforms(svc.Target))
+		s.slotNodes = s.ix.nodes.GlobalSlots(s.name, target, s.ix.platforms(svc.Target))
 		return state.Keys(s.slotNodes)
 	}
 	out := make([]int, deployment.WantedReplicas(s.v, svc, target)+s.canarySlots(svc, target))
@@ -211,4 +211,22 @@ func (s *serviceRun) stopReason(m rollout.Move) state.Reason {
 		return state.Reason{ID: ReasonDisplaced, Message: m.Why.Message + ": " + why}
 	}
 	return m.Why
+}
+
+// canarySlots returns 1 while a service with a single task needs a second slot for its canary.
+func (s *serviceRun) canarySlots(svc *state.Service, target *manifest.Service) int {
+	isUpdating := svc.Step != state.StepDone && svc.Bad == "" && s.dry == nil
+	if !isUpdating || !target.AddsCanaryTask() || !s.canRollBack(*svc) {
+		return 0
+	}
+	if stable, ok := s.spec(svc.Stable); !ok || manifest.EffectOf(stable, target) != manifest.Replace {
+		return 0
+	}
+	for _, e := range s.v.Volumes.All() {
+		isOwn := e.Value.Stack == s.name && e.Value.Service == s.service
+		if isOwn && e.Value.Kind == manifest.MountAnonymous && e.Value.Slot == 1 {
+			return 0 // a second slot would start with an empty volume
+		}
+	}
+	return 1
 }

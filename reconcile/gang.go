@@ -66,7 +66,7 @@ func (s *stackRun) planGang(gang string) *gangPlan {
 		member, hash := s.newServiceRun(at.service), s.release.Services[at.service]
 		member.declarations = &s.release.Stack
 		ask := schedule.Ask{
-			Service: member.key, Spec: at.spec, Platforms: s.index().platforms(hash), Claimed: member.claimedNodes(at.spec),
+			Service: member.key, Spec: at.spec, Platforms: s.ix.platforms(hash), Claimed: member.claimedNodes(at.spec),
 		}
 		place := schedule.Placement{Refusal: member.restrictToData(&ask, at.slot).Message}
 		if place.Refusal == "" {

@@ -1,6 +1,10 @@
 package reconcile
 
 import (
+	"cmp"
+	"slices"
+	"strings"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -12,9 +16,9 @@ import (
 // It reports whether it did; the next plan then decides the services.
 func (s *stackRun) passGate() bool {
 	st, w := &s.next, s.next.Wanted
-	rel := s.index().release(w.Release)
+	rel := s.ix.release(w.Release)
 	if w.Removal() { // a removal uses the applied settings
-		rel = s.index().applied(*st)
+		rel = s.ix.applied(*st)
 	}
 	hasAwaitedReturn := deployment.HasChangedSinceRevert(st) && !deployment.IsReturning(st)
 	if hasAwaitedReturn {
@@ -29,42 +33,34 @@ func (s *stackRun) passGate() bool {
 		st.Waits = nil
 		return false
 	}
-	why := s.waitReason(rel)
-	if why == nil && w.Removal() {
-		src, _ := s.v.Sources.Get(st.Source)
-		st.Removing, st.WithVolumes, st.Waits, st.Approved = true, volumes.ArePruned(*rel, src.Value.PruneVolumes), nil, ""
-		s.addStep(Step{
-			Action:   ActRemove,
-			Cause:    CausePrune,
-			Source:   st.Source,
-			Revision: w.Revision,
-			Reason:   w.Reasons[0],
-		})
-		return true
+	addStep := func(action Action, cause Cause, why state.Reason) {
+		s.addStep(Step{Action: action, Cause: cause, Source: st.Source, Revision: w.Revision, Reason: why})
 	}
-	if why == nil {
-		s.recordBuildPlatforms()
-		s.relocations = deployment.RestartRelocated(s.v, st, *rel, s.now.Log)
-		deployment.Follow(st, state.Applied{Revision: w.Revision, Release: w.Release}, s.now.Log)
-		st.Waits, st.Approved = nil, ""
-		s.addStep(Step{
-			Action:   ActAccept,
-			Cause:    CauseRevision,
-			Source:   st.Source,
-			Revision: w.Revision,
-			Reason:   plan.Reasonf(ReasonRevision, "deploying %s", st.Outcome.Change()),
-		})
-		return true
-	}
-	if st.Waits == nil || !st.Waits.SameAs(*why) {
-		st.Waits = why
-		action := ActWait
-		if builds.IsBlocked(st) {
-			action = ActBlock
+	if why := s.waitReason(rel); why != nil {
+		if st.Waits == nil || !st.Waits.SameAs(*why) {
+			st.Waits = why
+			action := ActWait
+			if builds.IsBlocked(st) {
+				action = ActBlock
+			}
+			addStep(action, CauseRevision, *why)
 		}
-		s.addStep(Step{Action: action, Cause: CauseRevision, Source: st.Source, Revision: w.Revision, Reason: *why})
+		return false
 	}
-	return false
+	st.Waits = nil
+	st.Approved = ""
+	if w.Removal() {
+		src, _ := s.v.Sources.Get(st.Source)
+		st.Removing = true
+		st.WithVolumes = volumes.ArePruned(*rel, src.Value.PruneVolumes)
+		addStep(ActRemove, CausePrune, w.Reasons[0])
+		return true
+	}
+	s.recordBuildPlatforms()
+	s.relocations = deployment.RestartRelocated(s.v, st, *rel, s.now.Log)
+	deployment.Follow(st, state.Applied{Revision: w.Revision, Release: w.Release}, s.now.Log)
+	addStep(ActAccept, CauseRevision, plan.Reasonf(ReasonRevision, "deploying %s", st.Outcome.Change()))
+	return true
 }
 
 // gateReason returns what a gated release waits for, or nil.
@@ -77,4 +73,49 @@ func (s *stackRun) gateReason(rel *state.Release) *state.Reason {
 		s.plan.WakeAt(s.name, plan.RecheckAt(s.now, opens))
 	}
 	return why
+}
+
+// waitReason returns what the wanted release waits for: approval, then its builds, then a window.
+func (s *stackRun) waitReason(rel *state.Release) *state.Reason {
+	var why *state.Reason
+	if rel.Stack.Gated() {
+		why = s.gateReason(rel)
+	}
+	if why != nil && why.ID == ReasonApproval {
+		return why
+	}
+	return cmp.Or(s.buildReason(), why)
+}
+
+func (s *stackRun) buildReason() *state.Reason {
+	var waiting []string
+	for _, c := range builds.BuiltContainers(s.v, builds.SpecsOfRelease(s.v, s.next.Wanted.Release)...) {
+		e, _ := Builds.Get(s.v, builds.Name(s.name, c))
+		switch b := &e.Value; {
+		case b.Phase == BuildFailed:
+			return new(plan.Reasonf(ReasonBuildFailed, "the build of %s failed: %s", c.Name, b.Error).
+				Advise("see `gitopsctl build logs %s/%s`", s.name, b.Container))
+		case b.Phase == BuildPending && len(b.Builders(s.v)) == 0:
+			return new(plan.Reasonf(ReasonNoBuilder, "%s must be built, but no server has BuildKit", c.Name).
+				Advise("install buildkitd and buildctl in the PATH of gitopsd on a server"))
+		case b.Phase != BuildSucceeded:
+			waiting = append(waiting, c.Name)
+		}
+	}
+	if len(waiting) == 0 {
+		return nil
+	}
+	return new(plan.Reasonf(ReasonBuilding, "building %s", strings.Join(waiting, ", ")))
+}
+
+// recordBuildPlatforms restricts the wanted services to the platforms that they were built for.
+func (s *stackRun) recordBuildPlatforms() {
+	for hash, c := range builds.BuiltContainers(s.v, builds.SpecsOfRelease(s.v, s.next.Wanted.Release)...) {
+		build, _ := Builds.Get(s.v, builds.Name(s.name, c))
+		spec, _ := s.v.Specs.Get(hash)
+		if only := []string{build.Value.Platform}; c.Platform == "" && !slices.Equal(spec.Value.Platforms, only) {
+			spec.Value.Platforms = only
+			s.plan.Items = append(s.plan.Items, state.Item{state.Set(hash, spec.Value)})
+		}
+	}
 }

@@ -70,7 +70,7 @@ func (s *serviceRun) swapsPortsWith(holder string, target *manifest.Service) boo
 func (d *decision) wantedSpec(key string) *manifest.Service {
 	name, service, _ := strings.Cut(key, "/")
 	stack, _ := d.v.Stacks.Get(name)
-	rel := d.index().applied(stack.Value)
+	rel := d.ix.applied(stack.Value)
 	svc := d.v.Services.Ref(key)
 	if rel == nil || svc == nil || svc.Value.Bad == rel.Services[service] {
 		return nil

@@ -68,7 +68,7 @@ func (s *serviceRun) predecessors(node string, svc *state.Service, target *manif
 	if len(s.outgoingTasks()) == 0 {
 		return nil
 	}
-	mounts := change.NewlyMounted(s.declarations, s.index().spec(svc.Stable), target)
+	mounts := change.NewlyMounted(s.declarations, s.ix.spec(svc.Stable), target)
 	for _, r := range s.outgoingTasks() {
 		if change.BlocksStart(s.v, &r.task, target, mounts, node) {
 			out = append(out, r)
@@ -83,7 +83,7 @@ const ReasonDataInUse = "volume.in-use"
 // dataInUse returns why a task cannot be created on a node yet, or the zero Reason. After a stack is renamed or a
 // service moves to another stack, the old service can still write to its data.
 func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest.Service) state.Reason {
-	mounts := change.NewlyMounted(s.declarations, s.index().spec(svc.Stable), target)
+	mounts := change.NewlyMounted(s.declarations, s.ix.spec(svc.Stable), target)
 	for _, w := range s.changes.WritersOf(mounts, node) {
 		old := w.Task
 		// Within a stack, the handover stops the old task once the new one is ready to start.

@@ -3,8 +3,8 @@ package reconcile
 import (
 	"maps"
 	"slices"
-	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -63,7 +63,7 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 		}
 	}
 	svc.Hold = state.HoldResuming
-	if len(returned) >= nodes.Desired(s.v, s.name, s.index().entry(svc.Target)) {
+	if len(returned) >= nodes.Desired(s.v, s.name, s.ix.entry(svc.Target)) {
 		svc.Hold, svc.StoppedOn = "", nil
 	}
 }
@@ -74,17 +74,18 @@ func (s *serviceRun) skipsHooks() bool {
 		slices.ContainsFunc(deployment.HoldsOn(s.v, s.name, s.service), func(h state.Hold) bool { return h.SkipHooks })
 }
 
-// stacksWithChangedHolds returns the stacks whose holds, update gates, pending images or standby covers
-// changed after an index.
-func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
-	keys, _ := v.Since(after, "records")
-	for _, key := range keys {
-		kind, name, _ := strings.Cut(key, "/")
-		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) ||
-			kind == string(StandbyCovers) {
-			stack, _, _ := strings.Cut(name, "/")
-			stacks = append(stacks, stack)
+// lockedVolume returns a reason if a hold locks one of the slot's volumes.
+func (s *stackRun) lockedVolume(target *manifest.Service, slot int) state.Reason {
+	if s.v.Records.Len() == 0 || s.dry != nil {
+		return state.Reason{}
+	}
+	for _, hold := range state.Holds.All(s.v) {
+		for _, key := range hold.Value.Volumes {
+			e, ok := s.v.Volumes.Get(key)
+			if ok && !data.IsOfOtherSlot(e.Value, target.Name, slot) && data.UsesVolume(s.name, target, e.Value) {
+				return plan.Reasonf(ReasonNoPlace, "volume %s is locked", e.Value.Name).Advise("see `gitopsctl volume operations`")
+			}
 		}
 	}
-	return stacks
+	return state.Reason{}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -60,7 +62,7 @@ func (s *serviceRun) checkUpdate(svc *state.Service, want string) state.Reason {
 		return state.Reason{}
 	}
 	if spec.IsGlobal() {
-		nodes := s.ix.nodes.GlobalSlots(s.name, spec, s.index().platforms(want))
+		nodes := s.ix.nodes.GlobalSlots(s.name, spec, s.ix.platforms(want))
 		for _, slot := range state.Keys(nodes) {
 			if why := s.localData().CheckGlobalCopy(spec, nodes[slot], len(nodes)); why.ID != "" {
 				return why
@@ -156,4 +158,131 @@ func (s *serviceRun) chooseForGroup(ask schedule.Ask, linked []data.User, slot i
 		}
 	}
 	return ""
+}
+
+// ReasonVolumeNotFound is given for a service whose external volume is on no node.
+const ReasonVolumeNotFound = "volume.not-found"
+
+// findExternal returns the node that a slot without recorded data must use, or why it must wait. It returns neither if
+// any node will do, or if some node does not report its directories.
+func (s *serviceRun) findExternal(spec *manifest.Service) (node string, blocker state.Reason) {
+	var best, candidates []string
+	for _, m := range data.LocalMounts(s.stackDeclarations(), spec) {
+		if !volumes.IsExternal(s.stackDeclarations(), m) {
+			continue
+		}
+		var withData, withDirectory []string
+		candidates = nil
+		for id := range s.v.Nodes.All() {
+			if s.isNodeAbsent(id) || !s.ix.nodes.MeetsConstraints(spec, id) {
+				continue
+			}
+			candidates = append(candidates, id)
+			found, reports := state.FoundVolumes.OnNode(id).Get(s.v, state.FoundVolumesName)
+			if !reports || found.Value.IsPartial {
+				return "", state.Reason{}
+			}
+			if hasData, exists := found.Value.HasData[m.Source]; exists {
+				withDirectory = append(withDirectory, id)
+				if hasData {
+					withData = append(withData, id)
+				}
+			}
+		}
+		if len(withDirectory) == 0 && len(candidates) > 0 {
+			return "", plan.Reasonf(ReasonVolumeNotFound, "no node that can run %s has the external volume %s", s.key, m.Source).
+				Advise("put its data into volumes/%s below the data directory of one node, "+
+					"or create that directory to start empty", m.Source)
+		}
+		if len(withData) == 0 {
+			withData = withDirectory
+		}
+		if both := slices.DeleteFunc(slices.Clone(withData), func(id string) bool { return !slices.Contains(best, id) }); len(both) > 0 {
+			best = both
+		} else if best == nil {
+			best = withData
+		}
+	}
+	if len(best) == 0 || len(best) == len(candidates) {
+		return "", state.Reason{}
+	}
+	isActive := func(id string) bool { return s.v.Nodes.Ref(id).Value.Availability == "" }
+	return best[max(0, slices.IndexFunc(best, isActive))], state.Reason{}
+}
+
+// workCopySources returns the writable repository paths that a service mounts, or only those that it may write to.
+func workCopySources(spec *manifest.Service, onlyWritten bool) (sources []string) {
+	for i := range spec.Containers {
+		for k := range spec.Containers[i].Mounts {
+			if m := &spec.Containers[i].Mounts[k]; m.Checkout && (!onlyWritten || !m.ReadOnly) {
+				sources = append(sources, m.Source)
+			}
+		}
+	}
+	return sources
+}
+
+func (s *stackRun) noteWorkCopies(spec *manifest.Service, node string) {
+	for _, source := range workCopySources(spec, false) {
+		if s.workCopyNodes == nil {
+			s.workCopyNodes = map[string]string{}
+		}
+		s.workCopyNodes[source] = cmp.Or(s.workCopyNodes[source], node)
+	}
+}
+
+// nodeWithFiles returns the node where a stopped slot has left its container's files. Otherwise a single replica gets
+// the node where the stack uses one of its writable repository paths, so that it sees what others write. The result may
+// be "".
+func (s *serviceRun) nodeWithFiles(spec *manifest.Service, slot int) string {
+	if svc := s.v.Services.Ref(s.key); svc != nil && svc.Value.StoppedOn[slot] != "" {
+		return svc.Value.StoppedOn[slot]
+	}
+	sources := workCopySources(spec, false)
+	if len(sources) == 0 || spec.Replicas > 1 || spec.Autoscale != nil {
+		return ""
+	}
+	isShared := func(source string) bool { return slices.Contains(sources, source) }
+	for _, e := range s.v.Tasks.Below(s.name + "/") {
+		other, ok := s.spec(e.Value.Spec)
+		if ok && e.Value.Desired != state.DesiredStop && slices.ContainsFunc(workCopySources(other, false), isShared) {
+			return e.Value.Node
+		}
+	}
+	for _, source := range sources {
+		if node := s.workCopyNodes[source]; node != "" {
+			return node
+		}
+	}
+	return ""
+}
+
+// writtenHome keeps a single replica with its written files during an upgrade from 0.4.0, until the log format allows
+// their volume to be recorded.
+func (d *decision) writtenHome(local data.Service, spec *manifest.Service, slot int) (home *state.Volume) {
+	if d.v.Format >= state.WorkCopyVolumeFormat {
+		return nil
+	}
+	sources := workCopySources(spec, true)
+	if len(sources) == 0 || spec.IsGlobal() || spec.Replicas > 1 || spec.Autoscale != nil || spec.JoinedService() != "" {
+		return nil
+	}
+	current := map[string]bool{}
+	for _, t := range d.v.TasksIn(state.SlotKey(local.Key, slot)) {
+		current[t.Value.Node] = true
+	}
+	for node, written := range volumes.WrittenTo(d.v, local.Stack) {
+		isCandidate := len(written.Files) > 0 && slices.Contains(sources, written.Source) && d.ix.nodes.MeetsConstraints(spec, node)
+		if isCandidate && (home == nil || current[node] && !current[home.Node]) {
+			home = &state.Volume{Name: written.Source, Kind: volumes.WrittenKind, Stack: local.Stack, Node: node}
+		}
+	}
+	return home
+}
+
+// explainWrittenHome says why a service waits for a node, which is described by where.
+func explainWrittenHome(home *state.Volume, where string) state.Reason {
+	return awaitNodeReason("the files that it wrote to %s are on %s", home.Name, where).
+		Advise("To start it elsewhere without them, " +
+			"add a placement constraint that excludes that node, or mount the path with :ro")
 }

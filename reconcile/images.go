@@ -1,14 +1,19 @@
 package reconcile
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // inheritDigests carries digests over to a service's new target.
 func (s *serviceRun) inheritDigests(from *state.Service, to string) state.Item {
-	old, next := s.index().spec(from.Target), s.index().spec(to)
+	old, next := s.ix.spec(from.Target), s.ix.spec(to)
 	if old == nil || next == nil {
 		return nil
 	}
@@ -63,4 +68,48 @@ func (s *serviceRun) pinnedDigests(hash string, spec *manifest.Service) map[stri
 		out[name] = digest
 	}
 	return out
+}
+
+// imageWaitFormat is the first log format with [state.Task.AwaitsImage].
+const imageWaitFormat = 8
+
+// trackImageWait updates a task of a rollout that has begun or ceased to wait for its image.
+func (s *serviceRun) trackImageWait(t *rollout.Task, svc *state.Service) {
+	awaits := svc.Step != state.StepDone && t.IsPulling()
+	if awaits == t.AwaitsImage || t.Desired == state.DesiredStop || s.v.Format < imageWaitFormat {
+		return
+	}
+	t.AwaitsImage = awaits
+	if !awaits {
+		t.Made = s.now.Log
+	}
+	s.imageWaits = append(s.imageWaits, state.Put(t.ID, t.Version, t.Task))
+}
+
+// storeImageWaits appends those updates to item, unless it already writes the task.
+func (s *serviceRun) storeImageWaits(item state.Item) state.Item {
+	for _, change := range s.imageWaits {
+		isSameTask := func(c state.Change) bool { return c.Table == change.Table && c.Key == change.Key }
+		if !slices.ContainsFunc(item, isSameTask) && !s.isItemFull(item) {
+			item = append(item, change)
+		}
+	}
+	return item
+}
+
+// holdForImageData returns the moves without those that replace a task whose data the new image would not find.
+func (s *serviceRun) holdForImageData(svc *state.Service, moves []rollout.Move) []rollout.Move {
+	isHandover := func(m rollout.Move) bool {
+		return m.Verb == rollout.Run || m.Verb == rollout.Stop && m.Why.ID == rollout.ReasonUpdate
+	}
+	if s.dry != nil || !slices.ContainsFunc(moves, isHandover) {
+		return moves
+	}
+	_, problem := migration.FindMovedImageData(s.v, &s.next, s.key, svc)
+	if problem == "" {
+		return moves
+	}
+	s.blockUpdate(plan.Reasonf(ReasonImageMovedData, "the new image of %s %s", s.key, problem).
+		Advise("to start without that data, run `gitopsctl approve %s`", s.name))
+	return slices.DeleteFunc(moves, isHandover)
 }

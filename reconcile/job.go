@@ -18,11 +18,9 @@ import (
 // it stalls, along with the services that wait for it. A stack rollback or an abort does not run it
 // again.
 
-const (
-	// maxRetainedTasks limits the tasks that a one-time job keeps from earlier runs. They use
-	// addresses and disk space.
-	maxRetainedTasks = 10
-)
+// maxRetainedTasks limits the tasks that a one-time job keeps from earlier runs. They use
+// addresses and disk space.
+const maxRetainedTasks = 10
 
 // prepareJob finishes a job's rollback without running anything, and picks up a manual run request.
 func (s *serviceRun) prepareJob(svc *state.Service) {
@@ -183,6 +181,6 @@ func (s *serviceRun) decideSchedule(svc *state.Service, target *manifest.Service
 		s.run = state.Task{Tick: tick, Request: request}
 		return s.createTask(svc, target, m)
 	}
-	in := Schedule{View: s.v, Now: s.now, Stack: s.name, Service: s.service, CreateTask: createTask}
+	in := jobs.Schedule{View: s.v, Now: s.now, Stack: s.name, Service: s.service, CreateTask: createTask}
 	return in.Decide(&s.plan, svc, target, isNew)
 }

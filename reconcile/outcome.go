@@ -252,3 +252,15 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 	}
 	return why.Advise("%s", deployment.AdviseOnErrors(&s.next))
 }
+
+// explainKeptRename adds why a failed, renamed service was not replaced by its predecessor.
+func (s *stackRun) explainKeptRename(why state.Reason, svc *state.Service) state.Reason {
+	if svc.Stable != "" || s.next.Stable == nil || len(svc.Failed) == 0 {
+		return why
+	}
+	target, stable := s.ix.spec(svc.Target), s.ix.release(s.next.Stable.Release)
+	if target == nil || stable == nil || !migration.HasMigratedPredecessor(s.changeSince(stable), target) {
+		return why
+	}
+	return migration.NotRolledBack(why, "rollback "+s.name)
+}

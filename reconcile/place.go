@@ -3,7 +3,6 @@ package reconcile
 import (
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -11,12 +10,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Unspecified host ports are allocated from this range, as in Swarm.
-const (
-	firstPort = 30000
-	lastPort  = 32767
 )
 
 // A node with this many recent failures of a service is its last choice, as in Swarm.
@@ -28,7 +21,7 @@ const (
 // board returns the scheduler state, including this plan's placements.
 func (d *decision) board() *schedule.Board {
 	if d.placed == nil {
-		d.placed = d.index().taskIndex().board
+		d.placed = d.ix.taskIndex().board
 		d.placed.Try()
 	}
 	return d.placed
@@ -61,36 +54,6 @@ func (s *stackRun) stackOf(service, spec string) *manifest.Stack {
 		return &s.release.Stack
 	}
 	return &s.v.ReleaseOf(&s.next, service, spec).Stack
-}
-
-// hostPorts allocates a host port for each port that specifies none, keeping earlier allocations.
-func (s *stackRun) hostPorts(have map[string]uint16, target *manifest.Service) map[string]uint16 {
-	var out map[string]uint16
-	for _, p := range target.Ports {
-		if p.Published != 0 {
-			continue
-		}
-		name := converge.PortName(p)
-		if out == nil {
-			out = map[string]uint16{}
-		}
-		if out[name] = have[name]; out[name] == 0 {
-			out[name] = s.freePort()
-			s.ports[out[name]] = true
-		}
-	}
-	return out
-}
-
-// freePort returns the lowest unused port of the range, or 0.
-func (d *decision) freePort() uint16 {
-	used := d.index().serviceIndex().ports
-	for p := uint16(firstPort); p <= lastPort; p++ {
-		if used[p] == 0 && !d.ports[p] {
-			return p
-		}
-	}
-	return 0
 }
 
 // isPausedForPlacement reports whether a rollout is paused only because a task cannot be created.

@@ -277,7 +277,7 @@ func (s *serviceRun) awaitsEviction(t rollout.Task, target *manifest.Service) bo
 	if !target.Placement.Preempt || !s.now.Log.Before(end) {
 		return false
 	}
-	leaving := s.index().taskIndex().leaving[t.Node]
+	leaving := s.ix.taskIndex().leaving[t.Node]
 	for _, e := range s.v.TasksIn(state.SlotKey(t.Key(), t.Slot)) {
 		if e.Value.Node == t.Node && e.Value.Desired == state.DesiredStop {
 			leaving--

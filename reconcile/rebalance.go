@@ -107,7 +107,7 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 	if s.createdTask { // the projection lacks this plan's new task
 		return nil
 	}
-	even := s.index().projection()
+	even := s.ix.projection()
 	if even.moving >= maxRebalance {
 		return nil
 	}
@@ -125,7 +125,7 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 		asked[t.Node] = true
 		held := schedule.Held{Node: t.Node, Spec: spec}
 		ask := schedule.Ask{
-			Service: s.key, Spec: target, Platforms: s.index().platforms(svc.Target), Claimed: s.claimedNodes(target),
+			Service: s.key, Spec: target, Platforms: s.ix.platforms(svc.Target), Claimed: s.claimedNodes(target),
 		}
 		to := even.Better(ask, held)
 		if to == "" {

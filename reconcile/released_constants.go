@@ -5,6 +5,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
@@ -20,179 +21,177 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 )
 
-const ActCreate = plan.ActCreate
-const ActReplace = plan.ActReplace
-const ActUpdate = plan.ActUpdate
-const ActStart = plan.ActStart
-const ActStop = plan.ActStop
-const ActRemove = plan.ActRemove
-const ActAccept = plan.ActAccept
-const ActBlock = plan.ActBlock
-const ActFail = plan.ActFail
-const ActWait = plan.ActWait
-const ActRollback = plan.ActRollback
-const ActFinish = plan.ActFinish
-const ActRefuse = plan.ActRefuse
-const ActGone = plan.ActGone
-const ActReturn = plan.ActReturn
-const ActStuck = plan.ActStuck
-const ActScale = plan.ActScale
-const CauseRevision = plan.CauseRevision
-const CauseHeal = plan.CauseHeal
-const CausePrune = plan.CausePrune
-const CausePerson = plan.CausePerson
-const ReasonRevision = plan.ReasonRevision
-const ReasonPruned = plan.ReasonPruned
-const ReasonRender = plan.ReasonRender
-const ReasonSuspended = plan.ReasonSuspended
-const ReasonPinned = plan.ReasonPinned
-const ReasonApproval = plan.ReasonApproval
-const ReasonWindow = plan.ReasonWindow
-const ReasonProgress = plan.ReasonProgress
-const ReasonDone = plan.ReasonDone
-const ReasonRolledBack = plan.ReasonRolledBack
-const ReasonRollingBack = plan.ReasonRollingBack
-const ReasonNoPlace = plan.ReasonNoPlace
-const ReasonNodeGone = plan.ReasonNodeGone
-const ReasonDisplaced = plan.ReasonDisplaced
-const ReasonRebalanced = plan.ReasonRebalanced
-const ReasonStopped = plan.ReasonStopped
-const ReasonJobFailed = plan.ReasonJobFailed
-
-const ReasonRouteErrors = plan.ReasonRouteErrors
-
-const NodeFaults = nodes.NodeFaults
-const ReasonRuntime = nodes.ReasonRuntime
-const ReasonFirewall = nodes.ReasonFirewall
-const PresenceAlive = nodes.PresenceAlive
-const PresenceSuspected = nodes.PresenceSuspected
-const PresenceGone = nodes.PresenceGone
-const PresenceLeft = nodes.PresenceLeft
-const PresenceUnheard = nodes.PresenceUnheard
-const LeftGrace = nodes.LeftGrace
-const ReasonGone = nodes.ReasonGone
-const ReasonHeld = nodes.ReasonHeld
-const ReasonReturned = nodes.ReasonReturned
-const ReasonUnreached = nodes.ReasonUnreached
-const LeaseTime = lease.LeaseTime
-const ReasonFenced = lease.ReasonFenced
-
-const ReasonPortClosed = answers.ReasonPortClosed
-const ReasonPortUnused = answers.ReasonPortUnused
-const ReasonDown = answers.ReasonDown
-const AnswerWatch = answers.AnswerWatch
-const ReasonErrorsRose = answers.ReasonErrorsRose
-
-const ReasonSnapshotAwaited = deployment.ReasonSnapshotAwaited
-
-const ReasonBuilding = builds.ReasonBuilding
-const ReasonBuildFailed = builds.ReasonBuildFailed
-const ReasonNoBuilder = builds.ReasonNoBuilder
-const ReasonBuildMissing = builds.ReasonBuildMissing
-const BuildPending = builds.BuildPending
-const BuildRunning = builds.BuildRunning
-const BuildSucceeded = builds.BuildSucceeded
-const BuildFailed = builds.BuildFailed
-const Builds = builds.Builds
-const ReasonImageMovedData = migration.ReasonImageMovedData
-const VolumeBackup = volumes.VolumeBackup
-const VolumeRestore = volumes.VolumeRestore
-const VolumeMove = volumes.VolumeMove
-const VolumeFailover = volumes.VolumeFailover
-const VolumeDrain = volumes.VolumeDrain
-const VolumeRemove = volumes.VolumeRemove
-const VolumeForget = volumes.VolumeForget
-const VolumeChoose = volumes.VolumeChoose
-const VolumeAccept = volumes.VolumeAccept
-const MaxWrittenFiles = volumes.MaxWrittenFiles
-const Written = volumes.Written
-const StandbyCovers = volumes.StandbyCovers
-const UndoneJobs = volumes.UndoneJobs
-const ReasonJobUndone = volumes.ReasonJobUndone
-const ReasonFewServers = volumes.ReasonFewServers
-
-const ReasonTick = jobs.ReasonTick
-const ReasonScheduled = jobs.ReasonScheduled
-const ReasonMissed = jobs.ReasonMissed
-const ReasonReplacedRun = jobs.ReasonReplacedRun
-const ReasonJobDeadline = jobs.ReasonJobDeadline
-const ReasonHistory = jobs.ReasonHistory
-
-const ReasonPreempted = plan.ReasonPreempted
-
-// ReasonPruneWaiting is given while the removal of a stack waits for its possible new name to deploy.
-const ReasonPruneWaiting = change.ReasonPruneWaiting
-
-// Reasons that acceptance gives.
+// The values of [Action] and [Cause].
 const (
-	ReasonPolicy = rollout.ReasonPolicy
+	ActCreate     = plan.ActCreate
+	ActReplace    = plan.ActReplace
+	ActUpdate     = plan.ActUpdate
+	ActStart      = plan.ActStart
+	ActStop       = plan.ActStop
+	ActRemove     = plan.ActRemove
+	ActAccept     = plan.ActAccept
+	ActBlock      = plan.ActBlock
+	ActFail       = plan.ActFail
+	ActWait       = plan.ActWait
+	ActRollback   = plan.ActRollback
+	ActFinish     = plan.ActFinish
+	ActRefuse     = plan.ActRefuse
+	ActGone       = plan.ActGone
+	ActReturn     = plan.ActReturn
+	ActStuck      = plan.ActStuck
+	ActScale      = plan.ActScale
+	CauseRevision = plan.CauseRevision
+	CauseHeal     = plan.CauseHeal
+	CausePrune    = plan.CausePrune
+	CausePerson   = plan.CausePerson
 )
 
-// Reasons why local data keeps a task from being placed.
+// The values of [Relation] and [DataEffect], and the messages of a [DataNote].
 const (
-	ReasonVolumesApart = data.ReasonVolumesApart
-	ReasonVolumeSplit  = data.ReasonVolumeSplit
+	RelationFirst    = accept.RelationFirst
+	RelationSame     = accept.RelationSame
+	RelationForward  = accept.RelationForward
+	RelationRewind   = accept.RelationRewind
+	RelationDiverged = accept.RelationDiverged
+	RelationUnknown  = accept.RelationUnknown
+	DataStartsEmpty  = accept.DataStartsEmpty
+	DataLeftBehind   = accept.DataLeftBehind
+	NoteReplacesData = accept.NoteReplacesData
+	NoteLeftBehind   = accept.NoteLeftBehind
+	NoteStartsEmpty  = sentence.StartsEmpty
 )
 
-// The roles of a copy. The only copy of a volume, and the copies of a global service, have none.
+// The values of [Sync] and [Health].
 const (
-	CopySplit    = data.CopySplit    // no copy has been chosen
-	CopyChosen   = data.CopyChosen   // the real one
-	CopyRejected = data.CopyRejected // another one was chosen
+	Synced      = status.Synced
+	OutOfSync   = status.OutOfSync
+	Blocked     = status.Blocked
+	Failed      = status.Failed
+	Healthy     = status.Healthy
+	Suspended   = status.Suspended
+	Progressing = status.Progressing
+	Missing     = status.Missing
+	Degraded    = status.Degraded
 )
 
-// Reasons that Decide gives.
+// The values of [Presence], [BuildPhase], [VolumeAction] and [CopyRole].
 const (
-	ReasonDependency = rollout.ReasonDependency
+	PresenceAlive     = nodes.PresenceAlive
+	PresenceSuspected = nodes.PresenceSuspected
+	PresenceGone      = nodes.PresenceGone
+	PresenceLeft      = nodes.PresenceLeft
+	PresenceUnheard   = nodes.PresenceUnheard
+	BuildPending      = builds.BuildPending
+	BuildRunning      = builds.BuildRunning
+	BuildSucceeded    = builds.BuildSucceeded
+	BuildFailed       = builds.BuildFailed
+	VolumeBackup      = volumes.VolumeBackup
+	VolumeRestore     = volumes.VolumeRestore
+	VolumeMove        = volumes.VolumeMove
+	VolumeFailover    = volumes.VolumeFailover
+	VolumeDrain       = volumes.VolumeDrain
+	VolumeRemove      = volumes.VolumeRemove
+	VolumeForget      = volumes.VolumeForget
+	VolumeChoose      = volumes.VolumeChoose
+	VolumeAccept      = volumes.VolumeAccept
+	CopySplit         = data.CopySplit
+	CopyChosen        = data.CopyChosen
+	CopyRejected      = data.CopyRejected
 )
 
-const RelationFirst = accept.RelationFirst
-const RelationSame = accept.RelationSame
-const RelationForward = accept.RelationForward
-const RelationRewind = accept.RelationRewind
-const RelationDiverged = accept.RelationDiverged
-const RelationUnknown = accept.RelationUnknown
-const ReasonFirst = accept.ReasonFirst
-const ReasonRewind = accept.ReasonRewind
-const ReasonUnsigned = accept.ReasonUnsigned
-const ReasonBudget = accept.ReasonBudget
-const ReasonChanges = accept.ReasonChanges
-const ReasonRenamed = accept.ReasonRenamed
-const ReasonBadPolicy = accept.ReasonBadPolicy
-const ReasonOwned = accept.ReasonOwned
-const ReasonVolume = accept.ReasonVolume
-const ReasonUpgrade = accept.ReasonUpgrade
-const ReasonGeneratedLost = accept.ReasonGeneratedLost
-const ReasonStartsEmpty = accept.ReasonStartsEmpty
-const ReasonDataHidden = accept.ReasonDataHidden
-const ReasonSecondWriter = accept.ReasonSecondWriter
-const ReasonSourceMissing = accept.ReasonSourceMissing
-const ReasonValueFailed = accept.ReasonValueFailed
-const DataStartsEmpty = accept.DataStartsEmpty
-const DataLeftBehind = accept.DataLeftBehind
-const NoteReplacesData = accept.NoteReplacesData
-const NoteLeftBehind = accept.NoteLeftBehind
-const ReasonPluginOptions = accept.ReasonPluginOptions
-const ReasonDowntime = forecast.ReasonDowntime
-const ReasonPortMoves = forecast.ReasonPortMoves
+// Kinds of records, limits and fixed values.
+const (
+	NodeFaults      = nodes.NodeFaults
+	LeftGrace       = nodes.LeftGrace
+	LeaseTime       = lease.LeaseTime
+	AnswerWatch     = answers.AnswerWatch
+	Builds          = builds.Builds
+	MaxWrittenFiles = volumes.MaxWrittenFiles
+	Written         = volumes.Written
+	StandbyCovers   = volumes.StandbyCovers
+	UndoneJobs      = volumes.UndoneJobs
+	StuckRuntime    = sentence.RuntimeDown
+)
 
-const Synced = status.Synced
-const OutOfSync = status.OutOfSync
-const Blocked = status.Blocked
-const Failed = status.Failed
-const Healthy = status.Healthy
-const Suspended = status.Suspended
-const Progressing = status.Progressing
-const Missing = status.Missing
-const Degraded = status.Degraded
-const ReasonBalancingDisabled = status.ReasonBalancingDisabled
-const ReasonNoVIP = status.ReasonNoVIP
-const ReasonUnencrypted = status.ReasonUnencrypted
-const ReasonPortShared = status.ReasonPortShared
-const ReasonOverlayUnreachable = status.ReasonOverlayUnreachable
-const ReasonOverlayRestored = status.ReasonOverlayRestored
-const ReasonVolumeChosen = operate.ReasonVolumeChosen
-const ReasonAutoscale = scaling.ReasonAutoscale
-const ReasonUnmeasured = scaling.ReasonUnmeasured
-const ReasonAsleep = scaling.ReasonAsleep
-const ReasonWoken = scaling.ReasonWoken
+// Reason IDs. `gitopsctl explain` describes each.
+const (
+	ReasonFirst              = accept.ReasonFirst
+	ReasonRewind             = accept.ReasonRewind
+	ReasonUnsigned           = accept.ReasonUnsigned
+	ReasonBudget             = accept.ReasonBudget
+	ReasonChanges            = accept.ReasonChanges
+	ReasonRenamed            = accept.ReasonRenamed
+	ReasonBadPolicy          = accept.ReasonBadPolicy
+	ReasonOwned              = accept.ReasonOwned
+	ReasonVolume             = accept.ReasonVolume
+	ReasonUpgrade            = accept.ReasonUpgrade
+	ReasonGeneratedLost      = accept.ReasonGeneratedLost
+	ReasonStartsEmpty        = accept.ReasonStartsEmpty
+	ReasonDataHidden         = accept.ReasonDataHidden
+	ReasonSecondWriter       = accept.ReasonSecondWriter
+	ReasonSourceMissing      = accept.ReasonSourceMissing
+	ReasonValueFailed        = accept.ReasonValueFailed
+	ReasonPluginOptions      = accept.ReasonPluginOptions
+	ReasonPortClosed         = answers.ReasonPortClosed
+	ReasonPortUnused         = answers.ReasonPortUnused
+	ReasonDown               = answers.ReasonDown
+	ReasonErrorsRose         = answers.ReasonErrorsRose
+	ReasonBuilding           = builds.ReasonBuilding
+	ReasonBuildFailed        = builds.ReasonBuildFailed
+	ReasonNoBuilder          = builds.ReasonNoBuilder
+	ReasonBuildMissing       = builds.ReasonBuildMissing
+	ReasonPruneWaiting       = change.ReasonPruneWaiting
+	ReasonVolumesApart       = data.ReasonVolumesApart
+	ReasonVolumeSplit        = data.ReasonVolumeSplit
+	ReasonSnapshotAwaited    = deployment.ReasonSnapshotAwaited
+	ReasonDowntime           = forecast.ReasonDowntime
+	ReasonPortMoves          = forecast.ReasonPortMoves
+	ReasonTick               = jobs.ReasonTick
+	ReasonScheduled          = jobs.ReasonScheduled
+	ReasonMissed             = jobs.ReasonMissed
+	ReasonReplacedRun        = jobs.ReasonReplacedRun
+	ReasonJobDeadline        = jobs.ReasonJobDeadline
+	ReasonHistory            = jobs.ReasonHistory
+	ReasonFenced             = lease.ReasonFenced
+	ReasonImageMovedData     = migration.ReasonImageMovedData
+	ReasonRuntime            = nodes.ReasonRuntime
+	ReasonFirewall           = nodes.ReasonFirewall
+	ReasonGone               = nodes.ReasonGone
+	ReasonHeld               = nodes.ReasonHeld
+	ReasonReturned           = nodes.ReasonReturned
+	ReasonUnreached          = nodes.ReasonUnreached
+	ReasonVolumeChosen       = operate.ReasonVolumeChosen
+	ReasonRevision           = plan.ReasonRevision
+	ReasonPruned             = plan.ReasonPruned
+	ReasonRender             = plan.ReasonRender
+	ReasonSuspended          = plan.ReasonSuspended
+	ReasonPinned             = plan.ReasonPinned
+	ReasonApproval           = plan.ReasonApproval
+	ReasonWindow             = plan.ReasonWindow
+	ReasonProgress           = plan.ReasonProgress
+	ReasonDone               = plan.ReasonDone
+	ReasonRolledBack         = plan.ReasonRolledBack
+	ReasonRollingBack        = plan.ReasonRollingBack
+	ReasonNoPlace            = plan.ReasonNoPlace
+	ReasonNodeGone           = plan.ReasonNodeGone
+	ReasonDisplaced          = plan.ReasonDisplaced
+	ReasonRebalanced         = plan.ReasonRebalanced
+	ReasonStopped            = plan.ReasonStopped
+	ReasonJobFailed          = plan.ReasonJobFailed
+	ReasonRouteErrors        = plan.ReasonRouteErrors
+	ReasonPreempted          = plan.ReasonPreempted
+	ReasonPolicy             = rollout.ReasonPolicy
+	ReasonDependency         = rollout.ReasonDependency
+	ReasonAutoscale          = scaling.ReasonAutoscale
+	ReasonUnmeasured         = scaling.ReasonUnmeasured
+	ReasonAsleep             = scaling.ReasonAsleep
+	ReasonWoken              = scaling.ReasonWoken
+	ReasonBalancingDisabled  = status.ReasonBalancingDisabled
+	ReasonNoVIP              = status.ReasonNoVIP
+	ReasonUnencrypted        = status.ReasonUnencrypted
+	ReasonPortShared         = status.ReasonPortShared
+	ReasonOverlayUnreachable = status.ReasonOverlayUnreachable
+	ReasonOverlayRestored    = status.ReasonOverlayRestored
+	ReasonJobUndone          = volumes.ReasonJobUndone
+	ReasonFewServers         = volumes.ReasonFewServers
+)

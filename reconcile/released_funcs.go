@@ -81,7 +81,7 @@ func StuckReason(stuck string) state.Reason { return nodes.StuckReason(stuck) }
 func Desired(v *state.View, stack string, spec *state.Spec) int { return nodes.Desired(v, stack, spec) }
 
 // TeamNodes returns the nodes as the limits of a source see them, by ID.
-func TeamNodes(v *state.View) (out []team.Node) { return nodes.TeamNodes(v) }
+func TeamNodes(v *state.View) []team.Node { return nodes.TeamNodes(v) }
 
 // IsNodeAllowed reports whether the source of a service, given as stack/service, may use a node.
 func IsNodeAllowed(v *state.View, service, node string) bool {
@@ -136,7 +136,7 @@ func OpenUpdateGate(v *state.View, stack string, gate state.UpdateGate, now time
 }
 
 // ResolvePendingImages cancels obsolete refreshes, and starts those that no longer need a snapshot.
-func ResolvePendingImages(v *state.View, now time.Time) (items []state.Item) {
+func ResolvePendingImages(v *state.View, now time.Time) []state.Item {
 	return images.ResolvePending(v, now)
 }
 
@@ -217,7 +217,7 @@ func RecordWorkCopy(v *state.View, found state.Volume, wasRecorded bool) state.I
 
 // OmittedFromBackup lists the container paths with data that a service's policy neither excludes nor has among the
 // saved volumes.
-func OmittedFromBackup(v *state.View, stack *manifest.Stack, spec *manifest.Service, saved []state.Volume) (paths []string) {
+func OmittedFromBackup(v *state.View, stack *manifest.Stack, spec *manifest.Service, saved []state.Volume) []string {
 	return volumes.OmittedFromBackup(v, stack, spec, saved)
 }
 
@@ -241,16 +241,16 @@ func CheckStandbyServers(v *state.View, service string) state.Reason {
 }
 
 // RejectedNodes returns the sorted nodes that have a rejected copy of any of the volumes.
-func RejectedNodes(v *state.View, vols []state.Volume) (nodes []string) {
+func RejectedNodes(v *state.View, vols []state.Volume) []string {
 	return volumes.RejectedNodes(v, vols)
 }
 
 // Splits lists the volumes that wait for an operator to choose a copy.
-func Splits(v *state.View) (out []Split) { return volumes.Splits(v) }
+func Splits(v *state.View) []Split { return volumes.Splits(v) }
 
 // AdmitCopies returns the changes that a move needs if an operator once rejected copies, now deleted, at its
 // destination.
-func AdmitCopies(v *state.View, moved []state.Volume, to string) (item state.Item) {
+func AdmitCopies(v *state.View, moved []state.Volume, to string) state.Item {
 	return volumes.AdmitCopies(v, moved, to)
 }
 
@@ -376,7 +376,7 @@ func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message 
 }
 
 // ResetRollouts returns the changes that make a stopped stack deploy as if for the first time.
-func ResetRollouts(v *state.View, stack string, now time.Time) (item state.Item) {
+func ResetRollouts(v *state.View, stack string, now time.Time) state.Item {
 	return operate.ResetRollouts(v, stack, now)
 }
 
@@ -386,14 +386,12 @@ func RestartDelay(v *state.View, stack state.Stack, svc state.Service) state.Rea
 }
 
 // ApproveImageData returns the changes that end a stack's waits with [ReasonImageMovedData].
-func ApproveImageData(v *state.View, stack *state.Stack) (item state.Item) {
+func ApproveImageData(v *state.View, stack *state.Stack) state.Item {
 	return operate.ApproveImageData(v, stack)
 }
 
 // RetryBuilds returns the changes that queue a stack's failed builds again, or nil if there are none.
-func RetryBuilds(v *state.View, stack string) (changes []state.Change) {
-	return operate.RetryBuilds(v, stack)
-}
+func RetryBuilds(v *state.View, stack string) []state.Change { return operate.RetryBuilds(v, stack) }
 
 // RunJob returns the change that runs a job now, and a message for the user.
 func RunJob(
@@ -442,3 +440,14 @@ func Blobs(v *state.View) []string { return gc.Blobs(v) }
 
 // BlobsOf returns the digests of a service's mounted files and seccomp profiles, possibly with duplicates.
 func BlobsOf(s *manifest.Service) []string { return gc.BlobsOf(s) }
+
+// VolumeName names the data of a mount within its kind: a named volume by its real name, an anonymous one by its
+// container's slot and target, a data path by stack and path, a bind by its path.
+func VolumeName(stack, container string, slot int, m manifest.Mount) string {
+	return data.VolumeName(stack, container, slot, m)
+}
+
+// SlotVolumes returns the name prefix of a container's anonymous volumes in a slot.
+func SlotVolumes(stack, container string, slot int) string {
+	return data.SlotVolumes(stack, container, slot)
+}

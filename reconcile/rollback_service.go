@@ -52,7 +52,7 @@ func (s *serviceRun) wouldStableFit(svc *state.Service) bool {
 			Home:      s.homeNode(stable, slot),
 			Node:      s.slotNodes[slot],
 			Spec:      stable,
-			Platforms: s.index().platforms(svc.Stable),
+			Platforms: s.ix.platforms(svc.Stable),
 		}
 		if s.board().Place(ask).Node != "" {
 			return true
@@ -74,7 +74,7 @@ func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
 		if other == "" || s.dry != nil || !s.canRollBack(*svc) {
 			return false
 		}
-		if migration.MustNotDowngrade(s.v, s.key, svc, s.index().spec(svc.Target)) {
+		if migration.MustNotDowngrade(s.v, s.key, svc, s.ix.spec(svc.Target)) {
 			return false
 		}
 		svc.Reason = plan.Reasonf(converge.ReasonDependedOn, "dependency %s was rolled back", other)

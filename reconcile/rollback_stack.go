@@ -64,7 +64,7 @@ func (s *stackRun) rollbackRelease() *state.Release {
 	if s.dry != nil || !isDifferent || s.next.Banned != nil {
 		return nil
 	}
-	return s.index().release(to.Release)
+	return s.ix.release(to.Release)
 }
 
 func (s *stackRun) changeSince(stable *state.Release) change.Deployment {
@@ -149,7 +149,7 @@ func (s *stackRun) splitsServices(d change.Deployment) bool {
 		return true
 	}
 	changesOf := func(name string) (fields []manifest.Change) {
-		if old := s.index().spec(d.Stable.Services[name]); old != nil {
+		if old := s.ix.spec(d.Stable.Services[name]); old != nil {
 			_, fields = manifest.Compare(old, s.v.ServiceSpec(s.release.Services[name]))
 		}
 		return fields
@@ -173,7 +173,7 @@ func (s *stackRun) rollbackObstacle(d change.Deployment) string {
 	}
 	for _, name := range s.names {
 		svc, oldHash := s.plannedService(name), d.Stable.Services[name]
-		spec, old := s.index().spec(svc.Target), s.index().spec(oldHash)
+		spec, old := s.ix.spec(svc.Target), s.ix.spec(oldHash)
 		isUpdated := spec != nil && old != nil && svc.Target != oldHash
 		switch {
 		case !isUpdated || spec.Job():

@@ -163,7 +163,7 @@ func (s *serviceRun) blockUpdate(why state.Reason) {
 
 // beginUpdate starts the rollout of another spec.
 func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
-	old, next := s.index().spec(svc.Target), s.index().spec(want)
+	old, next := s.ix.spec(svc.Target), s.ix.spec(want)
 	if old != nil && next != nil {
 		svc.Scale = deployment.InitialScale(*svc, old, next)
 		s.found.IsPruning = deployment.IsScaledToZero(svc, next) && !deployment.IsScaledToZero(svc, old)
@@ -208,7 +208,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	item = s.updateInPlace(svc, target, inPlace, append(item, s.cleanUpLostTasks()...))
 	migrated := !target.Job() && migration.MayHaveMigrated(s.v, s.key, svc)
 	svc.Migrated = migrated && s.v.Format >= state.DataSafetyFormat
-	s.exclusion = data.ExclusionOf(s.index().spec, s.declarations, target, slots).Scope
+	s.exclusion = data.ExclusionOf(s.ix.spec, s.declarations, target, slots).Scope
 	if s.rollBackWithOthers(svc) {
 		return item
 	}

@@ -36,14 +36,6 @@ func (s *serviceRun) trackCopies(svc *state.Service, spec *manifest.Service) (pi
 	return pins
 }
 
-// affectsSplit reports whether a change to a volume's record may create or end a split.
-func (ix *Index) affectsSplit(id string) bool {
-	vol := data.ParseCopyKey(id)
-	key := data.HomeKey(vol)
-	isDuplicate := vol.Kind != manifest.MountBind && ix.volumeIndex().Copies(key) > 1
-	return isDuplicate || ix.v.Records.Has(state.VolumeHomes.Key(key))
-}
-
 // mayNeedPins keeps trackCopies out of the decisions of clusters without duplicates.
 func (s *serviceRun) mayNeedPins(spec *manifest.Service) bool {
 	if s.v.Volumes.Len() == 0 {
@@ -54,7 +46,7 @@ func (s *serviceRun) mayNeedPins(spec *manifest.Service) bool {
 			return true
 		}
 	}
-	return s.index().volumeIndex().HasDuplicates() || s.hasHomeRecords()
+	return s.ix.volumeIndex().HasDuplicates() || s.hasHomeRecords()
 }
 
 func (d *decision) hasHomeRecords() bool {

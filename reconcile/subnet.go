@@ -19,6 +19,9 @@ import (
 // else the first free part of the block that fits its services. The subnet cannot change while a
 // task uses it. An unused one is released by Collect, or replaced when a larger one is needed.
 
+// ReasonNoAddress is given when a task can get no address on one of its networks.
+const ReasonNoAddress = "network.full"
+
 // maxReleased bounds the addresses of replaced tasks that a network remembers.
 const maxReleased = 16
 
@@ -78,10 +81,10 @@ func (s *stackRun) allocateAddress(
 ) (addr string, why state.Reason) {
 	var fixed map[string]int
 	if n.Subnet != "" { // fixed addresses require ipam
-		fixed = address.ReserveLAN(s.v, n, s.index().wants().fixed[where.network])
+		fixed = address.ReserveLAN(s.v, n, s.ix.wants().fixed[where.network])
 	}
 	in := scope(where.node, where.network, *n)
-	used := s.index().addresses().holders[in]
+	used := s.ix.addresses().holders[in]
 	addr = address.NextFree(prefix, n, n.Cursor[in.node], used, fixed)
 	replaced := s.replacedAddress(where, slot, prefix, fixed)
 	if addr == "" && stopFirst { // lets a full network be updated
@@ -114,7 +117,7 @@ func (s *stackRun) allocateAddress(
 
 // checkFixedAddress returns why a service cannot have the address that it asks for, or the zero Reason.
 func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.Prefix, service, addr string) state.Reason {
-	holder := s.index().addresses().holders[scope(where.node, where.network, n)][addr].Other(service)
+	holder := s.ix.addresses().holders[scope(where.node, where.network, n)][addr].Other(service)
 	switch {
 	case holder != "" && !s.goes(holder):
 		return plan.Reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
@@ -187,7 +190,7 @@ func (s *stackRun) network(name string) state.Network {
 	if n.Subnet == declared.Subnet { // it applies to the next addresses, even while tasks have others
 		n.Pool = declared.Pool
 	}
-	if known && (unchanged || s.index().addresses().busy[name] > 0) {
+	if known && (unchanged || s.ix.addresses().busy[name] > 0) {
 		return n
 	}
 	return declared
@@ -204,7 +207,7 @@ func asDeclared(stack string, n manifest.Network) state.Network {
 // the subnets of the task's other networks. why explains a failure.
 func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet) (p netip.Prefix, why state.Reason) {
 	have, err := netip.ParsePrefix(n.Subnets[where.node])
-	if err == nil && (n.Subnet != "" || len(d.index().addresses().holders[where]) > 0) {
+	if err == nil && (n.Subnet != "" || len(d.ix.addresses().holders[where]) > 0) {
 		return have, state.Reason{}
 	}
 	others := slices.DeleteFunc(slices.Concat(d.parts(where.node), chosen),
@@ -246,13 +249,13 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 
 // declared returns a network as its owning stack declares it. Of several owners, the last one wins.
 func (d *decision) declared(name string) state.Network {
-	stacks := d.index().wants().declared[name]
+	stacks := d.ix.wants().declared[name]
 	if len(stacks) == 0 {
 		return state.Network{}
 	}
 	stack := stacks[len(stacks)-1].Name
 	e, _ := d.v.Stacks.Get(stack)
-	for _, n := range slices.Backward(d.index().applied(e.Value).Stack.Networks) {
+	for _, n := range slices.Backward(d.ix.applied(e.Value).Stack.Networks) {
 		if n.Name == name && !n.External {
 			return asDeclared(stack, n)
 		}
@@ -266,7 +269,7 @@ func (d *decision) subnetSize(network, stack string) int {
 	if !strings.HasPrefix(network, stack+"_") {
 		bits = sharedBits
 	}
-	for bits > 1 && 1<<(32-bits)-3 < 2*d.index().wants().tasks[network] {
+	for bits > 1 && 1<<(32-bits)-3 < 2*d.ix.wants().tasks[network] {
 		bits--
 	}
 	return bits
@@ -277,12 +280,12 @@ func (d *decision) parts(node string) []address.Subnet {
 	if own, ok := d.taken[node]; ok {
 		return own
 	}
-	return d.index().parts(node)
+	return d.ix.parts(node)
 }
 
 // use reserves or releases an address for the rest of this plan.
 func (d *decision) use(h holding) {
-	d.index().addresses().use(h)
+	d.ix.addresses().use(h)
 	d.used = append(d.used, h)
 }
 
@@ -316,7 +319,7 @@ func (s *stackRun) leaveNetworks() {
 			continue
 		}
 		s.nets[name] = nil
-		if s.index().addresses().busy[name] > 0 {
+		if s.ix.addresses().busy[name] > 0 {
 			n.Stack = ""
 			s.nets[name] = &n
 		}

@@ -142,7 +142,7 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		Service:   s.key,
 		Node:      s.slotNodes[m.Slot],
 		Spec:      target,
-		Platforms: s.index().platforms(svc.Target),
+		Platforms: s.ix.platforms(svc.Target),
 		Claimed:   s.claimedNodes(target),
 		Donors:    s.portDonors(target),
 	}
@@ -297,4 +297,28 @@ func (s *serviceRun) assignTask(
 	}
 	s.addStep(st)
 	return item, state.Reason{}
+}
+
+// isScaledBackUp reports whether a slot is needed again while its scaled-down tasks are still
+// draining. The new task does not wait for them.
+func (s *serviceRun) isScaledBackUp(target *manifest.Service, slot int) bool {
+	cannotOverlap := target.Single() || target.NetworkMode == "host" || s.exclusion != rollout.ExcludeNone
+	if (target.Autoscale == nil && target.Sleep == nil) || cannotOverlap {
+		return false
+	}
+	for id, t := range s.v.TasksIn(state.SlotKey(s.key, slot)) {
+		if r, _ := s.v.Reports.Get(id); r.Value.Phase == state.PhaseGone {
+			continue
+		}
+		notScaledAway := t.Value.Desired != state.DesiredStop || t.Value.StopWhy.ID != rollout.ReasonScale
+		if spec, ok := s.spec(t.Value.Spec); !ok || spec.Single() || notScaledAway {
+			return false
+		}
+	}
+	return true
+}
+
+// startsFirst reports whether a replacement may start before the task it replaces has stopped.
+func (s *serviceRun) startsFirst(target *manifest.Service) bool {
+	return target.Update.StartFirst && !target.Single() && s.exclusion == rollout.ExcludeNone
 }

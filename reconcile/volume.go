@@ -99,7 +99,7 @@ func (s *stackRun) cancelVolumeRemovals() (canceled bool) {
 	if s.dry != nil || s.v.Records.Len() == 0 {
 		return false
 	}
-	for _, c := range s.index().volumeIndex().Removing() {
+	for _, c := range s.ix.volumeIndex().Removing() {
 		e, _ := s.v.Volumes.Get(c.Name)
 		request, awaited := state.FinalSnapshots.Get(s.v, c.Name)
 		if !awaited || s.changedVolumes[c.Name] || len(data.StackServicesUsing(s.v, &s.next, e.Value)) == 0 {
@@ -124,7 +124,7 @@ func (s *stackRun) cancelVolumeRemovals() (canceled bool) {
 
 // pendingVolumeRemoval returns a reason if one of the slot's volumes is still being deleted.
 func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) state.Reason {
-	for _, c := range s.index().volumeIndex().Removing() {
+	for _, c := range s.ix.volumeIndex().Removing() {
 		e, _ := s.v.Volumes.Get(c.Name)
 		vol := e.Value
 		if data.IsRejectedCopy(s.v, vol) || s.dry != nil && data.AwaitsFinalSnapshot(s.v, c.Name) {

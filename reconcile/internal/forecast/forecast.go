@@ -44,7 +44,7 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 		if s.Changes() && !checked[s.Stack] && (spec != nil || !approvesRemovals) {
 			checked[s.Stack] = true
 			if why := pendingGate(v, s, spec, now); why != nil {
-				steps = append(steps, waitStep(s, *why))
+				steps = append(steps, stepLike(s, plan.ActWait, s.Cause, *why))
 			}
 		}
 		if spec != nil && s.Service != "" && stopsEveryTask(v, s, spec, spec.Service(s.Service)) {
@@ -86,12 +86,6 @@ func describePorts(ports manifest.Ports) string {
 	return ", publishing " + strings.Join(list, ", ")
 }
 
-func waitStep(held plan.Step, why state.Reason) plan.Step {
-	return plan.Step{
-		Action: plan.ActWait, Cause: held.Cause, Source: held.Source, Stack: held.Stack, Revision: held.Revision, Reason: why,
-	}
-}
-
 // withHeldChanges plans the suspended and pinned stacks as if they followed Git, each after its wait.
 func withHeldChanges(steps []plan.Step, v *state.View, in accept.Intake, now plan.Now, simulate Simulator) ([]plan.Step, error) {
 	held := map[string]state.Reason{}
@@ -128,7 +122,8 @@ func withHeldChanges(steps []plan.Step, v *state.View, in accept.Intake, now pla
 		isOwn := func(s plan.Step) bool { return s.Stack == name }
 		own := slices.DeleteFunc(slices.Clone(resumed.Steps), func(s plan.Step) bool { return !isOwn(s) })
 		if slices.ContainsFunc(own, plan.Step.Changes) {
-			steps = slices.Concat(slices.DeleteFunc(steps, isOwn), []plan.Step{waitStep(own[0], held[name])}, own)
+			wait := stepLike(own[0], plan.ActWait, own[0].Cause, held[name])
+			steps = slices.Concat(slices.DeleteFunc(steps, isOwn), []plan.Step{wait}, own)
 		}
 	}
 	return steps, err

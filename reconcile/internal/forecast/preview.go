@@ -27,14 +27,9 @@ func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) 
 	in.Bundle = accept.CarryOver(v, in.Bundle, in.Format)
 	fork := state.Fork(v)
 	var out plan.Plan
+	whole := plan.Step{Source: in.Source, Revision: in.Bundle.Revision}
 	for _, why := range accept.WaitsOf(v, in, src.Value) {
-		out.Steps = append(out.Steps, plan.Step{
-			Action:   plan.ActWait,
-			Cause:    plan.CauseRevision,
-			Source:   in.Source,
-			Revision: in.Bundle.Revision,
-			Reason:   why,
-		})
+		out.Steps = append(out.Steps, stepLike(whole, plan.ActWait, plan.CauseRevision, why))
 	}
 	if in.Unsigned != nil { // it cannot be approved and was not rendered
 		return out, nil
@@ -136,14 +131,7 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 	old, had := before.Stacks.Get(s.Stack)
 	var out []plan.Step
 	if !had || old.Value.Applied == nil {
-		out = append(out, plan.Step{
-			Action:   plan.ActCreate,
-			Cause:    plan.CauseRevision,
-			Source:   s.Source,
-			Stack:    s.Stack,
-			Revision: s.Revision,
-			Reason:   state.Reason{ID: plan.ReasonRevision, Message: "new stack"},
-		})
+		out = append(out, stepLike(s, plan.ActCreate, plan.CauseRevision, plan.Reasonf(plan.ReasonRevision, "new stack")))
 	}
 	follows := restartedDependents(before, after, s.Stack, rel.Value)
 	for _, name := range rel.Value.Names() {
@@ -199,15 +187,8 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 	for key := range before.Services.Below(s.Stack + "/") {
 		name := key[len(s.Stack)+1:]
 		if change.DepartureOf(&st.Value, &rel.Value, name).AwaitsPruning() {
-			step := plan.Step{
-				Action:   plan.ActRemove,
-				Cause:    plan.CausePrune,
-				Source:   s.Source,
-				Stack:    s.Stack,
-				Service:  name,
-				Revision: s.Revision,
-				Reason:   state.Reason{ID: plan.ReasonPruned, Message: "no longer in Git"},
-			}
+			step := stepLike(s, plan.ActRemove, plan.CausePrune, plan.Reasonf(plan.ReasonPruned, "no longer in Git"))
+			step.Service = name
 			out = appendVolumeRemovals(append(out, step), after, step)
 		}
 	}
@@ -277,29 +258,17 @@ func stackSettingSteps(before *state.View, s plan.Step, old state.Stack, rel sta
 	if len(fields) == 0 {
 		return nil
 	}
-	return []plan.Step{{
-		Action:   plan.ActUpdate,
-		Cause:    plan.CauseRevision,
-		Source:   s.Source,
-		Stack:    s.Stack,
-		Revision: s.Revision,
-		Fields:   fields,
-		Reason:   state.Reason{ID: plan.ReasonRevision, Message: "no task restarts"},
-	}}
+	step := stepLike(s, plan.ActUpdate, plan.CauseRevision, plan.Reasonf(plan.ReasonRevision, "no task restarts"))
+	step.Fields = fields
+	return []plan.Step{step}
 }
 
 func serviceRemovalSteps(v *state.View, s plan.Step) []plan.Step {
 	var out []plan.Step
 	for key := range v.Services.Below(s.Stack + "/") {
-		out = append(out, plan.Step{
-			Action:   plan.ActRemove,
-			Cause:    plan.CausePrune,
-			Source:   s.Source,
-			Stack:    s.Stack,
-			Service:  key[len(s.Stack)+1:],
-			Revision: s.Revision,
-			Reason:   s.Reason,
-		})
+		step := stepLike(s, plan.ActRemove, plan.CausePrune, s.Reason)
+		step.Service = key[len(s.Stack)+1:]
+		out = append(out, step)
 	}
 	return out
 }
@@ -444,4 +413,9 @@ func isUsedAfterRollout(v *state.View, rel state.Release, vol state.Volume) bool
 		return !isOwn || next == nil || next.Value.Service.Partition > 0 ||
 			data.UsesVolume(vol.Stack, &next.Value.Service, vol)
 	})
+}
+
+// stepLike returns a step with the source, stack and revision of s.
+func stepLike(s plan.Step, action plan.Action, cause plan.Cause, why state.Reason) plan.Step {
+	return plan.Step{Action: action, Cause: cause, Source: s.Source, Stack: s.Stack, Revision: s.Revision, Reason: why}
 }

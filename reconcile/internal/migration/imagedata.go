@@ -11,6 +11,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// This file keeps an old task running if the new image expects its data at another path. That is known only after the
+// pull, so it cannot hold the revision. Data on a VOLUME is exclusive, so the new task is prepared but not started.
+
 // ReasonImageMovedData is given while an update waits because its image declares other VOLUME paths.
 const ReasonImageMovedData = "data.image-moved"
 

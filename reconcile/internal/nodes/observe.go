@@ -11,8 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file turns gossip observations and operator commands into node records. See nodeloss.go for
-// the effect on tasks.
+// This file turns gossip observations into node records. nodeloss.go in package reconcile has the effect on tasks.
 //
 // Gossip may be wrong, so only the log counts. A node that gossip declares dead is marked Gone
 // until it is seen again, with two exceptions. An agent that left gracefully, or that this leader

@@ -8,6 +8,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// This file keeps the old and new tasks of a service from holding exclusive data at the same time.
+//
+// Data is exclusive if it is an anonymous volume or a writable mount on a path that the image
+// declares as VOLUME. The leader updates such a service stop-first. It learns the VOLUME paths from
+// task reports, which is too late if only the new image declares them. Each node therefore also
+// delays the start of a conflicting task ([DataGates]), and the leader then stops the old one.
+
 // LocalTask is a task as its own node observes it.
 type LocalTask struct {
 	Task *state.Task

@@ -1,0 +1,123 @@
+package reconcile
+
+import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file has the state of one decision. decide.go has its steps.
+
+// decision is one run of Decide. Addresses, ports and subnets count as taken as soon as it
+// allocates them.
+type decision struct {
+	v    *state.View
+	now  Now
+	plan Plan
+
+	ix     *Index                      // includes this plan's tentative changes
+	used   []holding                   // address changes to undo in the index
+	placed *schedule.Board             // the index's board, set on first use
+	taken  map[string][]address.Subnet // subnets of the nodes that this plan changes
+	nets   map[string]*state.Network   // networks that this plan changes; nil = removes
+
+	changedVolumes map[string]bool   // keys of the volume records that this plan writes
+	located        *data.Locator     // set on first use
+	homeRecords    *bool             // whether any volume has one, set on first use
+	retired        int               // highest task generation of any deleted service
+	ports          map[uint16]bool   // host ports that this plan chooses
+	taskPorts      map[nodePort]bool // dynamic ports in use, built on first use
+
+	ranks       map[string]map[string]int // by stack and service, built on first use
+	candidates  []evictionCandidate       // built on first use
+	preempted   map[string]bool           // services that this plan takes tasks from
+	createdTask bool                      // this plan creates a task
+	taskBuffer  []rollout.Task            // reused for the slots of each service
+	vips        address.VIPAllocator
+	changes     change.Cluster
+	dry         *dryRun // nil unless this is a dry run
+}
+
+// finish restores the index and returns the plan.
+func (d *decision) finish() Plan {
+	if d.placed != nil {
+		d.placed.Undo()
+	}
+	for _, h := range d.used {
+		h.by = -h.by
+		d.ix.addrs.use(h)
+	}
+	d.plan.Items = append(d.changedNetworks(), d.plan.Items...)
+	return d.plan
+}
+
+func (ix *Index) decision(now Now) *decision {
+	retired, _ := ix.v.Retired.Get(state.RetiredKey)
+	return &decision{
+		v:              ix.v,
+		ix:             ix,
+		changes:        change.Cluster{View: ix.v},
+		now:            now,
+		retired:        retired.Value.Gen,
+		taken:          map[string][]address.Subnet{},
+		nets:           map[string]*state.Network{},
+		changedVolumes: map[string]bool{},
+		ports:          map[uint16]bool{},
+	}
+}
+
+// stackRun decides one stack.
+type stackRun struct {
+	*decision
+	name        string
+	entry       state.Entry[state.Stack]
+	next        state.Stack
+	release     state.Release
+	names       []string       // service names, sorted
+	order       []string       // service names, dependencies first
+	rank        map[string]int // non-zero ranks by service
+	lowest      int            // the lowest rank
+	deleted     bool
+	relocations state.Item // restarts to write together with a newly applied release
+	// services holds the planned state of the services decided so far.
+	services map[string]*state.Service
+	// Tasks of services that left the release, and the tasks and services that this plan stops for
+	// a successor.
+	outgoingCache []evictionCandidate
+	handedOver    map[string]bool
+
+	// dataBlockers says why services keep their current spec; see checkUpdate.
+	dataBlockers map[string]state.Reason
+
+	gangs map[string]*gangPlan // built on first use
+	// workCopyNodes has, by source, the node of the first task that this plan creates with a writable repository path.
+	workCopyNodes map[string]string
+
+	findings answers.Findings // of the services decided so far
+
+	awaitsSnapshot bool // no update may start; see volumes.IsSnapshotAwaited
+}
+
+func (d *decision) spec(hash string) (*manifest.Service, bool) {
+	s := d.ix.spec(hash)
+	return s, s != nil
+}
+
+// plannedService returns a service as it will be after this plan, or a zero Service if it has not
+// been decided.
+func (s *stackRun) plannedService(name string) *state.Service {
+	if svc := s.services[name]; svc != nil {
+		return svc
+	}
+	return &state.Service{}
+}
+
+func (s *stackRun) addStep(st Step) {
+	st.Stack = s.name
+	s.plan.Steps = append(s.plan.Steps, st)
+}
