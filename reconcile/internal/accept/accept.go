@@ -57,7 +57,7 @@ type Intake struct {
 	Unchanged map[string]bool
 	// CarriedOver is set if Bundle is a result of [CarryOver], which Accept then does not repeat.
 	CarriedOver bool
-	// Compared is set if Bundle is a result of [KeepDeployed], which the source then records.
+	// Compared is set if Bundle is a result of [compat.KeepDeployed], which the source then records.
 	Compared bool
 
 	approved bool // set for a preview, which assumes approval

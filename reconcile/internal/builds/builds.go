@@ -105,6 +105,7 @@ func BuiltContainers(v *state.View, specs ...string) iter.Seq2[string, *manifest
 	}
 }
 
+// SpecsOfRelease returns the spec hashes of a release, by the names of their services.
 func SpecsOfRelease(v *state.View, release string) []string {
 	e, _ := v.Releases.Get(release)
 	specs := e.Value.Names()
@@ -114,6 +115,7 @@ func SpecsOfRelease(v *state.View, release string) []string {
 	return specs
 }
 
+// AreNeeded reports whether a release has an image that must be built.
 func AreNeeded(v *state.View, release string) bool {
 	for range BuiltContainers(v, SpecsOfRelease(v, release)...) {
 		return true
@@ -124,6 +126,7 @@ func AreNeeded(v *state.View, release string) bool {
 // IsBuilding reports whether a stack waits only for builds that are in progress.
 func IsBuilding(s *state.Stack) bool { return s.Waits != nil && s.Waits.ID == ReasonBuilding }
 
+// IsBlocked reports whether a stack waits for a build that has failed or cannot start.
 func IsBlocked(s *state.Stack) bool {
 	return s.Waits != nil && (s.Waits.ID == ReasonBuildFailed || s.Waits.ID == ReasonNoBuilder)
 }

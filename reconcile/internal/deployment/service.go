@@ -56,6 +56,7 @@ func RestartRelocated(v *state.View, stack *state.Stack, to state.Release, now t
 	return item
 }
 
+// IsOneTimeJob reports whether a spec, which may be nil, is a job without a schedule.
 func IsOneTimeJob(spec *manifest.Service) bool {
 	return spec != nil && spec.Job() && spec.Schedule == nil
 }
@@ -70,6 +71,7 @@ func IsSpared(v *state.View, svc *state.Service) bool {
 	return from != nil && from.Value.Service.Mode == manifest.ReplicatedJob && from.Value.Service.Replicas == 0
 }
 
+// WantedReplicas returns the number of slots of a service that is not global.
 func WantedReplicas(v *state.View, svc *state.Service, spec *manifest.Service) int {
 	if IsSpared(v, svc) {
 		return 0
@@ -77,6 +79,7 @@ func WantedReplicas(v *state.View, svc *state.Service, spec *manifest.Service) i
 	return svc.Replicas(spec)
 }
 
+// IsScaledToZero reports whether a service should have no task under a spec.
 func IsScaledToZero(svc *state.Service, spec *manifest.Service) bool {
 	return svc.Replicas(spec) == 0 && !spec.IsGlobal()
 }

@@ -84,6 +84,7 @@ func IsUpToDate(s state.Stack, w state.Wanted) bool {
 	return w.Decision != state.DecisionAccepted || s.Applied != nil && s.Applied.Release == w.Release
 }
 
+// SuspendedInGit reports whether the accepted revision sets suspend: true.
 func SuspendedInGit(w state.Wanted) bool {
 	return w.Decision == state.DecisionAccepted &&
 		slices.ContainsFunc(w.Reasons, func(r state.Reason) bool { return r.ID == plan.ReasonSuspended })

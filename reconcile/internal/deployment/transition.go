@@ -34,6 +34,7 @@ func Transition(o *state.Outcome, r Result, now time.Time) {
 	o.To = r.To
 }
 
+// IsUnfinishedRollback reports whether a rollback of the whole stack has begun and not ended.
 func IsUnfinishedRollback(o state.Outcome) bool {
 	return o.Kind == state.RolledBack && o.To.Commit != "" && o.Ended.IsZero()
 }
@@ -49,6 +50,7 @@ func Follow(s *state.Stack, to state.Applied, now time.Time) {
 	EndRollback(s, state.Stalled, now) // it was still waiting for its failure hook
 }
 
+// Begin applies a release and starts its outcome. The previous one moves to the history.
 func Begin(s *state.Stack, to state.Applied, trigger state.Trigger, now time.Time) {
 	next := state.Outcome{Revision: to.Revision, Release: to.Release, Started: now, Trigger: trigger}
 	EndRollback(s, state.Stalled, now) // the previous version has not served again
@@ -118,6 +120,7 @@ func All(s state.Stack) []state.Outcome {
 	return append([]state.Outcome{latest}, s.History...)
 }
 
+// Latest returns the first outcome of [All], and whether it is stored in the history.
 func Latest(s *state.Stack) (o state.Outcome, isFromHistory bool) {
 	o = s.Outcome
 	if WentBack(*s) && len(s.History) > 0 && s.History[0].Kind == state.RolledBack {
@@ -149,6 +152,7 @@ func RecordMovedTags(v *state.View, stack string, images []string, now time.Time
 	return state.Item{state.Put(stack, e.Version, s)}
 }
 
+// NewTrigger returns the trigger for the changed names, which is zero if there are none.
 func NewTrigger(kind state.TriggerKind, names []string) state.Trigger {
 	if len(names) == 0 {
 		return state.Trigger{}

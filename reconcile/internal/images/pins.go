@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// PinKey returns the key of an inherited or refreshed digest.
 func PinKey(stack, hash, container string) string { return hash + "/" + container + "/" + stack }
 
 // PinOf returns the digest that a container of a spec runs in a stack, or "" if none is known.

@@ -215,6 +215,7 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	return why
 }
 
+// NotRolledBack adds why a failure was not rolled back, and the command that does it anyway.
 func NotRolledBack(why state.Reason, command string) state.Reason {
 	next := "push a fix, or run `gitopsctl " + command + "` to roll back anyway"
 	if _, earlier := why.Split(); earlier == "" {

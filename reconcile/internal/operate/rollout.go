@@ -104,7 +104,7 @@ func RestartDelay(v *state.View, stack state.Stack, svc state.Service) state.Rea
 	return dependency.Stack{View: v, Stack: &stack}.HoldReason(&svc, target)
 }
 
-// ApproveImageData returns the changes that end a stack's waits with [ReasonImageMovedData].
+// ApproveImageData returns the changes that end a stack's waits with [migration.ReasonImageMovedData].
 func ApproveImageData(v *state.View, stack *state.Stack) (item state.Item) {
 	for key, e := range v.Services.Below(stack.Name + "/") {
 		if t, problem := migration.FindMovedImageData(v, stack, key, &e.Value); problem != "" {

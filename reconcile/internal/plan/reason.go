@@ -64,6 +64,7 @@ func IsUnschedulable(why state.Reason) bool { return why.Is(state.ClassUnplaced)
 // AwaitsData reports whether a reason asks an operator to move, choose or provide a volume.
 func AwaitsData(why state.Reason) bool { return why.Is(state.ClassData) }
 
+// ShortCommit abbreviates the commit of a revision.
 func ShortCommit(r manifest.Revision) string { return r.Commit[:min(8, len(r.Commit))] }
 
 // InPlaceReason is the reason for an update that restarts nothing.

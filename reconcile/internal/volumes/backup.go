@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
@@ -177,7 +178,7 @@ func RequestFinalSnapshot(
 	if stack.Stable != nil { // its services run until a later release is deployed
 		stable, _ := v.Releases.Get(stack.Stable.Release)
 		for _, name := range stable.Value.Names() {
-			if rel.Services[name] == "" {
+			if change.DepartureOf(stack, &rel, name).IsDropped() {
 				specs = append(specs, stable.Value.Services[name])
 			}
 		}

@@ -22,7 +22,7 @@ func Users(v *state.View, key string) (services, tasks []string) {
 	return data.ServicesUsing(v, e.Value), tasks
 }
 
-// IsUsed reports whether [VolumeUsers] would return anything. It is quick for a volume that its stack uses.
+// IsUsed reports whether [Users] would return anything. It is quick for a volume that its stack uses.
 func IsUsed(v *state.View, vol state.Volume) bool {
 	if st := v.Stacks.Ref(vol.Stack); st != nil && len(data.StackServicesUsing(v, &st.Value, vol)) > 0 {
 		return true
@@ -30,7 +30,7 @@ func IsUsed(v *state.View, vol state.Volume) bool {
 	return len(data.ServicesUsing(v, vol)) > 0 || len(data.TasksUsing(v, vol)) > 0
 }
 
-// ServicesNeeding returns those services of [VolumeUsers] that would start on this copy. It leaves out slots that were
+// ServicesNeeding returns those services of [Users] that would start on this copy. It leaves out slots that were
 // scaled away, and global services that the node no longer qualifies for.
 func ServicesNeeding(v *state.View, vol state.Volume) []string {
 	cache := nodes.NewCache(v)
@@ -128,6 +128,7 @@ func HasFoundData(v *state.View, stack *manifest.Stack, m manifest.Mount) bool {
 	return false
 }
 
+// IsExternal reports whether a mount is a volume that its stack declares as external.
 func IsExternal(stack *manifest.Stack, m manifest.Mount) bool {
 	return m.Kind == manifest.MountVolume &&
 		slices.ContainsFunc(stack.Volumes, func(v manifest.Volume) bool { return v.Name == m.Source && v.External })
