@@ -87,8 +87,7 @@ func (s *serviceRun) decideService() {
 	s.vips.Assign(s.v, s.key, &svc, target)
 	pins := s.trackCopies(&svc, target)
 	s.found.HasRoutes = len(target.Routes) > 0
-	s.downSince, svc.Down, svc.DownSince = svc.DownSince, state.Reason{}, time.Time{}
-	s.unrotated, svc.Unrotated = svc.Unrotated, state.Reason{}
+	s.resetFindings(&svc)
 	switch {
 	case s.applyHolds(&svc, target, &item):
 	case target.Schedule != nil:
@@ -106,6 +105,15 @@ func (s *serviceRun) decideService() {
 	if len(item) > 0 {
 		s.plan.Items = append(s.plan.Items, item)
 	}
+}
+
+// resetFindings clears the fields that each decision derives again, and remembers what was stored.
+func (s *serviceRun) resetFindings(svc *state.Service) {
+	s.downSince = svc.DownSince
+	s.unrotated = svc.Unrotated
+	svc.Down = state.Reason{}
+	svc.DownSince = time.Time{}
+	svc.Unrotated = state.Reason{}
 }
 
 // selectTarget points the service at the wanted spec if its rollout may start. It returns false if

@@ -14,9 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// ReasonPluginOptions is given when a revision changes the options of a volume that a plugin has created.
-const ReasonPluginOptions = "volume.plugin-options"
-
 // lostVolumes lists the volumes that the revision would delete, and counts the source's prunable
 // volumes.
 func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
@@ -127,6 +124,9 @@ func volumeOwners(v *state.View) map[string]volumeOwner {
 	}
 	return out
 }
+
+// ReasonPluginOptions is given when a revision changes the options of a volume that a plugin has created.
+const ReasonPluginOptions = "volume.plugin-options"
 
 // checkPluginOptions returns a reason if a stack changes options that the plugin would never receive.
 func (a *acceptance) checkPluginOptions(spec *manifest.Stack) *state.Reason {

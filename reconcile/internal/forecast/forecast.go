@@ -34,7 +34,8 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 	}
 	revision := &change.Revision{View: v, Source: in.Source, Bundle: in.Bundle, Unchanged: in.Unchanged}
 	// Approving the whole revision also approves its removals.
-	approvesRemovals := accept.IsApproved(&v.Sources.Ref(in.Source).Value, in.Bundle.Revision) || slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
+	isApproved := accept.IsApproved(&v.Sources.Ref(in.Source).Value, in.Bundle.Revision)
+	approvesRemovals := isApproved || slices.ContainsFunc(p.Steps, func(s plan.Step) bool {
 		return s.Action == plan.ActWait && s.Stack == ""
 	})
 	var steps []plan.Step

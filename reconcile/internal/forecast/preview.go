@@ -393,7 +393,8 @@ func appendVolumeRemovals(out []plan.Step, v *state.View, step plan.Step) []plan
 		told := slices.ContainsFunc(out, func(s plan.Step) bool {
 			return s.Volume == e.Value.Name && s.Node == e.Value.Node
 		})
-		if !goes || told || volumes.IsClaimed(v, e.Value) || !volumes.IsPrunable(v, rel.Value, e.Value) || isUsedAfterRollout(v, rel.Value, e.Value) {
+		if !goes || told || volumes.IsClaimed(v, e.Value) || !volumes.IsPrunable(v, rel.Value, e.Value) ||
+			isUsedAfterRollout(v, rel.Value, e.Value) {
 			continue
 		}
 		one := step

@@ -111,7 +111,8 @@ func (r *cronRun) loadRuns() {
 		case t.Report.HasFinished():
 			r.recordEnd(t)
 			r.releaseAddresses(t)
-		case t.End.ID == "" && t.Report.Reason.ID == converge.ReasonSuperseded && dependency.GateOf(r.View, &t.Task).ID == t.Report.Reason.ID:
+		case t.End.ID == "" && t.Report.Reason.ID == converge.ReasonSuperseded &&
+			dependency.GateOf(r.View, &t.Task).ID == t.Report.Reason.ID:
 			r.replaceRun(t)
 		default:
 			r.enforceDeadlines(t, spec)
