@@ -21,15 +21,15 @@ const (
 	ReasonHistory     = "job.history"
 )
 
-// latestRuns maps each slot of a one-time job to its newest task generation.
-type latestRuns map[int]int
+// LatestRuns maps each slot of a one-time job to its newest task generation.
+type LatestRuns map[int]int
 
 // LatestRunsOf returns the latest run of a one-time job, or nil for any other service.
-func LatestRunsOf(v *state.View, key string, target *manifest.Service) latestRuns {
+func LatestRunsOf(v *state.View, key string, target *manifest.Service) LatestRuns {
 	if !target.Job() || target.Schedule != nil {
 		return nil
 	}
-	newest := latestRuns{}
+	newest := LatestRuns{}
 	for _, t := range v.TasksOf(key) {
 		if t.Value.Desired != state.DesiredStop {
 			newest[t.Value.Slot] = max(newest[t.Value.Slot], t.Value.Gen)
@@ -39,7 +39,7 @@ func LatestRunsOf(v *state.View, key string, target *manifest.Service) latestRun
 }
 
 // IsEarlier reports whether a task is only retained as the history of an earlier run.
-func (l latestRuns) IsEarlier(t state.Task, r state.Report) bool {
+func (l LatestRuns) IsEarlier(t state.Task, r state.Report) bool {
 	return t.Gen < l[t.Slot] && t.Desired != state.DesiredStop && r.HasFinished() && !t.Ended.IsZero()
 }
 
