@@ -1,10 +1,7 @@
 package reconcile
 
 import (
-	"cmp"
-	"fmt"
-	"slices"
-
+	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -67,67 +64,9 @@ func (d *decision) simulateUpdate(t state.Task, spec *manifest.Service) {
 	}
 }
 
-// placements returns the nodes of a service's new tasks, ordered by slot.
-func (r *dryRun) placements(key string) []Placement {
-	out := r.places[key]
-	slices.SortFunc(out, func(a, b Placement) int { return cmp.Compare(a.Slot, b.Slot) })
-	return out
-}
-
-// addPlacements adds the chosen nodes to the steps, and appends steps for unplaced and preempted
-// tasks.
-func addPlacements(steps []Step, before, after *state.View, now Now) []Step {
-	d, nowhere := dryDecision(after, now, nil)
-	for late := nowhere; len(nowhere) > 0; {
-		next, still := dryDecision(after, now, late)
-		if len(still) >= len(nowhere) {
-			break
-		}
-		late = append(slices.DeleteFunc(late, func(key string) bool { return slices.Contains(still, key) }), still...)
-		d, nowhere = next, still
-	}
-	changed := map[string]bool{}
-	for i := range steps {
-		s := &steps[i]
-		key := state.ServiceKey(s.Stack, s.Service)
-		if s.Service == "" || s.Volume != "" {
-			continue
-		}
-		changed[key] = true
-		if after.Nodes.Len() > 1 && s.Action != ActRemove {
-			s.Places, s.Warnings = d.dry.placements(key), d.portWarnings(key)
-		}
-		if moved := s.countMoves(); moved > 0 && s.Action == ActUpdate {
-			s.Action, s.Reason = ActReplace, reasonf(ReasonDisplaced,
-				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
-		}
-	}
-	for _, s := range d.plan.Steps {
-		key := state.ServiceKey(s.Stack, s.Service)
-		was, _ := before.Services.Get(key)
-		newRefusal := s.Action == ActRefuse && (changed[key] || !was.Value.Reason.SameAs(s.Reason))
-		switch {
-		case newRefusal, s.Action == ActStop && s.Reason.ID == ReasonPreempted:
-			steps = append(steps, s)
-		}
-	}
-	return steps
-}
-
-// countMoves counts the tasks that the step of a dry run takes to another node.
-func (s Step) countMoves() (n int) {
-	for _, p := range s.Places {
-		if p.From != "" {
-			n++
-		}
-	}
-	return n
-}
-
-// dryDecision simulates a decision and returns the services that could not be placed. The services
-// in late are decided last, which models a retry after others have freed resources.
-func dryDecision(v *state.View, now Now, late []string) (d *decision, nowhere []string) {
-	d = newDecision(v, now)
+// simulate implements [forecast.Simulator].
+func simulate(v *state.View, now Now, late []string) *forecast.DryRun {
+	d := NewIndex(v).decision(now)
 	d.dry = &dryRun{
 		places: map[string][]Placement{},
 		gone:   map[string]bool{},
@@ -135,23 +74,5 @@ func dryDecision(v *state.View, now Now, late []string) (d *decision, nowhere []
 		late:   late,
 	}
 	d.decideStacks(v.Stacks.All())
-	for _, s := range d.plan.Steps {
-		if key := state.ServiceKey(s.Stack, s.Service); s.Action == ActRefuse && !slices.Contains(nowhere, key) {
-			nowhere = append(nowhere, key)
-		}
-	}
-	return d, nowhere
-}
-
-// applyToFork applies items to a fork.
-func applyToFork(s *state.State, now Now, items ...state.Item) error {
-	if len(items) == 0 {
-		return nil
-	}
-	// The size limit of log entries does not apply to a fork.
-	res, err := s.Try(now.Log, items)
-	if err == nil && len(res.Refused) > 0 {
-		err = fmt.Errorf("dry run: %d of %d changes conflict with the cluster state", len(res.Refused), len(items))
-	}
-	return err
+	return &forecast.DryRun{Steps: d.plan.Steps, Places: d.dry.places, Gone: d.dry.gone, HomeOf: d.homeOfTask}
 }

@@ -3,9 +3,12 @@ package reconcile
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,134 +21,22 @@ import (
 // parallelism and order of update_config; failures count only during a rollout. If no node fits,
 // the task keeps running, unless its node is draining. A slot with local data never moves.
 
-// ReasonDisplaced is given when a task may not stay on its node.
-const ReasonDisplaced = "task.displaced"
-
-// Desired returns how many tasks a service should have: its replicas, one per eligible and
-// reachable node, or zero if it is scheduled.
-func Desired(v *state.View, stack string, spec *state.Spec) int {
-	if spec.Service.Schedule != nil {
-		return 0
-	}
-	key := state.ServiceKey(stack, spec.Service.Name)
-	if !spec.Service.IsGlobal() {
-		svc, _ := v.Services.Get(key)
-		return wantedReplicas(v, &svc.Value, &spec.Service)
-	}
-	s := stackRun{decision: &decision{v: v}, name: stack}
-	pins := s.nodeSlots(key, &spec.Service, spec.Platforms)
-	maps.DeleteFunc(pins, func(_ int, node string) bool { return s.isNodeAbsent(node) })
-	return len(pins)
-}
-
-// explainNoEligibleNode returns a reason if no node is eligible for a global service. That is not
-// an error, but it may reveal a mistyped constraint.
-func explainNoEligibleNode(v *state.View, spec *state.Spec) state.Reason {
-	d := &decision{v: v}
-	var nodes []*schedule.Node
-	for id := range v.Nodes.All() {
-		nodes = append(nodes, d.node(id))
-	}
-	why := schedule.TermsOf(&spec.Service, spec.Platforms).Refusal(nodes)
-	if why == "" {
-		return state.Reason{}
-	}
-	return state.Reason{ID: ReasonNoPlace, Message: why}
-}
-
 // slotNumbers returns the slots that the service should have.
 func (s *serviceRun) slotNumbers(svc *state.Service, target *manifest.Service) []int {
 	if target.IsGlobal() {
-		s.slotNodes = s.nodeSlots(s.key, target, s.index().platforms(svc.Target))
+		s.slotNodes = s.ix.nodes.GlobalSlots(s.name, target, s.ix.platforms(svc.Target))
 		return state.Keys(s.slotNodes)
 	}
-	out := make([]int, wantedReplicas(s.v, svc, target)+s.canarySlots(svc, target))
+	out := make([]int, deployment.WantedReplicas(s.v, svc, target)+s.canarySlots(svc, target))
 	for i := range out {
 		out[i] = i + 1
 	}
 	return out
 }
 
-// nodeSlots assigns a slot to each eligible node: the slot of its task, else the slot whose data it
-// holds, else the lowest free one. A paused or lost node keeps its task and gets no new one. A
-// finished task is not recreated because its node changed.
-func (s *stackRun) nodeSlots(key string, target *manifest.Service, platforms []string) map[int]string {
-	terms := schedule.TermsOf(target, platforms).For(key)
-	eligible := map[string]bool{}
-	for id := range s.v.Nodes.All() {
-		eligible[id] = terms.Eligible(s.node(id))
-	}
-	newest := map[int]state.Task{}
-	for _, e := range s.v.TasksOf(key) {
-		t := e.Value
-		r, _ := s.v.Reports.Get(t.ID)
-		if n := s.node(t.Node); n != nil &&
-			(n.Availability.Keeps() || n.Availability == schedule.Gone || r.Value.HasFinished()) {
-			eligible[t.Node] = eligible[t.Node] || t.Desired != state.DesiredStop
-		}
-		if was, ok := newest[t.Slot]; !ok || was.Gen < t.Gen {
-			newest[t.Slot] = t
-		}
-	}
-	out, has := map[int]string{}, map[string]bool{}
-	slots := slices.SortedFunc(maps.Keys(newest), func(a, b int) int {
-		return cmp.Or(cmp.Compare(stopRank(newest[a]), stopRank(newest[b])), cmp.Compare(a, b))
-	})
-	for _, slot := range slots {
-		if id := newest[slot].Node; eligible[id] && !has[id] {
-			out[slot], has[id] = id, true
-		}
-	}
-	data := s.slotData(target)
-	next := 1
-	for id := range s.v.Nodes.All() {
-		if !eligible[id] || has[id] {
-			continue
-		}
-		slot := 0
-		for _, n := range state.Keys(data) {
-			if _, taken := newest[n]; data[n] == id && !taken && slot == 0 {
-				slot = n
-			}
-		}
-		for ; slot == 0; next++ {
-			_, taken := newest[next]
-			if _, other := data[next]; !taken && !other {
-				slot = next
-			}
-		}
-		out[slot] = id
-	}
-	return out
-}
-
-func stopRank(t state.Task) int {
-	if t.Desired == state.DesiredStop {
-		return 1
-	}
-	return 0
-}
-
-// slotData maps each slot to the node that holds its anonymous volumes.
-func (s *stackRun) slotData(target *manifest.Service) map[int]string {
-	out := map[int]string{}
-	for i := range target.Containers {
-		prefix := s.name + "/" + target.Containers[i].Name + "."
-		for id := range s.v.Nodes.All() {
-			for _, e := range s.v.Volumes.Below(state.VolumeKey(id, manifest.MountAnonymous, prefix)) {
-				if e.Value.Service == target.Name {
-					out[e.Value.Slot] = id
-				}
-			}
-		}
-	}
-	return out
-}
-
 // displacementReason returns why the service's tasks must leave a node, or "".
 func (s *serviceRun) displacementReason(target *manifest.Service, n *schedule.Node) string {
-	unconstrained := n != nil && n.Availability == schedule.Active && len(target.Placement.Constraints) == 0
-	if n == nil || n.Availability == schedule.Gone || unconstrained {
+	if !nodes.MayDisplace(n, target) {
 		return ""
 	}
 	if s.constraints == nil {
@@ -163,9 +54,6 @@ func causeOf(why state.Reason) Cause {
 	}
 	return CauseRevision
 }
-
-// isRollingOut reports whether a rollout is in progress at this step.
-func isRollingOut(step state.Step) bool { return step != state.StepDone && step != state.StepPaused }
 
 // evacuate replaces displaced tasks. It skips the slots in moves, because a plan writes each task
 // only once.
@@ -201,7 +89,7 @@ func (s *serviceRun) evacuate(
 			continue
 		}
 		if len(s.plan.Steps)-before >= maxMoves {
-			s.plan.wakeAt(s.name, s.now.Log)
+			s.plan.WakeAt(s.name, s.now.Log)
 			break
 		}
 		last := tasks[len(tasks)-1]
@@ -213,7 +101,7 @@ func (s *serviceRun) evacuate(
 		isIdleDrained := aside(tasks[0]) && s.isDraining(tasks[0].Node)
 		switch drains := s.isDraining(last.Node); {
 		// a rollout paused after the switch leaves its old task behind
-		case !displaced && !isRollingOut(svc.Step) && isIdleDrained:
+		case !displaced && !deployment.IsRollingOut(svc.Step) && isIdleDrained:
 			item = append(item, s.stopDisplaced(tasks[0], "receives no traffic, and "+s.displaced[tasks[0].ID]))
 			continue
 		case !displaced: // a drain waits for the replacement only until its deadline
@@ -223,7 +111,7 @@ func (s *serviceRun) evacuate(
 						last.ID+" is not ready "+target.Update.Deadline.String()+" after it was created")...)
 			}
 			continue
-		case isRollingOut(svc.Step), !last.Current && !drains: // left to the rollout or the user
+		case deployment.IsRollingOut(svc.Step), !last.Current && !drains: // left to the rollout or the user
 		case last.Report.Ready() && batchFull:
 			continue
 		case s.dry == nil && rollout.Full(slot.Tasks): // wait for a stopping task
@@ -273,7 +161,7 @@ func (s *serviceRun) isBeingReplaced(slot rollout.Slot, target *manifest.Service
 			continue
 		}
 		if end := t.Made.Add(target.Update.Deadline.Std()); s.now.Log.Before(end) {
-			s.plan.wakeAt(s.name, end)
+			s.plan.WakeAt(s.name, end)
 			return true
 		}
 	}
@@ -290,7 +178,7 @@ func (s *stackRun) isDraining(id string) bool {
 func (s *serviceRun) stopDrained(tasks []rollout.Task, spare *int, why string) state.Item {
 	var item state.Item
 	for _, t := range tasks {
-		if s.displaced[t.ID] == "" || !s.isDraining(t.Node) || switchTarget(s.v, t.Task) != "" {
+		if s.displaced[t.ID] == "" || !s.isDraining(t.Node) || volumes.SwitchTarget(s.v, t.Task) != "" {
 			continue
 		}
 		if t.Report.Ready() {
@@ -306,7 +194,7 @@ func (s *serviceRun) stopDrained(tasks []rollout.Task, spare *int, why string) s
 
 func (s *serviceRun) stopDisplaced(t rollout.Task, why string) state.Change {
 	t.Task.Desired, t.Task.StopWhy = state.DesiredStop, state.Reason{ID: ReasonDisplaced, Message: why}
-	s.addStep(taskStep(ActStop, CauseHeal, &t.Task, t.Task.StopWhy))
+	s.addStep(plan.TaskStep(ActStop, CauseHeal, &t.Task, t.Task.StopWhy))
 	return state.Put(t.ID, t.Version, t.Task)
 }
 
@@ -323,4 +211,22 @@ func (s *serviceRun) stopReason(m rollout.Move) state.Reason {
 		return state.Reason{ID: ReasonDisplaced, Message: m.Why.Message + ": " + why}
 	}
 	return m.Why
+}
+
+// canarySlots returns 1 while a service with a single task needs a second slot for its canary.
+func (s *serviceRun) canarySlots(svc *state.Service, target *manifest.Service) int {
+	isUpdating := svc.Step != state.StepDone && svc.Bad == "" && s.dry == nil
+	if !isUpdating || !target.AddsCanaryTask() || !s.canRollBack(*svc) {
+		return 0
+	}
+	if stable, ok := s.spec(svc.Stable); !ok || manifest.EffectOf(stable, target) != manifest.Replace {
+		return 0
+	}
+	for _, e := range s.v.Volumes.All() {
+		isOwn := e.Value.Stack == s.name && e.Value.Service == s.service
+		if isOwn && e.Value.Kind == manifest.MountAnonymous && e.Value.Slot == 1 {
+			return 0 // a second slot would start with an empty volume
+		}
+	}
+	return 1
 }

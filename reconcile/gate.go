@@ -1,76 +1,66 @@
 package reconcile
 
 import (
-	"fmt"
-	"time"
+	"cmp"
+	"slices"
+	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reasons why an accepted revision is not applied yet. An approval overrides both.
-const (
-	ReasonApproval = "stack.approval"
-	ReasonWindow   = "stack.window"
 )
 
 // passGate applies the wanted release of a gated stack once it is approved or a sync window opens.
 // It reports whether it did; the next plan then decides the services.
 func (s *stackRun) passGate() bool {
 	st, w := &s.next, s.next.Wanted
-	rel := s.index().release(w.Release)
+	rel := s.ix.release(w.Release)
 	if w.Removal() { // a removal uses the applied settings
-		rel = s.index().applied(*st)
+		rel = s.ix.applied(*st)
 	}
-	hasAwaitedReturn := hasChangedSinceRevert(st) && !isReturning(st)
+	hasAwaitedReturn := deployment.HasChangedSinceRevert(st) && !deployment.IsReturning(st)
 	if hasAwaitedReturn {
 		st.Pinned = nil
 	}
-	isPending := rel != nil && !isUpToDate(*st, w)
-	followsHook := awaitsFailureHook(st) && !w.Removal()
-	willRevert := followsHook && s.revertTarget() != nil
-	gated := isPending && (hasAwaitedReturn || followsHook || rel.Stack.Gated() || hasBuilds(s.v, w.Release))
-	frozen := st.Pinned != nil || st.Suspended != nil || suspendedInGit(w)
+	isPending := rel != nil && !deployment.IsUpToDate(*st, w)
+	followsHook := deployment.AwaitsFailureHook(st) && !w.Removal()
+	willRevert := followsHook && s.rollbackRelease() != nil
+	gated := isPending && (hasAwaitedReturn || followsHook || rel.Stack.Gated() || builds.AreNeeded(s.v, w.Release))
+	frozen := st.Pinned != nil || st.Suspended != nil || deployment.SuspendedInGit(w)
 	if !gated || frozen || willRevert {
 		st.Waits = nil
 		return false
 	}
-	why := s.waitReason(rel)
-	if why == nil && w.Removal() {
-		src, _ := s.v.Sources.Get(st.Source)
-		st.Removing, st.WithVolumes, st.Waits, st.Approved = true, prunesVolumes(*rel, src.Value.PruneVolumes), nil, ""
-		s.addStep(Step{
-			Action:   ActRemove,
-			Cause:    CausePrune,
-			Source:   st.Source,
-			Revision: w.Revision,
-			Reason:   w.Reasons[0],
-		})
-		return true
+	addStep := func(action Action, cause Cause, why state.Reason) {
+		s.addStep(Step{Action: action, Cause: cause, Source: st.Source, Revision: w.Revision, Reason: why})
 	}
-	if why == nil {
-		s.recordBuildPlatforms()
-		s.relocations = Move(s.v, st, *rel, s.now.Log)
-		Follow(st, state.Applied{Revision: w.Revision, Release: w.Release}, s.now.Log)
-		st.Waits, st.Approved = nil, ""
-		s.addStep(Step{
-			Action:   ActAccept,
-			Cause:    CauseRevision,
-			Source:   st.Source,
-			Revision: w.Revision,
-			Reason:   reasonf(ReasonRevision, "deploying %s", st.Outcome.Change()),
-		})
-		return true
-	}
-	if st.Waits == nil || !st.Waits.SameAs(*why) {
-		st.Waits = why
-		action := ActWait
-		if isBuildBlocked(st) {
-			action = ActBlock
+	if why := s.waitReason(rel); why != nil {
+		if st.Waits == nil || !st.Waits.SameAs(*why) {
+			st.Waits = why
+			action := ActWait
+			if builds.IsBlocked(st) {
+				action = ActBlock
+			}
+			addStep(action, CauseRevision, *why)
 		}
-		s.addStep(Step{Action: action, Cause: CauseRevision, Source: st.Source, Revision: w.Revision, Reason: *why})
+		return false
 	}
-	return false
+	st.Waits = nil
+	st.Approved = ""
+	if w.Removal() {
+		src, _ := s.v.Sources.Get(st.Source)
+		st.Removing = true
+		st.WithVolumes = volumes.ArePruned(*rel, src.Value.PruneVolumes)
+		addStep(ActRemove, CausePrune, w.Reasons[0])
+		return true
+	}
+	s.recordBuildPlatforms()
+	s.relocations = deployment.RestartRelocated(s.v, st, *rel, s.now.Log)
+	deployment.Follow(st, state.Applied{Revision: w.Revision, Release: w.Release}, s.now.Log)
+	addStep(ActAccept, CauseRevision, plan.Reasonf(ReasonRevision, "deploying %s", st.Outcome.Change()))
+	return true
 }
 
 // gateReason returns what a gated release waits for, or nil.
@@ -78,35 +68,54 @@ func (s *stackRun) gateReason(rel *state.Release) *state.Reason {
 	if s.next.Approved == s.next.Wanted.Approval() {
 		return nil
 	}
-	why, opens := closedGate(s.name, &rel.Stack, s.next.Wanted.Revision, s.now)
+	why, opens := deployment.ClosedGate(s.name, &rel.Stack, s.next.Wanted.Revision, s.now)
 	if !opens.IsZero() {
-		s.wakeAtWallTime(opens)
+		s.plan.WakeAt(s.name, plan.RecheckAt(s.now, opens))
 	}
 	return why
 }
 
-// closedGate returns what an unapproved change of a gated stack waits for, or nil, and the wall time at which
-// that wait ends by itself.
-func closedGate(name string, settings *manifest.Stack, rev manifest.Revision, now Now) (*state.Reason, time.Time) {
-	approve := "`gitopsctl approve " + name + "`"
-	if rev.Commit != "" { // a plan of uncommitted files has no commit
-		approve = fmt.Sprintf("`gitopsctl approve %s --revision %s`", name, shortCommit(rev))
+// waitReason returns what the wanted release waits for: approval, then its builds, then a window.
+func (s *stackRun) waitReason(rel *state.Release) *state.Reason {
+	var why *state.Reason
+	if rel.Stack.Gated() {
+		why = s.gateReason(rel)
 	}
-	switch {
-	case settings.Approval:
-		return new(reasonf(ReasonApproval,
-			"changes to this stack need approval: review `gitopsctl plan`, then run %s", approve)), time.Time{}
-	case now.Calendar == nil:
-		return new(reasonf(ReasonWindow, "cannot evaluate the sync windows: no calendar is configured")), time.Time{}
+	if why != nil && why.ID == ReasonApproval {
+		return why
 	}
-	wall := now.Wall.UTC().Round(0)
-	opens := settings.Opens(now.Calendar, wall)
-	switch {
-	case opens.Equal(wall):
-		return nil, time.Time{}
-	case opens.IsZero():
-		return new(reasonf(ReasonWindow, "the sync windows never open").Advise("run %s to deploy now", approve)), time.Time{}
+	return cmp.Or(s.buildReason(), why)
+}
+
+func (s *stackRun) buildReason() *state.Reason {
+	var waiting []string
+	for _, c := range builds.BuiltContainers(s.v, builds.SpecsOfRelease(s.v, s.next.Wanted.Release)...) {
+		e, _ := Builds.Get(s.v, builds.Name(s.name, c))
+		switch b := &e.Value; {
+		case b.Phase == BuildFailed:
+			return new(plan.Reasonf(ReasonBuildFailed, "the build of %s failed: %s", c.Name, b.Error).
+				Advise("see `gitopsctl build logs %s/%s`", s.name, b.Container))
+		case b.Phase == BuildPending && len(b.Builders(s.v)) == 0:
+			return new(plan.Reasonf(ReasonNoBuilder, "%s must be built, but no server has BuildKit", c.Name).
+				Advise("install buildkitd and buildctl in the PATH of gitopsd on a server"))
+		case b.Phase != BuildSucceeded:
+			waiting = append(waiting, c.Name)
+		}
 	}
-	return new(reasonf(ReasonWindow, "the next sync window opens at %s", opens.Format(timeLayout)).
-		Advise("run %s to deploy now", approve)), opens
+	if len(waiting) == 0 {
+		return nil
+	}
+	return new(plan.Reasonf(ReasonBuilding, "building %s", strings.Join(waiting, ", ")))
+}
+
+// recordBuildPlatforms restricts the wanted services to the platforms that they were built for.
+func (s *stackRun) recordBuildPlatforms() {
+	for hash, c := range builds.BuiltContainers(s.v, builds.SpecsOfRelease(s.v, s.next.Wanted.Release)...) {
+		build, _ := Builds.Get(s.v, builds.Name(s.name, c))
+		spec, _ := s.v.Specs.Get(hash)
+		if only := []string{build.Value.Platform}; c.Platform == "" && !slices.Equal(spec.Value.Platforms, only) {
+			spec.Value.Platforms = only
+			s.plan.Items = append(s.plan.Items, state.Item{state.Set(hash, spec.Value)})
+		}
+	}
 }

@@ -1,58 +1,22 @@
 package reconcile
 
 import (
-	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file keeps services stopped while a [state.Hold] covers them.
 
-// HoldsOn returns the holds that cover a service.
-func HoldsOn(v *state.View, stack, service string) []state.Hold {
-	if v.Records.Len() == 0 { // called for every service, so avoid building a key
-		return nil
-	}
-	var holds []state.Hold
-	for _, e := range state.Holds.Below(v, stack+"/") {
-		if e.Value.Covers(service) {
-			holds = append(holds, e.Value)
-		}
-	}
-	return holds
-}
-
-// UnstoppedTasks returns the tasks that a hold selects and that may still run, including those on
-// unreachable nodes.
-func UnstoppedTasks(v *state.View, stack string, hold state.Hold) []state.Task {
-	var tasks []state.Task
-	for id, e := range v.Tasks.Below(stack + "/") {
-		r, _ := v.Reports.Get(id)
-		if hold.Stops(e.Value) && r.Value.Phase != state.PhaseGone && !isFinishedRun(v, e.Value, r.Value) {
-			tasks = append(tasks, e.Value)
-		}
-	}
-	return tasks
-}
-
-// isFinishedRun reports whether a task has a result that a hold must keep.
-func isFinishedRun(v *state.View, t state.Task, r state.Report) bool {
-	spec := v.Specs.Ref(t.Spec)
-	if spec == nil || !r.HasFinished() {
-		return false
-	}
-	return r.Phase == state.PhaseComplete || spec.Value.Service.Job()
-}
-
 // applyHolds appends the changes that stop a held service, and reports whether it is held.
 func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, item *state.Item) bool {
-	holds := HoldsOn(s.v, s.name, s.service)
+	holds := deployment.HoldsOn(s.v, s.name, s.service)
 	if len(holds) == 0 || s.dry != nil { // a plan shows what happens after the release
 		s.resumeAfterHold(svc, target)
 		return false
@@ -67,9 +31,9 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 		stopping := t.Desired == state.DesiredStop
 		at := slices.IndexFunc(holds, func(h state.Hold) bool { return h.Stops(t) })
 		switch {
-		case !stopping && isFinishedRun(s.v, t, r.Value):
+		case !stopping && deployment.IsFinishedRun(s.v, t, r.Value):
 		case stopping && r.Value.Phase == state.PhaseGone, s.node(t.Node) == nil:
-			*item = append(*item, deleteTask(s.v, id, e.Version)...)
+			*item = append(*item, plan.DeleteTask(s.v, id, e.Version)...)
 		case !stopping && at >= 0:
 			if target.ContainerFiles == manifest.KeepFiles && !target.Job() && !target.IsGlobal() {
 				stoppedOn := map[int]string{}
@@ -78,7 +42,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 			}
 			t.Desired, t.StopWhy = state.DesiredStop, holds[at].Reason
 			*item = append(*item, state.Put(id, e.Version, t))
-			s.addStep(taskStep(ActStop, CausePerson, &t, t.StopWhy))
+			s.addStep(plan.TaskStep(ActStop, CausePerson, &t, t.StopWhy))
 		}
 	}
 	return true
@@ -89,7 +53,7 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 	if svc.Hold == "" {
 		return
 	}
-	if svc.Hold == state.HoldStopped && isRollingOut(svc.Step) {
+	if svc.Hold == state.HoldStopped && deployment.IsRollingOut(svc.Step) {
 		svc.Started = s.now.Log
 	}
 	returned := map[int]bool{}
@@ -99,7 +63,7 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 		}
 	}
 	svc.Hold = state.HoldResuming
-	if len(returned) >= Desired(s.v, s.name, s.index().entry(svc.Target)) {
+	if len(returned) >= nodes.Desired(s.v, s.name, s.ix.entry(svc.Target)) {
 		svc.Hold, svc.StoppedOn = "", nil
 	}
 }
@@ -107,119 +71,21 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 // skipsHooks reports whether the service takes its pinned spec without waiting for its turn.
 func (s *serviceRun) skipsHooks() bool {
 	return s.next.Pinned != nil && !s.isFailureHook(s.service) &&
-		slices.ContainsFunc(HoldsOn(s.v, s.name, s.service), func(h state.Hold) bool { return h.SkipHooks })
+		slices.ContainsFunc(deployment.HoldsOn(s.v, s.name, s.service), func(h state.Hold) bool { return h.SkipHooks })
 }
 
-// isRollingBackData reports whether a rollback of the stack also restores its data.
-func isRollingBackData(v *state.View, stack string) bool {
-	for _, e := range state.Holds.Below(v, stack+"/") {
-		if e.Value.SkipHooks {
-			return true
+// lockedVolume returns a reason if a hold locks one of the slot's volumes.
+func (s *stackRun) lockedVolume(target *manifest.Service, slot int) state.Reason {
+	if s.v.Records.Len() == 0 || s.dry != nil {
+		return state.Reason{}
+	}
+	for _, hold := range state.Holds.All(s.v) {
+		for _, key := range hold.Value.Volumes {
+			e, ok := s.v.Volumes.Get(key)
+			if ok && !data.IsOfOtherSlot(e.Value, target.Name, slot) && data.UsesVolume(s.name, target, e.Value) {
+				return plan.Reasonf(ReasonNoPlace, "volume %s is locked", e.Value.Name).Advise("see `gitopsctl volume operations`")
+			}
 		}
 	}
-	return false
-}
-
-// stacksWithChangedHolds returns the stacks whose holds, update gates, pending images or standby covers
-// changed after an index.
-func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
-	keys, _ := v.Since(after, "records")
-	for _, key := range keys {
-		kind, name, _ := strings.Cut(key, "/")
-		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) ||
-			kind == string(StandbyCovers) {
-			stack, _, _ := strings.Cut(name, "/")
-			stacks = append(stacks, stack)
-		}
-	}
-	return stacks
-}
-
-// addHoldStatus shows a deliberate stop as Suspended. The start after it and a refresh that waits for
-// a snapshot are Progressing.
-func addHoldStatus(v *state.View, st *ServiceStatus) {
-	if st.Step != state.StepRollback && hasPendingImage(v, st.Stack, st.Name) {
-		st.worsen(Progressing)
-		st.Step = state.StepUpdating
-	}
-	if holds := HoldsOn(v, st.Stack, st.Name); len(holds) > 0 {
-		st.Health, st.Reason = Suspended, holds[0].Reason
-		return
-	}
-	if st.Health == Healthy {
-		return
-	}
-	e, _ := v.Services.Get(state.ServiceKey(st.Stack, st.Name))
-	svc := e.Value
-	if svc.Hold != "" && rollout.Awaits(svc.Reason) && st.Ready < st.Desired { // its tasks were stopped on a lost node
-		st.worsen(Degraded)
-	}
-	if st.Health != Degraded && st.Health != Missing {
-		return
-	}
-	blocked := svc.Step == state.StepPaused || isUnschedulable(svc.Reason) || rollout.Awaits(svc.Reason)
-	failing := slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
-		r := t.Report
-		unwell := r.Health == state.HealthUnhealthy || r.Phase == state.PhaseUnknown
-		return t.Desired != state.DesiredStop && cmp.Or(r.Failures > 0, r.Retry, unwell, t.Over())
-	})
-	if svc.Hold != "" && !blocked && !failing && !awaitsStoppedDependency(v, st, svc) {
-		st.Health = Progressing
-	}
-}
-
-// awaitsStoppedDependency reports whether a task cannot start because something that it depends on is still held.
-func awaitsStoppedDependency(v *state.View, st *ServiceStatus, svc state.Service) bool {
-	spec := v.Specs.Ref(svc.Target)
-	isGated := func(t TaskStatus) bool { return t.Desired != state.DesiredStop && converge.Gated(t.Report.Reason) }
-	if spec == nil || !slices.ContainsFunc(st.Tasks, isGated) {
-		return false
-	}
-	isHeld := func(dep manifest.Dependency) bool { return len(HoldsOn(v, st.Stack, dep.Service)) > 0 }
-	if slices.ContainsFunc(spec.Value.Service.DependsOn, isHeld) {
-		return true
-	}
-	stack, _ := v.Stacks.Get(st.Stack)
-	return slices.ContainsFunc(v.ReleaseOf(&stack.Value, st.Name, svc.Target).Stack.DependsOn, func(other string) bool {
-		for range state.Holds.Below(v, other+"/") {
-			return true
-		}
-		return false
-	})
-}
-
-// CheckRestart returns why running tasks could not start again if a hold stopped them and the
-// changes were applied meanwhile. It returns "" if they could.
-func CheckRestart(v *state.View, tasks []state.Task, changes state.Item, now Now) string {
-	item := slices.Clone(changes)
-	for _, t := range tasks {
-		svc, _ := v.Services.Get(t.Key())
-		spec, _ := v.Specs.Get(t.Spec)
-		if node, _ := v.Nodes.Get(t.Node); spec.Value.Service.IsGlobal() && node.Value.Availability != state.Active {
-			return t.Key() + " is global, and " + v.NodeName(t.Node) + " accepts no new tasks"
-		}
-		task, _ := v.Tasks.Get(t.ID)
-		svc.Value.Hold = state.HoldStopped
-		item = append(append(item, state.Set(t.Key(), svc.Value)), deleteTask(v, t.ID, task.Version)...)
-	}
-	fork := state.Fork(v)
-	if err := applyToFork(fork, now, item); err != nil {
-		return err.Error()
-	}
-	d, _ := dryDecision(fork.View(), now, nil)
-	for _, step := range d.plan.Steps {
-		key := state.ServiceKey(step.Stack, step.Service)
-		isUnplaced := func(t state.Task) bool {
-			return t.Key() == key && slices.Contains(d.dry.places[key], Placement{Slot: t.Slot})
-		}
-		if step.Action == ActRefuse && slices.ContainsFunc(tasks, isUnplaced) {
-			return key + ": " + step.Reason.Message
-		}
-	}
-	return ""
-}
-
-// CheckConstraints returns why a service's constraints exclude a node, or "".
-func CheckConstraints(v *state.View, spec *manifest.Service, node string) string {
-	return new(serviceRun).displacementReason(spec, NewIndex(v).node(node))
+	return state.Reason{}
 }

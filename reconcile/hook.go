@@ -3,6 +3,9 @@ package reconcile
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -30,7 +33,7 @@ func (s *stackRun) turnOf(name string) turn {
 	case h == nil || s.dry != nil:
 		return turnNow
 	case name == h.OnFailure:
-		if hasRolloutFailed(&s.entry.Value) {
+		if deployment.HasRolloutFailed(&s.entry.Value) {
 			return turnNow
 		}
 		return turnNever
@@ -46,11 +49,6 @@ func (s *stackRun) turnOf(name string) turn {
 		return turnNow
 	}
 	return s.rolloutResult(h.PreDeploy)
-}
-
-// hasRolloutFailed reports whether the applied release failed, which triggers the onFailure hook.
-func hasRolloutFailed(s *state.Stack) bool {
-	return s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Stalled && !stalledByOutage(s)
 }
 
 // rolloutResult returns turnNow if a service reached the release's spec, and turnNever if it failed
@@ -75,12 +73,12 @@ func (s *stackRun) hookResult(name string, svc state.Service) (turn, state.Reaso
 	if h := s.release.Stack.Hooks; h == nil || name != h.PreDeploy && name != h.PostDeploy {
 		return turnNow, state.Reason{}
 	}
-	goesOn, failed := s.jobProgress(name, svc)
+	goesOn, failed := dependency.JobProgress(s.v, state.ServiceKey(s.name, name), &svc)
 	switch {
 	case goesOn:
 		return turnWaits, state.Reason{}
 	case failed != nil:
-		return turnNever, passOn(ReasonJobFailed, name+" failed: ", *failed)
+		return turnNever, plan.PassOn(ReasonJobFailed, name+" failed: ", *failed)
 	}
 	return turnNow, state.Reason{}
 }
@@ -93,9 +91,4 @@ func (s *stackRun) dependsOn(name, other string) bool {
 	})
 }
 
-// isFailureHook reports whether a service is the onFailure hook, whose result does not affect the
-// outcome.
-func (s *stackRun) isFailureHook(name string) bool {
-	h := s.release.Stack.Hooks
-	return h != nil && name == h.OnFailure
-}
+func (s *stackRun) isFailureHook(name string) bool { return deployment.IsFailureHook(&s.release, name) }

@@ -2,24 +2,15 @@ package reconcile
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Reasons that jobs and schedules give.
-const (
-	ReasonTick        = "job.tick"
-	ReasonScheduled   = "job.scheduled"
-	ReasonMissed      = "job.missed"
-	ReasonReplacedRun = "job.replaced"
-	ReasonJobDeadline = "job.deadline"
-	ReasonJobFailed   = "job.failed"
-	ReasonHistory     = "job.history"
 )
 
 // A job without a schedule runs once per spec and is rolled out like any service, with the
@@ -27,18 +18,9 @@ const (
 // it stalls, along with the services that wait for it. A stack rollback or an abort does not run it
 // again.
 
-const (
-	// clockCheckInterval bounds the wait for a wall time, because clocks can jump.
-	clockCheckInterval = time.Minute
-	// maxAhead is how far handled ticks may be ahead of the wall clock. Anything later came from a
-	// wrong clock and is discarded, unless log time shows that this clock is the slow one.
-	maxAhead = 24 * time.Hour
-	// minStartTime is the least time that a run gets to pull its image and report its start.
-	minStartTime = time.Minute
-	// maxRetainedTasks limits the tasks that a one-time job keeps from earlier runs. They use
-	// addresses and disk space.
-	maxRetainedTasks = 10
-)
+// maxRetainedTasks limits the tasks that a one-time job keeps from earlier runs. They use
+// addresses and disk space.
+const maxRetainedTasks = 10
 
 // prepareJob finishes a job's rollback without running anything, and picks up a manual run request.
 func (s *serviceRun) prepareJob(svc *state.Service) {
@@ -47,27 +29,10 @@ func (s *serviceRun) prepareJob(svc *state.Service) {
 	}
 	if svc.Asked != nil {
 		s.run.Request = svc.Asked.Request
-		if IsSpared(s.v, svc) {
+		if deployment.IsSpared(s.v, svc) {
 			svc.Instead = ""
 		}
 	}
-}
-
-// IsSpared reports whether a job was rolled back from a version without replicas, such as an install hook after an
-// upgrade. No task can stand in for its earlier run, so it has none.
-func IsSpared(v *state.View, svc *state.Service) bool {
-	if svc.Instead == "" {
-		return false
-	}
-	from := v.Specs.Ref(svc.Instead)
-	return from != nil && from.Value.Service.Mode == manifest.ReplicatedJob && from.Value.Service.Replicas == 0
-}
-
-func wantedReplicas(v *state.View, svc *state.Service, spec *manifest.Service) int {
-	if IsSpared(v, svc) {
-		return 0
-	}
-	return svc.Replicas(spec)
 }
 
 // completedBefore reports whether a pinned stack returns to a job spec that has already completed.
@@ -76,7 +41,7 @@ func wantedReplicas(v *state.View, svc *state.Service, spec *manifest.Service) i
 func (s *serviceRun) completedBefore(svc state.Service, want string) bool {
 	was, _ := s.spec(svc.Target)
 	next, _ := s.spec(want)
-	if s.entry.Value.Pinned == nil || !isOneTimeJob(next) || !isOneTimeJob(was) {
+	if s.entry.Value.Pinned == nil || !deployment.IsOneTimeJob(next) || !deployment.IsOneTimeJob(was) {
 		return false
 	}
 	for _, t := range s.v.TasksOf(s.key) {
@@ -123,7 +88,7 @@ func (s *stackRun) cancelReason(svc *state.Service, t state.Task) state.Reason {
 	case svc.Instead == "" || t.Spec != svc.Instead || t.End.ID != "":
 	case svc.Reason.ID == rollout.ReasonAborted, svc.Bad != "" && isUnstarted:
 		return svc.Reason
-	case pinned != nil && svc.Bad == "" && (isUnstarted || !WentBack(s.entry.Value)):
+	case pinned != nil && svc.Bad == "" && (isUnstarted || !deployment.WentBack(s.entry.Value)):
 		return *pinned
 	}
 	return state.Reason{}
@@ -142,7 +107,7 @@ func (s *serviceRun) endJobs(
 				continue
 			}
 			isOver, next := t.Report.HasFinished(), t.Task
-			switch why := cmp.Or(s.cancelReason(svc, t.Task), s.checkJobDeadline(t.Task, target)); {
+			switch why := cmp.Or(s.cancelReason(svc, t.Task), jobs.CheckDeadline(&s.plan, &t.Task, target, s.now)); {
 			case isOver && t.Ended.IsZero():
 				next.Ended = s.now.Log
 			case !isOver && !t.Ended.IsZero(): // a new restart policy restarted it
@@ -158,34 +123,12 @@ func (s *serviceRun) endJobs(
 				return item
 			}
 			if next.End != t.End {
-				s.addStep(taskStep(ActStop, CauseRevision, &t.Task, next.End))
+				s.addStep(plan.TaskStep(ActStop, CauseRevision, &t.Task, next.End))
 			}
 			item = append(item, state.Put(t.ID, t.Version, next))
 		}
 	}
 	return item
-}
-
-// latestRuns maps each slot of a one-time job to its newest task generation.
-type latestRuns map[int]int
-
-// latestRunsOf returns the latest run of a one-time job, or nil for any other service.
-func latestRunsOf(v *state.View, key string, target *manifest.Service) latestRuns {
-	if !target.Job() || target.Schedule != nil {
-		return nil
-	}
-	newest := latestRuns{}
-	for _, t := range v.TasksOf(key) {
-		if t.Value.Desired != state.DesiredStop {
-			newest[t.Value.Slot] = max(newest[t.Value.Slot], t.Value.Gen)
-		}
-	}
-	return newest
-}
-
-// isEarlier reports whether a task is only retained as the history of an earlier run.
-func (l latestRuns) isEarlier(t state.Task, r state.Report) bool {
-	return t.Gen < l[t.Slot] && t.Desired != state.DesiredStop && r.HasFinished() && !t.Ended.IsZero()
 }
 
 // trimRunHistory removes a one-time job's oldest tasks beyond the history limit.
@@ -198,10 +141,10 @@ func (s *serviceRun) trimRunHistory() state.Item {
 			continue
 		}
 		if s.node(t.Node) == nil {
-			item = append(item, deleteTask(s.v, t.ID, t.Version)...)
+			item = append(item, plan.DeleteTask(s.v, t.ID, t.Version)...)
 			continue
 		}
-		t.Desired, t.StopWhy = state.DesiredStop, reasonf(ReasonHistory, "the service keeps its last %d runs",
+		t.Desired, t.StopWhy = state.DesiredStop, plan.Reasonf(ReasonHistory, "the service keeps its last %d runs",
 			manifest.DefaultHistory)
 		item = append(item, state.Put(t.ID, t.Version, t.Task))
 	}
@@ -222,111 +165,22 @@ func (s *stackRun) countActiveTasks(slots []rollout.Slot) int {
 	return n
 }
 
-// jobProgress reports whether a task of the job is still running, and otherwise why one failed, if
-// any did.
-func (s *stackRun) jobProgress(job string, svc state.Service) (goesOn bool, failed *state.Reason) {
-	spec, ok := s.spec(svc.Target)
-	local := ok && spec.IsGlobal() // a global job does not wait for lost nodes
-	for id, t := range s.v.TasksOf(state.ServiceKey(s.name, job)) {
-		r, _ := s.v.Reports.Get(id)
-		switch {
-		case t.Value.Desired == state.DesiredStop || t.Value.Spec != svc.Target || t.Value.Restart < svc.Restart:
-		case local && s.isNodeAbsent(t.Value.Node):
-		case !r.Value.HasFinished():
-			return true, nil
-		case r.Value.Phase == state.PhaseFailed:
-			failed = &r.Value.Reason
-		}
+// decideSchedule returns the task changes of a scheduled service, which has no rollout.
+func (s *serviceRun) decideSchedule(svc *state.Service, target *manifest.Service) state.Item {
+	if s.rollBackWithOthers(svc) {
+		return nil
 	}
-	return false, failed
-}
-
-// RunJob returns the change that runs a job now, and a message for the user. The new tasks carry
-// the request ID. A schedule is not affected. The other jobs of its gang run too.
-func RunJob(
-	v *state.View, stack, service, request string, why state.Reason, now time.Time,
-) (state.Item, string, error) {
-	item, message, err := runOneJob(v, stack, service, request, why, now)
-	gangOf := func(svc state.Service) string {
-		spec, _ := v.Specs.Get(svc.Target)
-		return spec.Value.Service.JobLimit.Gang
+	isNew := svc.Step != state.StepDone
+	svc.Step, svc.Failed, svc.Stage, svc.StageAt = state.StepDone, nil, 0, time.Time{}
+	svc.Aside, svc.After, svc.Watches = nil, nil, false
+	svc.Stable, svc.StableRevision, svc.Kept = svc.Target, svc.Revision, nil
+	if s.dry != nil {
+		return nil
 	}
-	own, _ := v.Services.Get(state.ServiceKey(stack, service))
-	for key, e := range v.Services.Below(stack + "/") {
-		if name := key[len(stack)+1:]; err == nil && name != service && gangOf(e.Value) != "" && gangOf(e.Value) == gangOf(own.Value) {
-			var more state.Item
-			more, _, err = runOneJob(v, stack, name, request, why, now)
-			item, message = append(item, more...), "gang "+gangOf(e.Value)+" of "+stack+" is starting"
-		}
+	createTask := func(m rollout.Move, tick time.Time, request string) state.Item {
+		s.run = state.Task{Tick: tick, Request: request}
+		return s.createTask(svc, target, m)
 	}
-	if err != nil {
-		return nil, "", err
-	}
-	return item, message, nil
-}
-
-func runOneJob(
-	v *state.View, stack, service, request string, why state.Reason, now time.Time,
-) (state.Item, string, error) {
-	key := state.ServiceKey(stack, service)
-	e, _ := v.Services.Get(key)
-	spec, known := v.Specs.Get(e.Value.Target)
-	target, next := &spec.Value.Service, e.Value
-	switch {
-	case !known || next.Removing:
-		return nil, "", fmt.Errorf("%s is not deployed", key)
-	case !target.Job():
-		return nil, "", fmt.Errorf("%s is not a job: run `gitopsctl restart %s` to replace its tasks", key, key)
-	case next.Asked != nil && target.Schedule != nil:
-		return nil, "", fmt.Errorf("a run of %s is already waiting to start", key)
-	}
-	next.Asked = &state.Asked{Request: request, Why: why}
-	if target.Schedule == nil {
-		next.Restart++
-		next.Step, next.Started, next.Failed, next.Reason = state.StepUpdating, now, nil, state.Reason{}
-	}
-	for id, t := range v.TasksOf(state.ServiceKey(stack, service)) {
-		r, _ := v.Reports.Get(id)
-		goesOn := !r.Value.HasEnded() && t.Value.Desired != state.DesiredStop
-		forbidden := target.Schedule == nil || target.Schedule.Concurrency == manifest.ConcurrencyForbid
-		if n, _ := v.Nodes.Get(t.Value.Node); goesOn && n.Value.Gone == nil && forbidden {
-			return nil, "", fmt.Errorf("%s is still running: wait for it to finish before running %s again", id, key)
-		}
-	}
-	return state.Item{state.Put(key, e.Version, next)}, key + " is starting", nil
-}
-
-func isOneTimeJob(spec *manifest.Service) bool {
-	return spec != nil && spec.Job() && spec.Schedule == nil
-}
-
-// checkJobDeadline returns a reason if a task has exceeded the job's deadline, counted from when it
-// was told to run.
-func (s *stackRun) checkJobDeadline(t state.Task, spec *manifest.Service) state.Reason {
-	limit := spec.JobLimit.Deadline
-	if limit == 0 || t.Desired != state.DesiredRun || t.End.ID != "" {
-		return state.Reason{}
-	}
-	if end := t.Made.Add(limit.Std()); s.now.Log.Before(end) {
-		s.plan.wakeAt(s.name, end)
-		return state.Reason{}
-	}
-	return reasonf(ReasonJobDeadline, "exceeded its deadline of %s", limit)
-}
-
-// hasRunFailed reports whether a run failed. Being replaced by the next run is not a failure.
-func hasRunFailed(t state.Task, r state.Report) bool {
-	return r.Phase == state.PhaseFailed && t.End.ID != ReasonReplacedRun
-}
-
-// runFailureReason explains a failed run.
-func runFailureReason(r state.Report) state.Reason {
-	if r.Reason.ID == ReasonMissed {
-		return r.Reason
-	}
-	return state.Reason{
-		ID:      ReasonJobFailed,
-		Message: "run failed: " + cmp.Or(r.Reason.Message, fmt.Sprintf("exited with code %d", r.ExitCode)),
-		Next:    r.Reason.Next,
-	}
+	in := jobs.Schedule{View: s.v, Now: s.now, Stack: s.name, Service: s.service, CreateTask: createTask}
+	return in.Decide(&s.plan, svc, target, isNew)
 }

@@ -5,6 +5,10 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -23,10 +27,10 @@ type serviceResults struct {
 func (s *stackRun) collectResults() (r serviceResults) {
 	for _, name := range s.names { // these come first, because the rollouts of their dependents stay pending
 		if why := s.dataBlockers[name]; why.ID != "" && !s.isFailureHook(name) {
-			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: ofService(name, why)}}
+			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: plan.OfService(name, why)}}
 		}
 	}
-	denied, wasStalled := s.policyDenial().ID != "", s.next.Outcome.Kind == state.Stalled
+	denied, wasStalled := deployment.PolicyDenial(&s.next).ID != "", s.next.Outcome.Kind == state.Stalled
 	isHeldBack := false // a service does not start because of a failure
 	for _, name := range s.names {
 		svc, want := s.plannedService(name), s.release.Services[name]
@@ -46,18 +50,18 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		}
 		attributed := func(why state.Reason) *state.Service {
 			out := *svc
-			out.Reason = ofService(name, why)
+			out.Reason = plan.OfService(name, why)
 			return &out
 		}
-		lacksNode := svc.Reason.ID == rollout.ReasonAway || (wasStalled && isUnschedulable(svc.Reason))
+		lacksNode := svc.Reason.ID == rollout.ReasonAway || (wasStalled && plan.IsUnschedulable(svc.Reason))
 		switch {
 		case s.isFailureHook(name):
 		case turn == turnNever:
 			isHeldBack = true
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
-				r.stalled = attributed(explainPause(s.v, state.ServiceKey(s.name, name), svc))
-				r.stalled.Reason = s.explainKeptRename(r.stalled.Reason, name, svc)
+				r.stalled = attributed(migration.ExplainPause(s.v, state.ServiceKey(s.name, name), svc))
+				r.stalled.Reason = s.explainKeptRename(r.stalled.Reason, svc)
 			}
 		case succeeded && lacksNode:
 			r.stalled = cmp.Or(r.stalled, attributed(svc.Reason))
@@ -94,7 +98,7 @@ func (s *stackRun) awaitsNode(service string) bool {
 func (s *stackRun) failedReload(service string) state.Reason {
 	for id, e := range s.v.TasksOf(state.ServiceKey(s.name, service)) {
 		if r := s.v.Reports.Ref(id); r != nil && r.Value.Reason.ID == converge.ReasonReload && e.Value.Desired == state.DesiredRun {
-			return ofService(service, ofTask(id, passOn(converge.ReasonReload, id+": ", r.Value.Reason)))
+			return plan.OfService(service, plan.OfTask(id, plan.PassOn(converge.ReasonReload, id+": ", r.Value.Reason)))
 		}
 	}
 	return state.Reason{}
@@ -103,7 +107,7 @@ func (s *stackRun) failedReload(service string) state.Reason {
 // stillAwaitsData reports whether a service of the stack waits for a volume to be moved or chosen.
 func (s *stackRun) stillAwaitsData() bool {
 	return len(s.dataBlockers) > 0 ||
-		slices.ContainsFunc(s.names, func(name string) bool { return AwaitsData(s.plannedService(name).Reason) })
+		slices.ContainsFunc(s.names, func(name string) bool { return plan.AwaitsData(s.plannedService(name).Reason) })
 }
 
 // hasPausedService reports whether a rollout of the stack is paused after this plan.
@@ -112,7 +116,7 @@ func (s *stackRun) hasPausedService() bool {
 }
 
 // updateOutcome records the result of the applied revision once it is known.
-func (s *stackRun) updateOutcome() {
+func (s *stackRun) updateOutcome(routes *answers.Result) {
 	if s.next.Back != nil && s.entry.Value.Back == nil { // a rollback of the stack starts now
 		return
 	}
@@ -120,17 +124,17 @@ func (s *stackRun) updateOutcome() {
 	services := s.collectResults()
 	if services.pending {
 		if s.hasResumed() {
-			transition(o, result{}, s.now.Log)
+			deployment.Transition(o, deployment.Result{}, s.now.Log)
 		}
 		return
 	}
-	r := s.resultOf(services)
+	r := s.resultOf(services, routes)
 	switch {
-	case r.kind == "":
-	case r.kind != o.Kind || isUnfinishedRollback(*o):
+	case r.Kind == "":
+	case r.Kind != o.Kind || deployment.IsUnfinishedRollback(*o):
 		s.finish(r)
-	case isReasonOutdated(o.Reason, r.why, services) && r.why.Message != "":
-		transition(o, r, s.now.Log)
+	case isReasonOutdated(o.Reason, r.Why, services) && r.Why.Message != "":
+		deployment.Transition(o, r, s.now.Log)
 	}
 }
 
@@ -139,7 +143,7 @@ func (s *stackRun) hasResumed() bool {
 	switch why := s.next.Outcome.Reason; {
 	case s.next.Outcome.Kind != state.Stalled:
 		return false
-	case AwaitsData(why):
+	case plan.AwaitsData(why):
 		return !s.stillAwaitsData()
 	case isRetriedByNode(why):
 		return !s.hasPausedService()
@@ -156,57 +160,57 @@ func isRetriedByNode(why state.Reason) bool {
 func isReasonOutdated(stored, current state.Reason, services serviceResults) bool {
 	hasRollbackFailed := services.stalled != nil && services.stalled.Bad != ""
 	hasNewCause := isRetriedByNode(stored) && current.ID != stored.ID
-	return hasRollbackFailed || hasNewCause || stored.ID == rollout.ReasonAway || AwaitsData(current)
+	return hasRollbackFailed || hasNewCause || stored.ID == rollout.ReasonAway || plan.AwaitsData(current)
 }
 
 // resultOf returns the state of a deployment whose rollouts have ended. It is zero if the outcome stays as it is.
-func (s *stackRun) resultOf(r serviceResults) result {
+func (s *stackRun) resultOf(r serviceResults, routes *answers.Result) deployment.Result {
 	kind := s.next.Outcome.Kind
 	isOpen := kind == "" || kind == state.Stalled // a later outage changes the health, not the result
 	// A rollback cannot be expected to repair what did not work before.
-	needsAnswers := isOpen && (r.rolledBack == nil || s.answers.hasBroken)
+	needsAnswers := isOpen && (r.rolledBack == nil || routes.Blame.HasBroken)
 	switch {
 	case r.stalled != nil:
 		why := r.stalled.Reason
 		why.ID = cmp.Or(why.ID, rollout.ReasonPaused)
 		why.Message = cmp.Or(why.Message, "a rollout is paused and has not recovered")
 		if isOutage := r.stalled.Step == state.StepDone || rollout.Awaits(why); isOutage && !isOpen {
-			return result{}
+			return deployment.Result{}
 		}
-		return result{kind: state.Stalled, why: why}
+		return deployment.Result{Kind: state.Stalled, Why: why}
 	case r.denied:
-		return result{kind: state.Stalled, why: s.policyDenial()}
-	case needsAnswers && s.answers.failure.ID != "":
-		return result{kind: state.Stalled, why: s.explainUnanswered(r.rolledBack)}
-	case needsAnswers && s.answers.isPending:
-		return result{}
+		return deployment.Result{Kind: state.Stalled, Why: deployment.PolicyDenial(&s.next)}
+	case needsAnswers && routes.Failure.ID != "":
+		return deployment.Result{Kind: state.Stalled, Why: s.explainUnanswered(routes, r.rolledBack)}
+	case needsAnswers && routes.IsPending:
+		return deployment.Result{}
 	case r.rolledBack != nil:
 		return s.rollbackResult(r.rolledBack)
 	}
-	return result{kind: state.Deployed}
+	return deployment.Result{Kind: state.Deployed}
 }
 
-func (s *stackRun) rollbackResult(svc *state.Service) result {
-	r := result{kind: state.RolledBack, why: svc.Reason, to: svc.Revision}
+func (s *stackRun) rollbackResult(svc *state.Service) deployment.Result {
+	r := deployment.Result{Kind: state.RolledBack, Why: svc.Reason, To: svc.Revision}
 	stable := s.next.Stable
 	if stable == nil {
 		return r
 	}
-	r.why.Message += NotUndone(s.v, s.name, s.next.Applied.Release, stable.Release)
+	r.Why.Message += deployment.NotUndone(s.v, s.name, s.next.Applied.Release, stable.Release)
 	release, _ := s.v.Releases.Get(stable.Release)
 	if slices.ContainsFunc(s.names, func(name string) bool { return release.Value.Services[name] == svc.Target }) {
-		r.to = stable.Revision // the service's own revision is that of its last change
+		r.To = stable.Revision // the service's own revision is that of its last change
 	}
 	return r
 }
 
 // finish stores the result of the applied revision and emits its event.
-func (s *stackRun) finish(r result) {
-	transition(&s.next.Outcome, r, s.now.Log)
+func (s *stackRun) finish(r deployment.Result) {
+	deployment.Transition(&s.next.Outcome, r, s.now.Log)
 	ended := s.next.Outcome
-	if r.kind == state.Deployed {
+	if r.Kind == state.Deployed {
 		s.next.Stable = s.next.Applied
-		if endRollback(&s.next, state.RolledBack, s.now.Log) {
+		if deployment.EndRollback(&s.next, state.RolledBack, s.now.Log) {
 			ended = s.next.History[0]
 		}
 	}
@@ -218,17 +222,45 @@ func (s *stackRun) finish(r result) {
 		Action:   ActFinish,
 		Cause:    CauseRevision,
 		Revision: ended.Revision,
-		Reason:   passOn(cmp.Or(why.ID, ReasonRolledBack), string(ended.Kind)+": ", why),
+		Reason:   plan.PassOn(cmp.Or(why.ID, ReasonRolledBack), string(ended.Kind)+": ", why),
 	})
 }
 
-// stalledByOutage reports whether a Deployed release stalled later for lack of a node. Logs written
-// by older versions record outages this way.
-func stalledByOutage(s *state.Stack) bool {
-	return isStableStalled(s) && (rollout.Awaits(s.Outcome.Reason) || isUnschedulable(s.Outcome.Reason))
+// explainUnanswered adds the next step to the reason of a revision that stalls because clients get no answers.
+func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.Service) state.Reason {
+	why := routes.Failure
+	if why.ID != ReasonRouteErrors {
+		return why
+	}
+	kept := deployment.StillNew(s.v, &s.next)
+	isWhollyRolledBack := rolledBack != nil && len(kept) == 0
+	if isWhollyRolledBack || deployment.IsUnrestored(&s.next) {
+		return why.Restate("%s, even after the rollback, so the cause may be outside the stack", why.Message).
+			Advise("%s, and run `gitopsctl retry %s` once it answers", state.TraitsOf(why.ID).Next(s.name), s.name)
+	}
+	if rolledBack != nil {
+		why.Message += " after a partial rollback (" + rolledBack.Reason.Message + "); still new: " + state.ListSome(kept)
+	}
+	if stable := s.rollbackRelease(); routes.Blame.IsBlamed && stable != nil {
+		if obstacle := s.rollbackObstacle(s.changeSince(stable)); obstacle != "" {
+			why.Message += "; not rolled back, because " + obstacle
+		}
+	}
+	if others := routes.Blame.OtherSuspects; len(others) > 0 { // no command for one stack is known to help
+		why.Message += "; also changed at that time: " + state.ListSome(others)
+		return why.Advise("see `gitopsctl logs STACK` for each of these stacks, and correct or revert their changes")
+	}
+	return why.Advise("%s", deployment.AdviseOnErrors(&s.next))
 }
 
-// isStableStalled reports whether the stack is stalled on the release that was last Deployed.
-func isStableStalled(s *state.Stack) bool {
-	return s.Outcome.Kind == state.Stalled && s.Applied != nil && s.Stable != nil && *s.Applied == *s.Stable
+// explainKeptRename adds why a failed, renamed service was not replaced by its predecessor.
+func (s *stackRun) explainKeptRename(why state.Reason, svc *state.Service) state.Reason {
+	if svc.Stable != "" || s.next.Stable == nil || len(svc.Failed) == 0 {
+		return why
+	}
+	target, stable := s.ix.spec(svc.Target), s.ix.release(s.next.Stable.Release)
+	if target == nil || stable == nil || !migration.HasMigratedPredecessor(s.changeSince(stable), target) {
+		return why
+	}
+	return migration.NotRolledBack(why, "rollback "+s.name)
 }

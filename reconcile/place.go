@@ -3,18 +3,13 @@ package reconcile
 import (
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-)
-
-// Unspecified host ports are allocated from this range, as in Swarm.
-const (
-	firstPort = 30000
-	lastPort  = 32767
 )
 
 // A node with this many recent failures of a service is its last choice, as in Swarm.
@@ -26,14 +21,14 @@ const (
 // board returns the scheduler state, including this plan's placements.
 func (d *decision) board() *schedule.Board {
 	if d.placed == nil {
-		d.placed = d.index().taskIndex().board
+		d.placed = d.ix.taskIndex().board
 		d.placed.Try()
 	}
 	return d.placed
 }
 
 // node returns the scheduler's view of a node, or nil.
-func (d *decision) node(id string) *schedule.Node { return d.index().node(id) }
+func (d *decision) node(id string) *schedule.Node { return d.ix.nodes.Get(id) }
 
 // slotOccupants returns the unfinished tasks of a slot with their nodes.
 func (s *stackRun) slotOccupants(key string, slot int) []schedule.Held {
@@ -61,45 +56,9 @@ func (s *stackRun) stackOf(service, spec string) *manifest.Stack {
 	return &s.v.ReleaseOf(&s.next, service, spec).Stack
 }
 
-// hostPorts allocates a host port for each port that specifies none, keeping earlier allocations.
-func (s *stackRun) hostPorts(have map[string]uint16, target *manifest.Service) map[string]uint16 {
-	var out map[string]uint16
-	for _, p := range target.Ports {
-		if p.Published != 0 {
-			continue
-		}
-		name := converge.PortName(p)
-		if out == nil {
-			out = map[string]uint16{}
-		}
-		if out[name] = have[name]; out[name] == 0 {
-			out[name] = s.freePort()
-			s.ports[out[name]] = true
-		}
-	}
-	return out
-}
-
-// freePort returns the lowest unused port of the range, or 0.
-func (d *decision) freePort() uint16 {
-	used := d.index().serviceIndex().ports
-	for p := uint16(firstPort); p <= lastPort; p++ {
-		if used[p] == 0 && !d.ports[p] {
-			return p
-		}
-	}
-	return 0
-}
-
-// isUnschedulable reports whether a reason explains why a task cannot be created.
-func isUnschedulable(why state.Reason) bool { return why.Is(state.ClassUnplaced) }
-
-// AwaitsData reports whether a reason asks an operator to move, choose or provide a volume.
-func AwaitsData(why state.Reason) bool { return why.Is(state.ClassData) }
-
 // isPausedForPlacement reports whether a rollout is paused only because a task cannot be created.
 func isPausedForPlacement(svc *state.Service) bool {
-	return svc.Step == state.StepPaused && isUnschedulable(svc.Reason) && len(svc.Failed) == 0
+	return svc.Step == state.StepPaused && plan.IsUnschedulable(svc.Reason) && len(svc.Failed) == 0
 }
 
 // recordUnplaced records why a slot has no node. It emits one event per change, and keeps the first
@@ -108,7 +67,7 @@ func (s *serviceRun) recordUnplaced(svc *state.Service, slot int, why state.Reas
 	if s.unplacedSlots == nil {
 		s.unplacedSlots = map[int]bool{}
 	}
-	told := len(s.unplacedSlots) > 0 && isUnschedulable(svc.Reason)
+	told := len(s.unplacedSlots) > 0 && plan.IsUnschedulable(svc.Reason)
 	s.unplacedSlots[slot] = true
 	s.noteUnplaced(s.key, slot)
 	lost := len(s.loss.lost[slot]) > 0
@@ -137,15 +96,15 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 		policy = target.Rollback
 	}
 	if end := svc.Started.Add(policy.Deadline.Std()); s.now.Log.Before(end) {
-		s.plan.wakeAt(s.name, end)
+		s.plan.WakeAt(s.name, end)
 		return false
 	}
 	back := (policy.FailureAction == "" || policy.FailureAction == manifest.ActionRollback) && !target.Job()
-	back = back && !mustNotDowngrade(s.v, s.key, svc, target)
+	back = back && !migration.MustNotDowngrade(s.v, s.key, svc, target)
 	updateAtFault := !s.loss.unplaced && svc.Step != state.StepRollback
 	if back && updateAtFault && s.canRollBack(*svc) && s.wouldStableFit(svc) {
 		if moved { // those changes used this spec's disruption budget; roll back in the next plan
-			s.plan.wakeAt(s.name, s.now.Log)
+			s.plan.WakeAt(s.name, s.now.Log)
 			return false
 		}
 		s.rollback(svc)
@@ -159,29 +118,6 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 		svc.Reason.ID = rollout.ReasonAway // resumes when there is room or the node returns
 	}
 	return true
-}
-
-// Move returns the changes that restart unchanged services whose data has a new location in the
-// release. Otherwise tasks would switch locations one by one, whenever they happened to restart.
-func Move(v *state.View, stack *state.Stack, to state.Release, now time.Time) state.Item {
-	if stack.Applied == nil {
-		return nil
-	}
-	var item state.Item
-	for _, name := range to.Names() {
-		e, ok := v.Services.Get(state.ServiceKey(stack.Name, name))
-		spec, known := v.Specs.Get(to.Services[name])
-		specChanged := !ok || !known || e.Value.Target != to.Services[name]
-		if specChanged || spec.Value.Service.Job() ||
-			data.Relocated(&v.ReleaseOf(stack, name, e.Value.Target).Stack, &to.Stack, &spec.Value.Service) == "" {
-			continue
-		}
-		next := e.Value
-		next.Restart++
-		next.Step, next.Started, next.Failed = state.StepUpdating, now, nil
-		item = append(item, state.Put(state.ServiceKey(stack.Name, name), e.Version, next))
-	}
-	return item
 }
 
 // placePreferringCurrent places a replacement on the node of the task it replaces, if it fits there.
@@ -226,14 +162,14 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 	} else if e.Value.Availability != state.Drained {
 		return state.Reason{}
 	}
-	if home := s.homeVolume(ask.Spec, slot); home != nil && home.Kind == writtenKind {
-		return passOn(ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
+	if home := s.homeVolume(ask.Spec, slot); home != nil && home.Kind == volumes.WrittenKind {
+		return plan.PassOn(ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
 			explainWrittenHome(home, s.v.NodeName(ask.Home)+", which is "+status))
 	}
-	why := reasonf(ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
+	why := plan.Reasonf(ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
 		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status).
 		Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home))
-	if hint := s.relocationHint(s.name, ask.Spec, ask.Home, slot); hint != "" {
+	if hint := volumes.RelocationHint(s.v, s.name, ask.Spec, ask.Home, slot); hint != "" {
 		why = why.Advise("To start it on another node, %s", hint)
 	}
 	return why

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,9 +19,6 @@ import (
 // tasks with local data are never preempted. The same plan creates the new task, which reserves the
 // freed capacity. Victims are rescheduled normally. Ranks strictly decrease along a chain of
 // preemptions, so there are no cycles.
-
-// ReasonPreempted is given when a task is stopped for one of higher priority.
-const ReasonPreempted = "task.preempted"
 
 // orderServices sorts services with dependencies first, then by name, and returns their non-zero
 // ranks.
@@ -224,12 +222,11 @@ func (d *decision) hasData(t state.Task, spec *manifest.Service) bool {
 }
 
 func (d *decision) homeOfTask(t state.Task, spec *manifest.Service) *state.Volume {
-	stack := stackRun{decision: d, name: t.Stack}
-	s := stack.newServiceRun(t.Service)
-	if e, ok := d.v.Stacks.Get(t.Stack); ok && e.Value.Applied != nil {
-		s.declarations = &d.v.ReleaseOf(&e.Value, t.Service, t.Spec).Stack
+	declarations := &manifest.Stack{}
+	if e := d.v.Stacks.Ref(t.Stack); e != nil && e.Value.Applied != nil {
+		declarations = &d.v.ReleaseOf(&e.Value, t.Service, t.Spec).Stack
 	}
-	return s.homeVolume(spec, t.Slot)
+	return d.findHome(d.locator().Service(t.Stack, t.Key(), declarations), spec, t.Slot).Volume
 }
 
 // evict stops the victims of a preemption.
@@ -237,7 +234,7 @@ func (s *serviceRun) evict(task string, target *manifest.Service, room []evictio
 	var item state.Item
 	for _, r := range room {
 		rank, _ := s.rankOf(r.task.Stack, r.task.Service)
-		why := reasonf(ReasonPreempted, "preempted on %s by %s (priority %d); %s has priority %d",
+		why := plan.Reasonf(ReasonPreempted, "preempted on %s by %s (priority %d); %s has priority %d",
 			s.v.NodeName(r.task.Node), task, s.priority(target), r.Service, rank)
 		if r.violatedPolicy != "" {
 			why.Message += fmt.Sprintf(". This violates the update policy of %s, which %s", r.Service, r.violatedPolicy)
@@ -245,7 +242,7 @@ func (s *serviceRun) evict(task string, target *manifest.Service, room []evictio
 		next := r.task
 		next.Desired, next.StopWhy = state.DesiredStop, why
 		item = append(item, state.Put(r.task.ID, r.version, next))
-		s.plan.Steps = append(s.plan.Steps, taskStep(ActStop, CauseHeal, &r.task, why))
+		s.plan.Steps = append(s.plan.Steps, plan.TaskStep(ActStop, CauseHeal, &r.task, why))
 		if s.preempted == nil {
 			s.preempted = map[string]bool{}
 		}
@@ -280,7 +277,7 @@ func (s *serviceRun) awaitsEviction(t rollout.Task, target *manifest.Service) bo
 	if !target.Placement.Preempt || !s.now.Log.Before(end) {
 		return false
 	}
-	leaving := s.index().taskIndex().leaving[t.Node]
+	leaving := s.ix.taskIndex().leaving[t.Node]
 	for _, e := range s.v.TasksIn(state.SlotKey(t.Key(), t.Slot)) {
 		if e.Value.Node == t.Node && e.Value.Desired == state.DesiredStop {
 			leaving--
@@ -292,7 +289,7 @@ func (s *serviceRun) awaitsEviction(t rollout.Task, target *manifest.Service) bo
 	spec, ok := s.spec(t.Spec)
 	fits := !ok || s.board().Place(s.recheckRequest(t.Task, spec)).Node != ""
 	if !fits {
-		s.plan.wakeAt(s.name, end)
+		s.plan.WakeAt(s.name, end)
 	}
 	return !fits
 }

@@ -1,6 +1,9 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -8,8 +11,8 @@ import (
 // This file removes services and stacks that are no longer in Git.
 
 // prune removes the services missing from the release, but only after all others have deployed.
-// After a rollback or a stall they may still be needed.
-func (s *stackRun) prune() {
+// After a rollback or a stall they may still be needed. It reports whether a removal begins.
+func (s *stackRun) prune() (hasBegun bool) {
 	whole := len(s.dataBlockers) == 0
 	for _, name := range s.names {
 		svc := s.plannedService(name)
@@ -18,16 +21,17 @@ func (s *stackRun) prune() {
 	}
 	for key, e := range s.v.Services.Below(s.name + "/") {
 		name := key[len(s.name)+1:]
-		if _, kept := s.release.Services[name]; kept || s.release.Stack.PruneOff {
+		if !s.departureOf(name).AwaitsPruning() {
 			continue
 		}
 		if !whole && !e.Value.Removing {
 			s.deleteStoppedTasks(name)
 			continue
 		}
-		s.answers.isPruning = s.answers.isPruning || !e.Value.Removing
-		s.removeService(name, reasonf(ReasonPruned, "removed from Git in %s", s.next.Applied.Revision))
+		hasBegun = hasBegun || !e.Value.Removing
+		s.removeService(name, plan.Reasonf(ReasonPruned, "removed from Git in %s", s.next.Applied.Revision))
 	}
+	return hasBegun
 }
 
 // deleteStoppedTasks deletes the stopped tasks of a service that is waiting to be pruned.
@@ -36,7 +40,7 @@ func (s *stackRun) deleteStoppedTasks(name string) {
 	for id, t := range s.v.TasksOf(state.ServiceKey(s.name, name)) {
 		if r, _ := s.v.Reports.Get(id); t.Value.Desired == state.DesiredStop && r.Value.Phase == state.PhaseGone &&
 			!s.isItemFull(item) {
-			item = append(item, deleteTask(s.v, id, t.Version)...)
+			item = append(item, plan.DeleteTask(s.v, id, t.Version)...)
 		}
 	}
 	if len(item) > 0 {
@@ -59,7 +63,7 @@ func (s *stackRun) removeService(name string, why state.Reason) bool {
 		r, _ := s.v.Reports.Get(id)
 		switch {
 		case t.Value.Desired == state.DesiredStop && r.Value.Phase == state.PhaseGone, s.node(t.Value.Node) == nil:
-			item = append(item, deleteTask(s.v, id, t.Version)...)
+			item = append(item, plan.DeleteTask(s.v, id, t.Version)...)
 		case t.Value.Desired != state.DesiredStop:
 			left++
 			next := t.Value
@@ -125,7 +129,7 @@ func (s *stackRun) hasRunningTask(key string) bool {
 
 // removeStack removes a stack's services, then its networks and secrets, and releases its volumes.
 func (s *stackRun) removeStack() {
-	if s.dry == nil && s.servesForSuccessor() {
+	if s.dry == nil && s.changes.HasStartingSuccessor(&s.next) {
 		return
 	}
 	why := state.Reason{ID: ReasonPruned, Message: "no longer in its source"}
@@ -147,7 +151,7 @@ func (s *stackRun) removeStack() {
 			item = append(item, state.Delete[state.Secret](name, sec.Version))
 		}
 	}
-	if s.v.Format >= state.CausesFormat && hasVolumes(s.v, s.name) {
+	if s.v.Format >= state.CausesFormat && volumes.HasVolumes(s.v, s.name) {
 		item = append(item, state.FormerOwners.Set(s.name, s.entry.Value.Source))
 	}
 	s.addStep(Step{Action: ActRemove, Cause: CausePrune, Reason: why})
@@ -159,12 +163,6 @@ func (s *stackRun) removeStack() {
 		append(item, s.releaseVolumes("", rel.Value, s.entry.Value.WithVolumes, why)...))
 }
 
-// hasVolumes reports whether any volume is recorded for a stack.
-func hasVolumes(v *state.View, stack string) bool {
-	for _, e := range v.Volumes.All() {
-		if e.Value.Stack == stack {
-			return true
-		}
-	}
-	return false
+func (s *stackRun) departureOf(service string) change.Departure {
+	return change.DepartureOf(&s.next, &s.release, service)
 }

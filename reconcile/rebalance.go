@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -13,9 +15,6 @@ import (
 // spread is measured as it will be after all moves in progress. Each move must close a gap of at
 // least two tasks, so rebalancing terminates. Exclusive tasks and tasks with local data never move, and
 // neither does the only task of a stop-first service.
-
-// ReasonRebalanced is given when a task moves for a more even spread.
-const ReasonRebalanced = "task.rebalanced"
 
 // maxRebalance bounds the tasks that move at once, over all services.
 const maxRebalance = 3
@@ -42,7 +41,7 @@ func (ix *Index) projection() *projectedBoard {
 		return ix.projected
 	}
 	ix.projected = &projectedBoard{
-		Board:  schedule.NewBoard(ix.nodes(), schedule.Options{}),
+		Board:  schedule.NewBoard(ix.nodes.All(), schedule.Options{}),
 		newest: map[string]slotPosition{},
 	}
 	last := ""
@@ -88,7 +87,7 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 	immovable := target.Exclusive || target.Job() || target.IsGlobal()
 	unsettled := svc.Step != state.StepDone || svc.Bad != "" || svc.Reason.ID != ""
 	if !target.Placement.Rebalance || immovable || unsettled || s.dry != nil ||
-		s.policyDenial().ID != "" {
+		deployment.PolicyDenial(&s.next).ID != "" {
 		return nil
 	}
 	first := s.startsFirst(target)
@@ -108,7 +107,7 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 	if s.createdTask { // the projection lacks this plan's new task
 		return nil
 	}
-	even := s.index().projection()
+	even := s.ix.projection()
 	if even.moving >= maxRebalance {
 		return nil
 	}
@@ -126,7 +125,7 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 		asked[t.Node] = true
 		held := schedule.Held{Node: t.Node, Spec: spec}
 		ask := schedule.Ask{
-			Service: s.key, Spec: target, Platforms: s.index().platforms(svc.Target), Claimed: s.claimedNodes(target),
+			Service: s.key, Spec: target, Platforms: s.ix.platforms(svc.Target), Claimed: s.claimedNodes(target),
 		}
 		to := even.Better(ask, held)
 		if to == "" {
@@ -139,7 +138,7 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 		if s.board().Place(ask).Node == "" {
 			continue // no room at the moment
 		}
-		why := reasonf(ReasonRebalanced, "replaces %s: moving to %s from %s spreads the tasks more evenly",
+		why := plan.Reasonf(ReasonRebalanced, "replaces %s: moving to %s from %s spreads the tasks more evenly",
 			t.ID, s.v.NodeName(to), s.v.NodeName(t.Node))
 		if item, none := s.assignTask(svc, target, rollout.Move{
 			Verb:  rollout.Make,

@@ -5,7 +5,14 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -28,9 +35,10 @@ type serviceRun struct {
 	exclusion     rollout.Exclusion
 	digests       map[string]string // image pins that this plan changes, by key
 	loss          nodeLoss
-	downSince     time.Time      // as stored
-	earlierRuns   []rollout.Task // retained tasks of a job's earlier runs
-	run           state.Task     // tick or request to copy into new job tasks
+	found         answers.Findings // for the check of the stack's routes
+	downSince     time.Time        // as stored
+	earlierRuns   []rollout.Task   // retained tasks of a job's earlier runs
+	run           state.Task       // tick or request to copy into new job tasks
 
 	rotation  map[string]rollout.RotationRules // by spec, built on first use
 	unrotated state.Reason                     // as stored
@@ -72,15 +80,14 @@ func (s *serviceRun) decideService() {
 		item = s.inheritDigests(&e.Value, svc.Target)
 	}
 	if isRestarting := svc.Step == state.StepUpdating && svc.Stable == svc.Target; isRestarting && svc.Baseline == nil {
-		svc.Baseline = s.currentBaseline()
+		svc.Baseline = answers.Baseline(s.v, s.key)
 	}
 	s.declarations = s.stackOf(s.service, svc.Target)
 	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), target)
 	s.vips.Assign(s.v, s.key, &svc, target)
 	pins := s.trackCopies(&svc, target)
-	s.answers.hasRoutes = s.answers.hasRoutes || len(target.Routes) > 0
-	s.downSince, svc.Down, svc.DownSince = svc.DownSince, state.Reason{}, time.Time{}
-	s.unrotated, svc.Unrotated = svc.Unrotated, state.Reason{}
+	s.found.HasRoutes = len(target.Routes) > 0
+	s.resetFindings(&svc)
 	switch {
 	case s.applyHolds(&svc, target, &item):
 	case target.Schedule != nil:
@@ -100,11 +107,20 @@ func (s *serviceRun) decideService() {
 	}
 }
 
+// resetFindings clears the fields that each decision derives again, and remembers what was stored.
+func (s *serviceRun) resetFindings(svc *state.Service) {
+	s.downSince = svc.DownSince
+	s.unrotated = svc.Unrotated
+	svc.Down = state.Reason{}
+	svc.DownSince = time.Time{}
+	svc.Unrotated = state.Reason{}
+}
+
 // selectTarget points the service at the wanted spec if its rollout may start. It returns false if
 // the service does not run yet and may not start.
 func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) bool {
-	held := s.policyDenial().ID != "" || (s.turnOf(s.service) != turnNow && !s.skipsHooks())
-	returning := svc.Removing || (known && wasHandedOver(svc))
+	held := deployment.PolicyDenial(&s.next).ID != "" || (s.turnOf(s.service) != turnNow && !s.skipsHooks())
+	returning := svc.Removing || (known && change.WasHandedOver(svc))
 	if svc.Along && s.rollbackTrigger(want) == "" {
 		rollout.Retry(svc)
 		s.next.Back = nil // a new failure gets its own reason
@@ -116,16 +132,16 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 	case held && svc.Target != want: // keep healing the current spec
 	case !known:
 		*svc = state.Service{Target: want, Revision: revision, Gen: s.retired, Baseline: s.inheritedBaseline(want)}
-		beginRollout(svc, s.now.Log)
+		deployment.BeginRollout(svc, s.now.Log)
 	case returning:
 		*svc = state.Service{
 			Target:   want,
 			Revision: revision,
 			Restart:  svc.Restart,
 			Gen:      svc.Gen,
-			Ticks:    suspendedTicks(svc.Ticks),
+			Ticks:    jobs.SuspendedTicks(svc.Ticks),
 		}
-		beginRollout(svc, s.now.Log)
+		deployment.BeginRollout(svc, s.now.Log)
 	case svc.Target != want && svc.Bad != want:
 		if why := s.checkUpdate(svc, want); why.ID != "" {
 			s.blockUpdate(why)
@@ -136,7 +152,7 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		rollout.Retry(svc)
 		svc.Revision = revision
 		if svc.Step != state.StepDone {
-			beginRollout(svc, s.now.Log)
+			deployment.BeginRollout(svc, s.now.Log)
 		}
 	}
 	return true
@@ -147,7 +163,7 @@ func (s *serviceRun) blockUpdate(why state.Reason) {
 	if s.dataBlockers == nil {
 		s.dataBlockers = map[string]state.Reason{}
 	}
-	s.dataBlockers[s.service] = reasonf(why.ID, "the update waits: ").Quote(why)
+	s.dataBlockers[s.service] = plan.Reasonf(why.ID, "the update waits: ").Quote(why)
 	if s.dry != nil {
 		s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: s.next.Applied.Revision, Reason: why})
 	}
@@ -155,26 +171,26 @@ func (s *serviceRun) blockUpdate(why state.Reason) {
 
 // beginUpdate starts the rollout of another spec.
 func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
-	old, next := s.index().spec(svc.Target), s.index().spec(want)
+	old, next := s.ix.spec(svc.Target), s.ix.spec(want)
 	if old != nil && next != nil {
-		svc.Scale = initialScale(*svc, old, next)
-		s.answers.isPruning = s.answers.isPruning || isScaledToZero(svc, next) && !isScaledToZero(svc, old)
+		svc.Scale = deployment.InitialScale(*svc, old, next)
+		s.found.IsPruning = deployment.IsScaledToZero(svc, next) && !deployment.IsScaledToZero(svc, old)
 	}
 	if svc.Step == state.StepDone { // an unfinished rollout shows nothing about what should work
-		svc.Baseline = s.currentBaseline()
+		svc.Baseline = answers.Baseline(s.v, s.key)
 	}
 	last, alreadyRan := cmp.Or(svc.Instead, svc.Target), s.completedBefore(*svc, want)
 	svc.Target, svc.Revision, svc.Instead = want, s.next.Applied.Revision, ""
 	rollout.Retry(svc)
-	beginRollout(svc, s.now.Log)
+	deployment.BeginRollout(svc, s.now.Log)
 	svc.Stage, svc.StageAt, svc.Metrics, svc.Asked, svc.Halted = 0, time.Time{}, nil, nil, nil
-	if isOneTimeJob(next) && !alreadyRan {
+	if deployment.IsOneTimeJob(next) && !alreadyRan {
 		if _, failed := s.lastRun(s.key, last); failed {
 			svc.Restart++ // even an in-place change retries a failed job
 		}
 	}
 	// The stack returns to a version that has served. That needs no canary, and must not fall back to the failed one.
-	if WentBack(s.next) && next != nil && !next.Job() {
+	if deployment.WentBack(s.next) && next != nil && !next.Job() {
 		svc.Stable, svc.StableRevision, svc.Aside = want, svc.Revision, nil
 	}
 	if alreadyRan && last != want {
@@ -184,7 +200,7 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 
 // decideTasks advances a service that has no schedule, and appends the task changes to item.
 func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, item state.Item) state.Item {
-	svc.Ticks = suspendedTicks(svc.Ticks)
+	svc.Ticks = jobs.SuspendedTicks(svc.Ticks)
 	if target.Autoscale == nil && svc.Step == state.StepDone && svc.Bad == "" {
 		svc.Scale = nil
 	}
@@ -195,12 +211,12 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	withSuccessors, inPlace := s.gatherSlots(*svc, target)
 	slots := rollout.HideSuccessors(withSuccessors)
 	if svc.Step == state.StepDone && hasSkippedSlot(slots) {
-		beginRollout(svc, s.now.Log)
+		deployment.BeginRollout(svc, s.now.Log)
 	}
 	item = s.updateInPlace(svc, target, inPlace, append(item, s.cleanUpLostTasks()...))
-	migrated := !target.Job() && mayHaveMigrated(s.v, s.key, svc)
+	migrated := !target.Job() && migration.MayHaveMigrated(s.v, s.key, svc)
 	svc.Migrated = migrated && s.v.Format >= state.DataSafetyFormat
-	s.exclusion = data.ExclusionOf(s.index().spec, s.declarations, target, slots).Scope
+	s.exclusion = data.ExclusionOf(s.ix.spec, s.declarations, target, slots).Scope
 	if s.rollBackWithOthers(svc) {
 		return item
 	}
@@ -209,7 +225,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	*svc = out.Service
 	out.Moves = s.holdForImageData(svc, out.Moves)
 	svc.Watches = target.Placement.Rebalance || s.portConflict || s.hasMovablePorts(svc.Ports)
-	s.plan.wakeAt(s.name, out.Wake)
+	s.plan.WakeAt(s.name, out.Wake)
 	if out.Rollback {
 		s.rollback(svc)
 	} else if len(inPlace) == 0 || s.dry != nil { // a plan can write each task only once
@@ -228,8 +244,23 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	if out.Ended {
 		s.reportRolloutEnd(*svc)
 	}
-	s.trackDowntime(svc, target, slots)
+	if s.dry == nil {
+		s.checkPorts(svc, target, slots)
+	}
 	return item
+}
+
+// checkPorts records whether clients can reach the service.
+func (s *serviceRun) checkPorts(svc *state.Service, target *manifest.Service, slots []rollout.Slot) {
+	r := answers.CheckPorts(answers.Service{
+		View: s.v, Now: s.now.Log, Key: s.key, Name: s.service,
+		Planned: svc, Target: target, Slots: slots, DownSince: s.downSince,
+	})
+	svc.Down = r.Down
+	svc.DownSince = r.DownSince
+	svc.Baseline = r.Baseline
+	s.found.Ports = r.Answer
+	s.plan.WakeAt(s.name, r.Wake)
 }
 
 // updateInPlace gives the target spec to tasks that need no restart, and appends the changes to item.
@@ -253,7 +284,7 @@ func (s *serviceRun) updateInPlace(
 		s.simulateUpdate(t.Task, target)
 		t.Spec, t.Revision = svc.Target, svc.Revision
 		item = append(item, state.Put(t.ID, t.Version, t.Task))
-		step := taskStep(ActUpdate, CauseRevision, &t.Task, inPlaceReason)
+		step := plan.TaskStep(ActUpdate, CauseRevision, &t.Task, plan.InPlaceReason)
 		step.Fields = fields
 		s.addStep(step)
 	}
@@ -275,13 +306,13 @@ func (s *serviceRun) stepRollout(
 		CanRollBack:    s.canRollBack(*svc) && !target.Job(),
 		Exclusion:      s.exclusion,
 		Migrated:       migrated,
-		Migrating:      func() string { return migratingData(s.v, svc, slots) },
+		Migrating:      func() string { return migration.MigratingData(s.v, svc, slots) },
 		Now:            s.now.Log,
 	}
-	in.Target.Replicas = wantedReplicas(s.v, svc, target)
+	in.Target.Replicas = deployment.WantedReplicas(s.v, svc, target)
 	in.SkipOverlappingSteps()
 	if s.dry != nil { // a dry run replaces everything at once
-		in.Target.Update.Parallelism, in.Target.Rollback.Parallelism, in.Hold = 0, 0, s.policyDenial()
+		in.Target.Update.Parallelism, in.Target.Rollback.Parallelism, in.Hold = 0, 0, deployment.PolicyDenial(&s.next)
 		in.Target.Canary, in.Target.BlueGreen, in.Dry = nil, nil, true
 		return rollout.Next(in)
 	}
@@ -305,7 +336,7 @@ func (s *serviceRun) changeTasks(
 	if len(item) == 0 {
 		item = s.rebalance(svc, target, slots)
 	}
-	if svc.Step == state.StepDone && isUnschedulable(svc.Reason) && len(s.unplacedSlots) == 0 {
+	if svc.Step == state.StepDone && plan.IsUnschedulable(svc.Reason) && len(s.unplacedSlots) == 0 {
 		svc.Reason = s.rollbackReason(*svc)
 	}
 	if target.Job() && s.dry == nil {
@@ -313,11 +344,6 @@ func (s *serviceRun) changeTasks(
 		item = append(item, s.trimRunHistory()...)
 	}
 	return item
-}
-
-// beginRollout starts a new rollout of the service's target.
-func beginRollout(svc *state.Service, now time.Time) {
-	svc.Step, svc.Started, svc.Failed = state.StepUpdating, now, nil
 }
 
 func (s *serviceRun) reportRolloutEnd(svc state.Service) {
@@ -330,7 +356,7 @@ func (s *serviceRun) reportRolloutEnd(svc state.Service) {
 	}
 	if spec, ok := s.spec(svc.Target); ok && spec.Job() {
 		st.Reason.Message = "all tasks completed"
-		if goesOn, _ := s.jobProgress(s.service, svc); goesOn {
+		if goesOn, _ := dependency.JobProgress(s.v, s.key, &svc); goesOn {
 			st.Reason.Message = "the job is still running; the rollout no longer waits for it"
 		}
 	}
@@ -338,7 +364,7 @@ func (s *serviceRun) reportRolloutEnd(svc state.Service) {
 	case svc.Step == state.StepPaused:
 		st.Reason = state.Reason{
 			ID:      cmp.Or(svc.Reason.ID, rollout.ReasonPaused),
-			Message: "rollout paused: " + explainPause(s.v, s.key, &svc).Message,
+			Message: "rollout paused: " + migration.ExplainPause(s.v, s.key, &svc).Message,
 		}
 	case svc.Bad != "":
 		st.Reason = state.Reason{

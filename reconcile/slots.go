@@ -5,6 +5,11 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -26,7 +31,7 @@ func (s *serviceRun) gatherSlots(
 	for i, n := range numbers {
 		slots[i].Number, at[n] = n, i
 	}
-	runs := latestRunsOf(s.v, s.key, target)
+	runs := jobs.LatestRunsOf(s.v, s.key, target)
 	gone := map[int][]rollout.Task{}
 	effects := map[string]manifest.Effect{} // by spec hash
 	for _, e := range s.v.TasksOf(s.key) {
@@ -38,13 +43,13 @@ func (s *serviceRun) gatherSlots(
 				s.board().Fail(t.Node, s.key, t.Report.Failures)
 			}
 		}
-		if runs.isEarlier(t.Task, t.Report) {
+		if runs.IsEarlier(t.Task, t.Report) {
 			s.earlierRuns = append(s.earlierRuns, t)
 			continue
 		}
 		node := s.node(t.Node)
-		leaseLost := isCutOff(s.v, t.Node) && s.isExclusive(t.Spec)
-		absent := isAbsent(node) || isTaskUnacknowledged(s.v, t.Task, t.Report) || leaseLost
+		leaseLost := nodes.IsCutOff(s.v, t.Node) && lease.IsExclusive(s.v, t.Spec)
+		absent := isAbsent(node) || nodes.IsTaskUnacknowledged(s.v, t.Task, t.Report) || leaseLost
 		switch {
 		case !absent || t.Report.HasFinished() && t.Desired != state.DesiredStop:
 			absent = false
@@ -53,11 +58,11 @@ func (s *serviceRun) gatherSlots(
 			continue
 			// only an exclusive task is waited for
 		case t.Desired == state.DesiredStop && t.Report.Phase != state.PhaseGone:
-			end := s.leaseExpiry(t.Task)
+			end := lease.Expiry(s.v, t.Task, s.now)
 			if end.IsZero() {
 				continue
 			}
-			s.plan.wakeAt(s.name, end)
+			s.plan.WakeAt(s.name, end)
 		}
 		t.Current = t.Restart >= svc.Restart
 		t.Outdated = !t.Current
@@ -69,11 +74,8 @@ func (s *serviceRun) gatherSlots(
 			}
 		}
 		if t.Current && !absent {
-			requireEntrances(&t, &svc, target)
-			s.requireListener(&t, &svc, target)
-			requirePublished(&t, &svc)
+			s.plan.WakeAt(s.name, answers.RequireServing(&t, &svc, target, s.now.Log, s.dry != nil))
 			s.trackImageWait(&t, &svc)
-			requireRunning(&t, &svc, target)
 		}
 		i, ok := at[t.Slot]
 		if !ok {
@@ -113,7 +115,7 @@ func (s *serviceRun) markDisplaced(t *rollout.Task, svc *state.Service, target *
 		servesUntilSwitch := isBlueGreenActive(*svc, target) && t.Spec == svc.Stable
 		replacesWhilePaused := svc.Step == state.StepPaused &&
 			(svc.Reason.ID == rollout.ReasonLeaving || servesUntilSwitch)
-		t.Displaced = isRollingOut(svc.Step) || replacesWhilePaused
+		t.Displaced = deployment.IsRollingOut(svc.Step) || replacesWhilePaused
 		t.Current = t.Current && !t.Displaced
 	}
 }

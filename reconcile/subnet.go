@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -17,6 +18,9 @@ import (
 // A network gets a subnet on a node when its first task is placed there: the one from ipam, or
 // else the first free part of the block that fits its services. The subnet cannot change while a
 // task uses it. An unused one is released by Collect, or replaced when a larger one is needed.
+
+// ReasonNoAddress is given when a task can get no address on one of its networks.
+const ReasonNoAddress = "network.full"
 
 // maxReleased bounds the addresses of replaced tasks that a network remembers.
 const maxReleased = 16
@@ -77,10 +81,10 @@ func (s *stackRun) allocateAddress(
 ) (addr string, why state.Reason) {
 	var fixed map[string]int
 	if n.Subnet != "" { // fixed addresses require ipam
-		fixed = address.ReserveLAN(s.v, n, s.index().wants().fixed[where.network])
+		fixed = address.ReserveLAN(s.v, n, s.ix.wants().fixed[where.network])
 	}
 	in := scope(where.node, where.network, *n)
-	used := s.index().addresses().holders[in]
+	used := s.ix.addresses().holders[in]
 	addr = address.NextFree(prefix, n, n.Cursor[in.node], used, fixed)
 	replaced := s.replacedAddress(where, slot, prefix, fixed)
 	if addr == "" && stopFirst { // lets a full network be updated
@@ -93,7 +97,7 @@ func (s *stackRun) allocateAddress(
 		} else if n.Subnet != "" {
 			fix = "set a larger subnet under ipam.config, then scale its services to 0 and back"
 		}
-		return "", reasonf(ReasonNoAddress, "network %s (%s) has no free address left on %s",
+		return "", plan.Reasonf(ReasonNoAddress, "network %s (%s) has no free address left on %s",
 			where.network, prefix, s.v.NodeName(where.node)).Advise("%s", fix)
 	}
 	if s.v.Format < state.BalancingFormat {
@@ -113,14 +117,14 @@ func (s *stackRun) allocateAddress(
 
 // checkFixedAddress returns why a service cannot have the address that it asks for, or the zero Reason.
 func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.Prefix, service, addr string) state.Reason {
-	holder := s.index().addresses().holders[scope(where.node, where.network, n)][addr].Other(service)
+	holder := s.ix.addresses().holders[scope(where.node, where.network, n)][addr].Other(service)
 	switch {
 	case holder != "" && !s.goes(holder):
-		return reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
+		return plan.Reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
 			addr, where.network, holder).
 			Advise("restart that service or choose another address")
 	case !address.Contains(prefix, addr):
-		return reasonf(ReasonNoAddress, "fixed address %s is outside subnet %s of network %s on %s",
+		return plan.Reasonf(ReasonNoAddress, "fixed address %s is outside subnet %s of network %s on %s",
 			addr, prefix, where.network, s.v.NodeName(where.node)).
 			Advise("scale the network's services to 0 and back to apply a new subnet")
 	}
@@ -186,7 +190,7 @@ func (s *stackRun) network(name string) state.Network {
 	if n.Subnet == declared.Subnet { // it applies to the next addresses, even while tasks have others
 		n.Pool = declared.Pool
 	}
-	if known && (unchanged || s.index().addresses().busy[name] > 0) {
+	if known && (unchanged || s.ix.addresses().busy[name] > 0) {
 		return n
 	}
 	return declared
@@ -203,7 +207,7 @@ func asDeclared(stack string, n manifest.Network) state.Network {
 // the subnets of the task's other networks. why explains a failure.
 func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet) (p netip.Prefix, why state.Reason) {
 	have, err := netip.ParsePrefix(n.Subnets[where.node])
-	if err == nil && (n.Subnet != "" || len(d.index().addresses().holders[where]) > 0) {
+	if err == nil && (n.Subnet != "" || len(d.ix.addresses().holders[where]) > 0) {
 		return have, state.Reason{}
 	}
 	others := slices.DeleteFunc(slices.Concat(d.parts(where.node), chosen),
@@ -211,10 +215,10 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 	slices.SortFunc(others, address.ByAddress)
 	if n.Subnet != "" {
 		if p, err = netip.ParsePrefix(n.Subnet); err != nil {
-			return p, reasonf(ReasonNoAddress, "network %s: invalid subnet: %v", where.network, err)
+			return p, plan.Reasonf(ReasonNoAddress, "network %s: invalid subnet: %v", where.network, err)
 		}
 		if at := slices.IndexFunc(others, func(o address.Subnet) bool { return o.Overlaps(p) }); at >= 0 {
-			return p, reasonf(ReasonNoAddress, "subnet %s of network %s overlaps %s of network %s on %s",
+			return p, plan.Reasonf(ReasonNoAddress, "subnet %s of network %s overlaps %s of network %s on %s",
 				p, where.network, others[at].Prefix, others[at].Network, d.v.NodeName(where.node)).
 				Advise("change it under ipam.config")
 		}
@@ -228,7 +232,7 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 		case err == nil && (!p.IsValid() || p.Bits() >= have.Bits()):
 			return have, state.Reason{}
 		case !p.IsValid():
-			return p, reasonf(ReasonNoAddress, "network %s has no subnet on %s: the node's block %s is used up by %s",
+			return p, plan.Reasonf(ReasonNoAddress, "network %s has no subnet on %s: the node's block %s is used up by %s",
 				where.network, d.v.NodeName(where.node), block, state.Count(len(others), "network")).
 				Advise("remove unused networks, or add a node with a larger block (--block-bits)")
 		}
@@ -245,13 +249,13 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 
 // declared returns a network as its owning stack declares it. Of several owners, the last one wins.
 func (d *decision) declared(name string) state.Network {
-	stacks := d.index().wants().declared[name]
+	stacks := d.ix.wants().declared[name]
 	if len(stacks) == 0 {
 		return state.Network{}
 	}
 	stack := stacks[len(stacks)-1].Name
 	e, _ := d.v.Stacks.Get(stack)
-	for _, n := range slices.Backward(d.index().applied(e.Value).Stack.Networks) {
+	for _, n := range slices.Backward(d.ix.applied(e.Value).Stack.Networks) {
 		if n.Name == name && !n.External {
 			return asDeclared(stack, n)
 		}
@@ -265,7 +269,7 @@ func (d *decision) subnetSize(network, stack string) int {
 	if !strings.HasPrefix(network, stack+"_") {
 		bits = sharedBits
 	}
-	for bits > 1 && 1<<(32-bits)-3 < 2*d.index().wants().tasks[network] {
+	for bits > 1 && 1<<(32-bits)-3 < 2*d.ix.wants().tasks[network] {
 		bits--
 	}
 	return bits
@@ -276,12 +280,12 @@ func (d *decision) parts(node string) []address.Subnet {
 	if own, ok := d.taken[node]; ok {
 		return own
 	}
-	return d.index().parts(node)
+	return d.ix.parts(node)
 }
 
 // use reserves or releases an address for the rest of this plan.
 func (d *decision) use(h holding) {
-	d.index().addresses().use(h)
+	d.ix.addresses().use(h)
 	d.used = append(d.used, h)
 }
 
@@ -315,7 +319,7 @@ func (s *stackRun) leaveNetworks() {
 			continue
 		}
 		s.nets[name] = nil
-		if s.index().addresses().busy[name] > 0 {
+		if s.ix.addresses().busy[name] > 0 {
 			n.Stack = ""
 			s.nets[name] = &n
 		}

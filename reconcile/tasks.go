@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -21,7 +24,7 @@ func (s *stackRun) isItemFull(item state.Item) bool {
 	if len(item) < maxMoves || s.dry != nil {
 		return false
 	}
-	s.plan.wakeAt(s.name, s.now.Log)
+	s.plan.WakeAt(s.name, s.now.Log)
 	return true
 }
 
@@ -32,9 +35,9 @@ func (s *serviceRun) tendTasks(slots []rollout.Slot) state.Item {
 	for _, slot := range slots {
 		for i := range slot.Tasks {
 			t := &slot.Tasks[i]
-			item = append(item, s.recordDigests(t, learnt)...)
+			item = append(item, images.RecordDigests(s.v, t, learnt)...)
 			if t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseGone && !s.isItemFull(item) {
-				item = append(item, deleteTask(s.v, t.ID, t.Version)...)
+				item = append(item, plan.DeleteTask(s.v, t.ID, t.Version)...)
 			}
 		}
 	}
@@ -66,7 +69,7 @@ func (s *serviceRun) applyMoves(
 		switch m.Verb {
 		case rollout.Make:
 			if made == maxMoves && s.dry == nil {
-				s.plan.wakeAt(s.name, s.now.Log)
+				s.plan.WakeAt(s.name, s.now.Log)
 				continue
 			}
 			if limit := target.JobLimit.Parallelism; limit > 0 && s.dry == nil &&
@@ -97,7 +100,7 @@ func (s *serviceRun) applyMoves(
 			}
 			t.Task.Desired, t.Task.Made = state.DesiredRun, s.now.Log // its deadline starts now
 			item = append(item, state.Put(t.ID, t.Version, t.Task))
-			s.addStep(taskStep(ActStart, causeOf(t.Why), &t.Task, t.Why))
+			s.addStep(plan.TaskStep(ActStart, causeOf(t.Why), &t.Task, t.Why))
 		case rollout.Done:
 			t.Task.Done = s.now.Log
 			item = append(item, state.Put(t.ID, t.Version, t.Task))
@@ -106,17 +109,8 @@ func (s *serviceRun) applyMoves(
 			t.Task.Desired, t.Task.StopWhy = state.DesiredStop, m.Why
 			item = append(item, state.Put(t.ID, t.Version, t.Task))
 			s.simulateStop(t.Task)
-			s.addStep(taskStep(ActStop, causeOf(m.Why), &t.Task, m.Why))
+			s.addStep(plan.TaskStep(ActStop, causeOf(m.Why), &t.Task, m.Why))
 		}
-	}
-	return item
-}
-
-// deleteTask deletes a task and its report.
-func deleteTask(v *state.View, id string, version uint64) state.Item {
-	item := state.Item{state.Delete[state.Task](id, version)}
-	if r, ok := v.Reports.Get(id); ok {
-		item = append(item, state.Delete[state.Report](id, r.Version))
 	}
 	return item
 }
@@ -148,7 +142,7 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		Service:   s.key,
 		Node:      s.slotNodes[m.Slot],
 		Spec:      target,
-		Platforms: s.index().platforms(svc.Target),
+		Platforms: s.ix.platforms(svc.Target),
 		Claimed:   s.claimedNodes(target),
 		Donors:    s.portDonors(target),
 	}
@@ -247,7 +241,7 @@ func (s *serviceRun) assignTask(
 	id := state.TaskID(s.name, s.service, m.Slot, svc.Gen+1)
 	ports, ok := s.allocateTaskPorts(id, node, target)
 	if !ok {
-		return nil, reasonf(ReasonNoPlace, "%s has no free dynamic port", s.v.NodeName(node))
+		return nil, plan.Reasonf(ReasonNoPlace, "%s has no free dynamic port", s.v.NodeName(node))
 	}
 	addrs, why := s.addresses(node, target, m)
 	if why.ID != "" {
@@ -260,9 +254,9 @@ func (s *serviceRun) assignTask(
 		}
 	}
 	if svc.Step == state.StepDone && svc.Reason.ID == rollout.ReasonAway { // the slot no longer waits for its node
-		beginRollout(svc, s.now.Log)
+		deployment.BeginRollout(svc, s.now.Log)
 	}
-	if isUnschedulable(svc.Reason) && svc.Bad == "" { // a rolled-back service keeps the cause
+	if plan.IsUnschedulable(svc.Reason) && svc.Bad == "" { // a rolled-back service keeps the cause
 		svc.Reason = state.Reason{}
 	}
 	svc.Gen++
@@ -294,7 +288,7 @@ func (s *serviceRun) assignTask(
 	s.noteCreated(t, target)
 	s.noteWorkCopies(target, node)
 	item := append(s.recordVolumes(node, target, m.Slot), state.PutRef(t.ID, 0, t))
-	st := taskStep(ActCreate, causeOf(m.Why), t, m.Why)
+	st := plan.TaskStep(ActCreate, causeOf(m.Why), t, m.Why)
 	switch {
 	case m.Why.ID == rollout.ReasonUpdate, causeOf(m.Why) == CauseHeal:
 		st.Action = ActReplace
@@ -303,4 +297,28 @@ func (s *serviceRun) assignTask(
 	}
 	s.addStep(st)
 	return item, state.Reason{}
+}
+
+// isScaledBackUp reports whether a slot is needed again while its scaled-down tasks are still
+// draining. The new task does not wait for them.
+func (s *serviceRun) isScaledBackUp(target *manifest.Service, slot int) bool {
+	cannotOverlap := target.Single() || target.NetworkMode == "host" || s.exclusion != rollout.ExcludeNone
+	if (target.Autoscale == nil && target.Sleep == nil) || cannotOverlap {
+		return false
+	}
+	for id, t := range s.v.TasksIn(state.SlotKey(s.key, slot)) {
+		if r, _ := s.v.Reports.Get(id); r.Value.Phase == state.PhaseGone {
+			continue
+		}
+		notScaledAway := t.Value.Desired != state.DesiredStop || t.Value.StopWhy.ID != rollout.ReasonScale
+		if spec, ok := s.spec(t.Value.Spec); !ok || spec.Single() || notScaledAway {
+			return false
+		}
+	}
+	return true
+}
+
+// startsFirst reports whether a replacement may start before the task it replaces has stopped.
+func (s *serviceRun) startsFirst(target *manifest.Service) bool {
+	return target.Update.StartFirst && !target.Single() && s.exclusion == rollout.ExcludeNone
 }

@@ -1,0 +1,93 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file moves published ports and routes between services without stopping a task first. That is possible because
+// no task binds a published port: its node forwards it, to the service that package endpoints chooses.
+
+// portDonors returns the services whose host ports the target may take while their tasks still exist.
+func (s *serviceRun) portDonors(target *manifest.Service) []string {
+	donors, known := s.donors[target]
+	if known || len(target.Ports) == 0 {
+		return donors
+	}
+	for _, holder := range s.board().PortHolders(s.key, target) {
+		isLeaving := s.changes.DonatesPorts(holder, &s.next, target, s.dry != nil)
+		if isLeaving || s.yieldsInPlace(holder, target) || s.swapsPortsWith(holder, target) {
+			donors = append(donors, holder)
+		}
+	}
+	s.donors = map[*manifest.Service][]string{target: donors}
+	return donors
+}
+
+// yieldsInPlace reports whether the holder gives up the target's ports without a restart, and so at once. If the target
+// waited for that, nothing would be behind the ports meanwhile.
+func (s *serviceRun) yieldsInPlace(holder string, target *manifest.Service) bool {
+	next := s.wantedSpec(holder)
+	if next == nil || !change.GivesUpPorts(next, target) || !strings.HasPrefix(holder, s.name+"/") {
+		return false
+	}
+	current, known := s.spec(s.v.Services.Ref(holder).Value.Target)
+	awaitsPorts := len(s.board().PortHolders(holder, next)) > 0
+	return known && !awaitsPorts && manifest.EffectOf(current, next) == manifest.InPlace
+}
+
+// swapsPortsWith reports whether the holder gives up the target's ports, but itself waits for a port of this service,
+// directly or through others. Neither could go first.
+func (s *serviceRun) swapsPortsWith(holder string, target *manifest.Service) bool {
+	if next := s.wantedSpec(holder); next == nil || !change.GivesUpPorts(next, target) {
+		return false
+	}
+	if s.dry != nil && !strings.HasPrefix(holder, s.name+"/") { // a dry run reorders only the services of one stack
+		return true
+	}
+	waiting := []string{holder}
+	for i := 0; i < len(waiting); i++ {
+		next := s.wantedSpec(waiting[i])
+		if next == nil {
+			continue
+		}
+		for _, other := range s.board().PortHolders(waiting[i], next) {
+			if !slices.Contains(waiting, other) {
+				waiting = append(waiting, other)
+			}
+		}
+	}
+	return slices.Contains(waiting, s.key)
+}
+
+// wantedSpec returns the spec that a service is to be updated to. It is nil if that spec failed, or binds its ports on
+// the host itself.
+func (d *decision) wantedSpec(key string) *manifest.Service {
+	name, service, _ := strings.Cut(key, "/")
+	stack, _ := d.v.Stacks.Get(name)
+	rel := d.ix.applied(stack.Value)
+	svc := d.v.Services.Ref(key)
+	if rel == nil || svc == nil || svc.Value.Bad == rel.Services[service] {
+		return nil
+	}
+	if spec, known := d.spec(rel.Services[service]); known && spec.NetworkMode == "" {
+		return spec
+	}
+	return nil
+}
+
+// inheritedBaseline returns what works in the leaving service that a new one starts beside, or nil. The new service
+// is then not ready until it listens there too.
+func (s *serviceRun) inheritedBaseline(hash string) *state.Baseline {
+	if next, known := s.spec(hash); known {
+		if key := s.changes.ServingPredecessor(&s.next, next); key != "" {
+			return answers.Baseline(s.v, key)
+		}
+	}
+	return nil
+}

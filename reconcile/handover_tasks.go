@@ -1,0 +1,201 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file hands ports, addresses and data from a removed service to its successor in the same
+// stack, as after a rename. The new task is prepared first. When it could start, only the old tasks
+// that block it are stopped.
+
+// outgoingTasks returns the tasks of the stack's services that are waiting to be pruned.
+func (s *stackRun) outgoingTasks() []evictionCandidate {
+	if s.outgoingCache != nil || s.release.Stack.PruneOff {
+		return s.outgoingCache
+	}
+	s.outgoingCache = []evictionCandidate{}
+	for key := range s.v.Services.Below(s.name + "/") {
+		if !s.departureOf(key[len(s.name)+1:]).AwaitsPruning() {
+			continue
+		}
+		for _, t := range s.v.TasksOf(key) {
+			spec, known := s.spec(t.Value.Spec)
+			if !known || !t.Value.Ended.IsZero() || s.isNodeAbsent(t.Value.Node) {
+				continue
+			}
+			r := evictionCandidate{task: t.Value, version: t.Version}
+			r.Service, r.Held = key, schedule.Held{
+				Node:    t.Value.Node,
+				Spec:    spec,
+				Leaving: t.Value.Desired == state.DesiredStop,
+			}
+			s.outgoingCache = append(s.outgoingCache, r)
+		}
+	}
+	return s.outgoingCache
+}
+
+// placeWithoutOutgoing places a task as if the outgoing tasks were gone.
+func (s *stackRun) placeWithoutOutgoing(ask schedule.Ask) schedule.Placement {
+	b := s.board()
+	for _, r := range s.outgoingTasks() {
+		if r.Leaving {
+			b.Leave(r.Node, r.Service, r.Spec)
+		} else {
+			b.Release(r.Node, r.Service, r.Spec)
+		}
+	}
+	place := b.Place(ask)
+	for _, r := range s.outgoingTasks() {
+		if r.Leaving {
+			b.Hold(r.Node, r.Service, r.Spec)
+		} else {
+			b.Take(r.Node, r.Service, r.Spec)
+		}
+	}
+	return place
+}
+
+// predecessors returns the outgoing tasks that hold the fixed address or the data of a new task on a node.
+func (s *serviceRun) predecessors(node string, svc *state.Service, target *manifest.Service) (out []evictionCandidate) {
+	if len(s.outgoingTasks()) == 0 {
+		return nil
+	}
+	mounts := change.NewlyMounted(s.declarations, s.ix.spec(svc.Stable), target)
+	for _, r := range s.outgoingTasks() {
+		if change.BlocksStart(s.v, &r.task, target, mounts, node) {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// ReasonDataInUse is given while a service that is no longer in Git holds the data of a new task.
+const ReasonDataInUse = "volume.in-use"
+
+// dataInUse returns why a task cannot be created on a node yet, or the zero Reason. After a stack is renamed or a
+// service moves to another stack, the old service can still write to its data.
+func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest.Service) state.Reason {
+	mounts := change.NewlyMounted(s.declarations, s.ix.spec(svc.Stable), target)
+	for _, w := range s.changes.WritersOf(mounts, node) {
+		old := w.Task
+		// Within a stack, the handover stops the old task once the new one is ready to start.
+		isHandedOver := !s.release.Stack.PruneOff && !s.isNodeAbsent(old.Node)
+		mayShare := target.Job() || !s.departureOf(old.Service).IsDropped()
+		switch {
+		case old.Stack == s.name && (isHandedOver || mayShare):
+		case w.IsRetained:
+			return plan.Reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s", old.Key(), w.Target).
+				Advise("remove it (see `gitopsctl status %s`), or set x-gitops.shareData", old.Stack)
+		case s.dry == nil: // otherwise it is gone after the plan
+			return plan.Reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
+		}
+	}
+	return state.Reason{}
+}
+
+// goes reports whether a service of the stack is waiting to be pruned.
+func (s *stackRun) goes(key string) bool {
+	return slices.ContainsFunc(s.outgoingTasks(), func(r evictionCandidate) bool { return r.Service == key })
+}
+
+// markPredecessors makes prepared slots wait for the outgoing tasks that are stopping for them. If
+// such a task never stops, the rollout fails.
+func (s *serviceRun) markPredecessors(svc *state.Service, target *manifest.Service, slots []rollout.Slot) {
+	for i := range slots {
+		if len(slots[i].Tasks) == 0 {
+			continue
+		}
+		t := &slots[i].Tasks[len(slots[i].Tasks)-1]
+		if t.Desired != state.DesiredReady || t.Report.Phase != state.PhaseCreated || len(s.outgoingTasks()) == 0 {
+			continue
+		}
+		for _, r := range s.blockingTasks(t.Task, svc, target) {
+			rep, _ := s.v.Reports.Get(r.task.ID)
+			t.TakesOver = t.TakesOver || !r.Leaving && rep.Value.Ready()
+			if r.Leaving && rep.Value.Phase != state.PhaseGone {
+				slots[i].Behind = &rollout.Task{
+					Task:   r.task,
+					Report: rep.Value,
+					Since:  rep.At,
+					Limit:  r.Spec.StopLimit().Std(),
+				}
+			}
+		}
+	}
+}
+
+// stopPredecessors stops the outgoing tasks that block a prepared task, and reports whether it must
+// wait.
+func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target *manifest.Service) (state.Item, bool) {
+	if len(s.outgoingTasks()) == 0 {
+		return nil, false
+	}
+	inWay := s.blockingTasks(t.Task, svc, target)
+	var item state.Item
+	for _, r := range inWay {
+		e, _ := s.v.Services.Get(r.Service)
+		if r.Leaving || e.Value.Removing || s.handedOver[r.task.ID] {
+			continue
+		}
+		if s.handedOver == nil {
+			s.handedOver = map[string]bool{}
+		}
+		s.handedOver[r.task.ID] = true
+		if !change.WasHandedOver(&e.Value) && !s.handedOver[r.Service] {
+			s.handedOver[r.Service] = true
+			was := e.Value
+			was.Step, was.Stable, was.StableRevision = state.StepDone, "", manifest.Revision{}
+			item = append(item, state.Put(r.Service, e.Version, was))
+		}
+		next := r.task
+		next.Desired = state.DesiredStop
+		next.StopWhy = plan.Reasonf(ReasonPruned, "removed from Git in %s, and %s needs its ports, data or resources",
+			s.next.Applied.Revision, t.ID)
+		item = append(item, state.Put(next.ID, r.version, next))
+		s.addStep(plan.TaskStep(ActStop, CausePrune, &next, next.StopWhy))
+	}
+	return item, len(inWay) > 0
+}
+
+// blockingTasks returns the outgoing tasks, stopping or not, that keep a task from running on its
+// node.
+func (s *serviceRun) blockingTasks(t state.Task, svc *state.Service, target *manifest.Service) []evictionCandidate {
+	out := s.predecessors(t.Node, svc, target)
+	ask := s.recheckRequest(t, target)
+	if s.board().Place(ask).Node != "" || s.placeWithoutOutgoing(ask).Node == "" {
+		return out
+	}
+	var list []schedule.Evictable
+	for _, r := range s.outgoingTasks() {
+		list = append(list, r.Evictable)
+	}
+	e := s.board().Evict(ask, list)
+	for i, r := range s.outgoingTasks() {
+		leavingHere := r.Leaving && r.Node == t.Node
+		// no node means that the stack's quota is the limit
+		if e.Node == "" || slices.Contains(e.Tasks, i) || leavingHere {
+			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// recheckRequest builds a request that tests whether an assigned task still fits on its node.
+func (s *serviceRun) recheckRequest(t state.Task, spec *manifest.Service) schedule.Ask {
+	return schedule.Ask{
+		Service: t.Key(),
+		Spec:    spec,
+		Node:    t.Node,
+		Stays:   true,
+		Donors:  s.portDonors(spec),
+		Instead: []schedule.Held{{Node: t.Node, Spec: spec}},
+	}
+}

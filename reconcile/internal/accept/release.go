@@ -1,0 +1,105 @@
+package accept
+
+import (
+	"fmt"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file converts between rendered stacks and the releases and specs in the Raft log.
+
+// releaseOf converts a rendered stack to a release, replacing services by their hashes.
+func releaseOf(spec *manifest.Stack) state.Release {
+	r := state.Release{Stack: *spec, Services: make(map[string]string, len(spec.Services))}
+	r.Stack.Services = nil
+	for i := range spec.Services {
+		r.Services[spec.Services[i].Name] = manifest.Hash(&spec.Services[i])
+	}
+	return r
+}
+
+// Earlier gathers every spec that the stack could roll back to into one stack, for policy to
+// evaluate. It returns false if there are none.
+func Earlier(v *state.View, stack string) (manifest.Stack, bool) {
+	e, ok := v.Stacks.Get(stack)
+	if !ok || e.Value.Applied == nil {
+		return manifest.Stack{}, false
+	}
+	applied, _ := v.Releases.Get(e.Value.Applied.Release)
+	stable := applied
+	if e.Value.Stable != nil {
+		stable, _ = v.Releases.Get(e.Value.Stable.Release)
+	}
+	out := stable.Value.Stack
+	seen := map[string]bool{}
+	for _, name := range applied.Value.Names() { // already evaluated with the revision
+		seen[applied.Value.Services[name]] = true
+	}
+	add := func(hash string) {
+		if s, ok := v.Specs.Get(hash); ok && !seen[hash] {
+			seen[hash] = true
+			out.Services = append(out.Services, s.Value.Service)
+		}
+	}
+	for _, name := range stable.Value.Names() {
+		add(stable.Value.Services[name])
+	}
+	for _, svc := range v.Services.Below(stack + "/") {
+		add(svc.Value.Stable)
+		if k := svc.Value.Kept; k != nil {
+			add(k.Spec)
+		}
+	}
+	return out, len(out.Services) > 0
+}
+
+// storeRelease returns the change that stores a release. New specs are added to the plan as
+// separate items, because a large stack needs several log entries.
+func (a *acceptance) storeRelease(r state.Release, spec *manifest.Stack) state.Item {
+	for i := range spec.Services {
+		h := manifest.Hash(&spec.Services[i])
+		if !a.v.Specs.Has(h) {
+			a.plan.Items = append(a.plan.Items, state.Item{state.Set(h, state.Spec{
+				Service:   spec.Services[i],
+				Platforms: a.in.Platforms[state.ServiceKey(spec.Name, spec.Services[i].Name)],
+			})})
+		}
+	}
+	if h := manifest.Hash(r); !a.v.Releases.Has(h) {
+		return state.Item{state.Set(h, r)}
+	}
+	return nil
+}
+
+// recordPlatforms adds image platforms to specs that were stored without them.
+func (a *acceptance) recordPlatforms(r state.Release, spec *manifest.Stack) {
+	for i := range spec.Services {
+		name := spec.Services[i].Name
+		platforms := a.in.Platforms[state.ServiceKey(spec.Name, name)]
+		if len(platforms) == 0 {
+			continue
+		}
+		if e, ok := a.v.Specs.Get(r.Services[name]); ok && len(e.Value.Platforms) == 0 {
+			e.Value.Platforms = platforms
+			a.plan.Items = append(a.plan.Items, state.Item{state.Set(r.Services[name], e.Value)})
+		}
+	}
+}
+
+// checkFormat returns a reason if a stack uses a feature that some node does not support.
+func (a *acceptance) checkFormat(spec *manifest.Stack) *state.Reason {
+	if a.in.Format == 0 {
+		return nil
+	}
+	who, key := compat.UnsupportedKey(spec, a.in.Format)
+	if key == "" {
+		return nil
+	}
+	return &state.Reason{
+		ID: ReasonUpgrade,
+		Message: fmt.Sprintf("%s uses %s, which an older gitopsd in the cluster does not support: "+
+			"upgrade all nodes, then run `gitopsctl sync %s`", who, key, spec.Name),
+	}
+}

@@ -1,0 +1,126 @@
+package forecast
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file predicts the downtime that two steps of a plan cause together.
+
+// jointDowntime returns the warning of a step that takes over from a removed service, or that only works once another
+// service is updated too. Its cause names that other service.
+func jointDowntime(r *change.Revision, step plan.Step, stack *manifest.Stack, steps []plan.Step) []state.Reason {
+	next := stack.Service(step.Service)
+	if next == nil || next.Job() || !step.Changes() || step.Volume != "" {
+		return nil
+	}
+	neighbors := neighborsOf(r, stack)
+	for i := range steps {
+		var why state.Reason
+		switch other := &steps[i]; {
+		case other.Service == "" || other.Volume != "":
+		case other.Action == plan.ActRemove:
+			why = takeoverDowntime(r, stack, next, other)
+		case other.Stack == step.Stack && other.Service == step.Service:
+		case step.Action == plan.ActReplace && neighbors[other.Stack] != nil:
+			why = couplingDowntime(r.View, &step, other, next, neighbors[other.Stack].Service(other.Service))
+		}
+		if why.ID != "" {
+			why.Cause.Service = steps[i].Service
+			return []state.Reason{why}
+		}
+	}
+	return nil
+}
+
+// neighborsOf returns a stack and those of the revision that share a network with it, by name.
+func neighborsOf(r *change.Revision, stack *manifest.Stack) map[string]*manifest.Stack {
+	isShared := func(n manifest.Network) bool {
+		return slices.ContainsFunc(stack.Networks, func(own manifest.Network) bool { return own.Name == n.Name })
+	}
+	all := map[string]*manifest.Stack{stack.Name: stack}
+	for i := range r.Bundle.Stacks {
+		if other := &r.Bundle.Stacks[i]; other.Name != stack.Name && slices.ContainsFunc(other.Networks, isShared) {
+			all[other.Name] = other
+		}
+	}
+	return all
+}
+
+// servingTask returns a ready task of a service with its report, or nil.
+func servingTask(v *state.View, stack, service string) (*state.Task, *state.Report) {
+	for id, e := range v.TasksOf(state.ServiceKey(stack, service)) {
+		if r := v.Reports.Ref(id); r != nil && e.Value.Desired == state.DesiredRun && r.Value.Running() && r.Value.Ready() {
+			return &e.Value, &r.Value
+		}
+	}
+	return nil, nil
+}
+
+// takeoverDowntime returns a warning if a removed service stops before next is ready to replace it.
+func takeoverDowntime(r *change.Revision, stack *manifest.Stack, next *manifest.Service, removal *plan.Step) state.Reason {
+	task, report := servingTask(r.View, removal.Stack, removal.Service)
+	if task == nil || r.View.ServiceSpec(task.Spec).Job() {
+		return state.Reason{}
+	}
+	key := state.ServiceKey(stack.Name, next.Name)
+	isListening := report.Sockets != nil && len(report.Sockets.Open) > 0
+	isBackend := isListening && len(next.Ports)+len(next.Routes) == 0
+	switch gap := r.GapBetween(task, data.User{Stack: stack.Name, Declarations: stack, Spec: next}); {
+	case gap == "":
+	case gap != change.GapUnready:
+		return plan.Reasonf(ReasonDowntime, "%s stops before %s is ready to take over its %s", task.Key(), key, gap)
+	case isBackend && !isAwaitedByCallers(stack, next):
+		return plan.Reasonf(ReasonDowntime, "%s replaces %s, and can be called before it is ready", key, task.Key()).
+			Advise("give it a health check, and its callers depends_on with service_healthy")
+	}
+	return state.Reason{}
+}
+
+// isAwaitedByCallers reports whether a service of the stack waits for the backend to be healthy.
+func isAwaitedByCallers(stack *manifest.Stack, backend *manifest.Service) bool {
+	for i := range stack.Services {
+		for _, d := range stack.Services[i].DependsOn {
+			if d.Service == backend.Name && d.Condition == manifest.Healthy {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// couplingDowntime returns a warning if the new tasks of a step and the old tasks of another cannot reach each other.
+func couplingDowntime(v *state.View, step, other *plan.Step, next, nextPeer *manifest.Service) state.Reason {
+	task, report := servingTask(v, step.Stack, step.Service)
+	peerTask, _ := servingTask(v, other.Stack, other.Service)
+	if task == nil || peerTask == nil || nextPeer == nil || nextPeer.Job() || !other.Changes() {
+		return state.Reason{}
+	}
+	oldPeer := v.ServiceSpec(peerTask.Spec)
+	if !sharesNetwork(v.ServiceSpec(task.Spec), oldPeer) || !sharesNetwork(next, nextPeer) {
+		return state.Reason{}
+	}
+	if !sharesNetwork(next, oldPeer) {
+		return plan.Reasonf(ReasonDowntime, "%s changes networks, and is cut off from %s until both are updated",
+			task.Key(), peerTask.Key())
+	}
+	if report.Sockets == nil {
+		return state.Reason{}
+	}
+	if port := change.MovedContainerPort(report.Sockets.Open, step.Fields, other.Fields); port != "" {
+		return plan.Reasonf(ReasonDowntime, "%s appears to leave port %s, so requests from %s can fail until both are updated",
+			task.Key(), port, peerTask.Key())
+	}
+	return state.Reason{}
+}
+
+func sharesNetwork(a, b *manifest.Service) bool {
+	return slices.ContainsFunc(a.Networks, func(at manifest.Attachment) bool {
+		return slices.ContainsFunc(b.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network })
+	})
+}

@@ -1,0 +1,422 @@
+package forecast
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Preview returns what a revision would change, by running Accept and Decide on a fork of the
+// state. A revision that needs approval is shown as if approved, together with what it waits for.
+func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) (plan.Plan, error) {
+	src, ok := v.Sources.Get(in.Source)
+	if !ok {
+		return plan.Plan{}, fmt.Errorf("plan: source %s not found", in.Source)
+	}
+	in.Bundle = accept.CarryOver(v, in.Bundle, in.Format)
+	fork := state.Fork(v)
+	var out plan.Plan
+	whole := plan.Step{Source: in.Source, Revision: in.Bundle.Revision}
+	for _, why := range accept.WaitsOf(v, in, src.Value) {
+		out.Steps = append(out.Steps, stepLike(whole, plan.ActWait, plan.CauseRevision, why))
+	}
+	if in.Unsigned != nil { // it cannot be approved and was not rendered
+		return out, nil
+	}
+	first := accept.AsApproved(fork.View(), in)
+	if err := plan.ApplyToFork(fork, now, first.Items...); err != nil {
+		return out, err
+	}
+	after := fork.View()
+	for _, s := range first.Steps {
+		switch s.Action {
+		case plan.ActAccept:
+			out.Steps = append(out.Steps, serviceSteps(v, after, s)...)
+		case plan.ActRemove:
+			out.Steps = append(out.Steps, s)
+			out.Steps = append(out.Steps, serviceRemovalSteps(v, s)...)
+			out.Steps = appendVolumeRemovals(out.Steps, after, s)
+		default:
+			out.Steps = append(out.Steps, s)
+		}
+	}
+	out.Steps = append(out.Steps, standingRefusals(after, in, first)...)
+	out.Steps = addPlacements(out.Steps, v, after, now, simulate)
+	for i := range out.Steps {
+		if s := &out.Steps[i]; s.Node != "" {
+			s.NodeName = v.NodeName(s.Node)
+		}
+	}
+	return out, nil
+}
+
+// Back previews a manual rollback of a stack to a stored release.
+func Back(v *state.View, stack string, to state.Applied, now plan.Now) ([]plan.Step, error) {
+	fork := state.Fork(v)
+	e, _ := v.Stacks.Get(stack)
+	deployment.Follow(&e.Value, to, now.Log)
+	if err := plan.ApplyToFork(fork, now, state.Item{state.Set(stack, e.Value)}); err != nil {
+		return nil, err
+	}
+	return serviceSteps(v, fork.View(), plan.Step{
+		Cause:    plan.CausePerson,
+		Source:   e.Value.Source,
+		Stack:    stack,
+		Revision: to.Revision,
+	}), nil
+}
+
+// standingRefusals returns steps for the stacks that were already Blocked or Failed. Accept reports
+// only changes.
+func standingRefusals(v *state.View, in accept.Intake, told plan.Plan) []plan.Step {
+	var out []plan.Step
+	news := told.Stacks()
+	for name, e := range v.Stacks.All() {
+		if w := e.Value.Wanted; e.Value.Source == in.Source && change.AwaitsSuccessor(w) && !e.Value.Removing &&
+			!slices.Contains(news, name) {
+			out = append(out, plan.Step{
+				Action:   plan.ActWait,
+				Cause:    plan.CausePrune,
+				Source:   in.Source,
+				Stack:    name,
+				Revision: w.Revision,
+				Reason:   w.Reasons[0],
+			})
+		}
+	}
+	for _, f := range in.Bundle.Found {
+		e, ok := v.Stacks.Get(f.Name)
+		w := e.Value.Wanted
+		if _, is := slices.BinarySearch(news, f.Name); is || !ok || e.Value.Source != in.Source || len(w.Reasons) == 0 {
+			continue
+		}
+		s := plan.Step{
+			Action:   plan.ActBlock,
+			Cause:    plan.CauseRevision,
+			Source:   in.Source,
+			Stack:    f.Name,
+			Revision: in.Bundle.Revision,
+			Reason:   w.Reasons[0],
+		}
+		switch w.Decision {
+		case state.DecisionFailed:
+			s.Action = plan.ActFail
+		case state.DecisionBlocked:
+		default:
+			continue
+		}
+		out = append(out, s)
+	}
+	return out
+}
+
+// serviceSteps describes the change to each service of an accepted stack.
+func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
+	st, _ := after.Stacks.Get(s.Stack)
+	if st.Value.Applied == nil {
+		return nil
+	}
+	rel, _ := after.Releases.Get(st.Value.Applied.Release)
+	old, had := before.Stacks.Get(s.Stack)
+	var out []plan.Step
+	if !had || old.Value.Applied == nil {
+		out = append(out, stepLike(s, plan.ActCreate, plan.CauseRevision, plan.Reasonf(plan.ReasonRevision, "new stack")))
+	}
+	follows := restartedDependents(before, after, s.Stack, rel.Value)
+	for _, name := range rel.Value.Names() {
+		spec, _ := after.Specs.Get(rel.Value.Services[name])
+		step := plan.Step{Cause: s.Cause, Source: s.Source, Stack: s.Stack, Service: name, Revision: s.Revision}
+		svc, known := before.Services.Get(state.ServiceKey(s.Stack, name))
+		was, ok := before.Specs.Get(svc.Value.Target)
+		if !known || !ok {
+			step.Action = plan.ActCreate
+			step.Reason = plan.Reasonf(plan.ReasonRevision, "%s of %s",
+				describeReplicas(&spec.Value.Service, spec.Value.Service.Replicas), spec.Value.Service.Main().Image)
+			step.Reason.Message += describeRoutes(&spec.Value.Service)
+			out = append(out, step)
+			continue
+		}
+		effect, fields := manifest.Compare(&was.Value.Service, &spec.Value.Service)
+		step.Fields = fields
+		svc.Value.Scale = deployment.InitialScale(svc.Value, &was.Value.Service, &spec.Value.Service)
+		switch dep, freed := follows[name], countReleasedByPartition(before, svc.Value, &spec.Value.Service, s.Stack); {
+		case dep != "" && effect != manifest.Replace:
+			step.Action, step.Reason = plan.ActReplace, plan.Reasonf(rollout.ReasonRestart,
+				"restarts after its dependency %s is replaced (depends_on with restart: true)", dep)
+		case effect == manifest.Same:
+			relocated := ""
+			if old.Value.Applied != nil && !spec.Value.Service.Job() {
+				relocated = data.Relocated(&before.ReleaseOf(&old.Value, name, svc.Value.Target).Stack, &rel.Value.Stack,
+					&spec.Value.Service)
+			}
+			if relocated == "" {
+				continue
+			}
+			step.Action, step.Reason = plan.ActReplace, state.Reason{
+				ID:      plan.ReasonRevision,
+				Message: relocated + " has a new location; existing data is not copied",
+			}
+		case effect == manifest.InPlace && freed > 0:
+			step.Action, step.Reason = plan.ActReplace, state.Reason{
+				ID:      plan.ReasonRevision,
+				Message: state.Count(freed, "task") + " that the partition kept at an older version",
+			}
+		case effect == manifest.InPlace:
+			step.Action, step.Reason = plan.ActUpdate, plan.InPlaceReason
+		default:
+			next := &spec.Value.Service
+			update := describeSafeUpdate(before, &rel.Value.Stack, next, svc.Value.Replicas(next))
+			step.Action, step.Reason = plan.ActReplace, state.Reason{
+				ID:      plan.ReasonRevision,
+				Message: update + describeDigests(before, s.Stack, next),
+			}
+		}
+		out = append(out, step)
+	}
+	for key := range before.Services.Below(s.Stack + "/") {
+		name := key[len(s.Stack)+1:]
+		if change.DepartureOf(&st.Value, &rel.Value, name).AwaitsPruning() {
+			step := stepLike(s, plan.ActRemove, plan.CausePrune, plan.Reasonf(plan.ReasonPruned, "no longer in Git"))
+			step.Service = name
+			out = appendVolumeRemovals(append(out, step), after, step)
+		}
+	}
+	for i := range out {
+		if h := rel.Value.Stack.Hooks; h != nil && h.OnFailure != "" && out[i].Service == h.OnFailure && out[i].Action != plan.ActRemove {
+			out[i].Reason.Message += "; it runs only if the revision fails"
+		}
+	}
+	if had && (len(out) == 0 || changesAccessRules(before, &old.Value, &rel.Value.Stack)) {
+		out = append(out, stackSettingSteps(before, s, old.Value, rel.Value)...)
+	}
+	return out
+}
+
+// countReleasedByPartition counts the tasks that a lowered partition releases for update.
+func countReleasedByPartition(v *state.View, svc state.Service, next *manifest.Service, stack string) int {
+	if svc.Kept == nil {
+		return 0
+	}
+	n := 0
+	for _, t := range v.TasksOf(state.ServiceKey(stack, next.Name)) {
+		was, ok := v.Specs.Get(t.Value.Spec)
+		notReleased := t.Value.Slot <= next.Partition || t.Value.Slot > svc.Replicas(next)
+		if !ok || t.Value.Desired == state.DesiredStop || notReleased {
+			continue
+		}
+		if effect, _ := manifest.Compare(&was.Value.Service, next); effect == manifest.Replace {
+			n++
+		}
+	}
+	return n
+}
+
+// restartedDependents maps each service that depends_on will restart to the dependency that causes
+// it.
+func restartedDependents(before, after *state.View, stack string, rel state.Release) map[string]string {
+	out := map[string]string{}
+	replaced := func(name string) bool {
+		svc, _ := before.Services.Get(state.ServiceKey(stack, name))
+		was, known := before.Specs.Get(svc.Value.Target)
+		spec, _ := after.Specs.Get(rel.Services[name])
+		effect := manifest.EffectOf(&was.Value.Service, &spec.Value.Service)
+		return out[name] != "" || known && effect == manifest.Replace
+	}
+	for more := true; more; {
+		more = false
+		for _, name := range rel.Names() {
+			spec, _ := after.Specs.Get(rel.Services[name])
+			for _, dep := range spec.Value.Service.DependsOn {
+				if dep.Restart && out[name] == "" && before.Services.Has(state.ServiceKey(stack, name)) &&
+					replaced(dep.Service) {
+					out[name], more = dep.Service, true
+				}
+			}
+		}
+	}
+	return out
+}
+
+// stackSettingSteps describes changes to networks, volumes and stack settings.
+func stackSettingSteps(before *state.View, s plan.Step, old state.Stack, rel state.Release) []plan.Step {
+	was, ok := before.Releases.Get(old.Applied.Release)
+	if !ok {
+		return nil
+	}
+	fields := manifest.Fields(manifest.Canonical(was.Value.Stack), manifest.Canonical(rel.Stack))
+	if len(fields) == 0 {
+		return nil
+	}
+	step := stepLike(s, plan.ActUpdate, plan.CauseRevision, plan.Reasonf(plan.ReasonRevision, "no task restarts"))
+	step.Fields = fields
+	return []plan.Step{step}
+}
+
+func serviceRemovalSteps(v *state.View, s plan.Step) []plan.Step {
+	var out []plan.Step
+	for key := range v.Services.Below(s.Stack + "/") {
+		step := stepLike(s, plan.ActRemove, plan.CausePrune, s.Reason)
+		step.Service = key[len(s.Stack)+1:]
+		out = append(out, step)
+	}
+	return out
+}
+
+// describeStrategy describes how a service's tasks are replaced.
+func describeStrategy(s *manifest.Service, replicas int) string {
+	order := "stop-first"
+	if s.Update.StartFirst {
+		order = "start-first"
+	}
+	batch, p := "all at once", s.Update.Parallelism
+	if s.Job() {
+		order, p = "stop-first", s.JobLimit.Parallelism
+	}
+	if p > 0 && (p < replicas || s.IsGlobal()) {
+		batch = fmt.Sprintf("%d at a time", p)
+	}
+	way := batch + ", " + order
+	switch {
+	case s.BlueGreen != nil:
+		way = "all alongside the current tasks (blueGreen)"
+	case len(s.Canary) > 0:
+		way = fmt.Sprintf("canary with %s, then %s", state.Count(len(s.Canary), "step"), way)
+	}
+	if n := min(s.Partition, replicas); n > 0 {
+		return fmt.Sprintf("%s, %s; the first %d are not updated (partition)", state.Count(replicas-n, "task"), way, n)
+	}
+	return describeReplicas(s, replicas) + ", " + way
+}
+
+func describeReplicas(s *manifest.Service, replicas int) string {
+	if s.IsGlobal() {
+		return "a task on each eligible node"
+	}
+	if a := s.Autoscale; a != nil {
+		least, most := a.Bounds()
+		return fmt.Sprintf("%s (autoscale %d–%d)", state.Count(replicas, "task"), least, most)
+	}
+	return state.Count(replicas, "task")
+}
+
+// describeSafeUpdate describes the replacement of a service's tasks, including any change of
+// strategy that exclusive data forces.
+func describeSafeUpdate(v *state.View, stack *manifest.Stack, spec *manifest.Service, replicas int) string {
+	tasks := deployment.TasksOf(v, state.ServiceKey(stack.Name, spec.Name))
+	e := data.ExclusionOf(v.FindSpec, stack, spec, []rollout.Slot{{Tasks: tasks}})
+	requested := describeStrategy(spec, replicas)
+	if e.Mount.Target == "" {
+		return requested
+	}
+	safe := *spec
+	safe.Update.StartFirst, safe.BlueGreen = false, nil
+	budget := ""
+	if e.Scope == rollout.ExcludeService && spec.Disruption != (manifest.Disruption{}) {
+		budget = ", exceeding the disruption budget"
+	}
+	if e.Scope == rollout.ExcludeService && (replicas > 1 || spec.IsGlobal()) {
+		safe.Update.Parallelism, safe.Canary = 0, nil
+	}
+	if forced := describeStrategy(&safe, replicas) + budget; forced != requested {
+		return fmt.Sprintf("%s, because %s; set x-gitops.shareData if old and new tasks can share it",
+			forced, e.Cause())
+	}
+	return requested
+}
+
+// describeDigests tells a plan's reader which unchanged tags may lead to another image.
+func describeDigests(v *state.View, stack string, spec *manifest.Service) string {
+	var out strings.Builder
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		if digest := images.CurrentDigest(v, stack, spec.Name, c); digest != "" && images.FollowsTag(c) {
+			fmt.Fprintf(&out, "; image %s may change from %s (pull_policy: always)", c.Image, shortDigest(digest))
+		}
+	}
+	return out.String()
+}
+
+func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
+
+// changesAccessRules reports whether a release has other access rules than the applied one. A plan always shows them,
+// because they affect other stacks.
+func changesAccessRules(v *state.View, stack *state.Stack, next *manifest.Stack) bool {
+	if stack.Applied == nil {
+		return false
+	}
+	applied, _ := v.Releases.Get(stack.Applied.Release)
+	return manifest.Hash(applied.Value.Stack.AccessRules) != manifest.Hash(next.AccessRules)
+}
+
+// describeRoutes lists the routes of a new service in a plan.
+func describeRoutes(s *manifest.Service) string {
+	const maxListed = 10
+	if len(s.Routes) == 0 {
+		return ""
+	}
+	var urls []string
+	for i := range min(len(s.Routes), maxListed) {
+		urls = append(urls, s.Routes[i].URL(s.Name))
+	}
+	if more := len(s.Routes) - maxListed; more > 0 {
+		urls = append(urls, state.Count(more, "more route"))
+	}
+	return ", at " + strings.Join(urls, ", ")
+}
+
+// appendVolumeRemovals appends a step for each volume that the pruning step would delete.
+func appendVolumeRemovals(out []plan.Step, v *state.View, step plan.Step) []plan.Step {
+	st, _ := v.Stacks.Get(step.Stack)
+	if st.Value.Applied == nil {
+		return out
+	}
+	rel, _ := v.Releases.Get(st.Value.Applied.Release)
+	src, _ := v.Sources.Get(st.Value.Source)
+	goes := st.Value.WithVolumes
+	if !st.Value.Removing {
+		goes = volumes.ArePruned(rel.Value, src.Value.PruneVolumes)
+	}
+	for _, key := range volumes.LeftBy(v, step.Stack, step.Service) {
+		e, _ := v.Volumes.Get(key)
+		// listed for another service
+		told := slices.ContainsFunc(out, func(s plan.Step) bool {
+			return s.Volume == e.Value.Name && s.Node == e.Value.Node
+		})
+		if !goes || told || volumes.IsClaimed(v, e.Value) || !volumes.IsPrunable(v, rel.Value, e.Value) ||
+			isUsedAfterRollout(v, rel.Value, e.Value) {
+			continue
+		}
+		one := step
+		one.Volume, one.Node = e.Value.Name, e.Value.Node
+		one.Reason.Message = "with its data: " + step.Reason.Message
+		out = append(out, one)
+	}
+	return out
+}
+
+// isUsedAfterRollout reports whether a service still uses a volume once its stack has deployed a release. Pruning
+// waits for that, so the versions that the release replaces do not protect the volume.
+func isUsedAfterRollout(v *state.View, rel state.Release, vol state.Volume) bool {
+	return slices.ContainsFunc(data.ServicesUsing(v, vol), func(user string) bool {
+		name, isOwn := strings.CutPrefix(user, vol.Stack+"/")
+		next := v.Specs.Ref(rel.Services[name])
+		return !isOwn || next == nil || next.Value.Service.Partition > 0 ||
+			data.UsesVolume(vol.Stack, &next.Value.Service, vol)
+	})
+}
+
+// stepLike returns a step with the source, stack and revision of s.
+func stepLike(s plan.Step, action plan.Action, cause plan.Cause, why state.Reason) plan.Step {
+	return plan.Step{Action: action, Cause: cause, Source: s.Source, Stack: s.Stack, Revision: s.Revision, Reason: why}
+}

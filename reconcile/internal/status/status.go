@@ -1,0 +1,347 @@
+// Package status derives the sync status, health and reasons of stacks and services from a view. It stores nothing, and
+// no decision depends on it.
+package status
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Sync describes whether a stack matches Git.
+type Sync string
+
+// The sync statuses.
+const (
+	Synced    Sync = "Synced"
+	OutOfSync Sync = "OutOfSync"
+	Blocked   Sync = "Blocked" // policy, signature, prune budget, approval
+	Failed    Sync = "Failed"  // does not render
+)
+
+// Health describes how well a stack or service is running.
+type Health string
+
+// The health states, best first.
+const (
+	Healthy     Health = "Healthy"
+	Suspended   Health = "Suspended"
+	Progressing Health = "Progressing"
+	Missing     Health = "Missing"
+	Degraded    Health = "Degraded"
+)
+
+var healthRank = []Health{Healthy, Suspended, Progressing, Missing, Degraded}
+
+// worse is the worse of two healths.
+func worse(a, b Health) Health {
+	if slices.Index(healthRank, b) > slices.Index(healthRank, a) {
+		return b
+	}
+	return a
+}
+
+// worsen adds a finding. A service's health is the worst of its findings; only a deliberate stop and an unneeded
+// failure hook override it.
+func (s *ServiceStatus) worsen(h Health) { s.Health = worse(s.Health, h) }
+
+// StackStatus is the current status of a stack.
+type StackStatus struct {
+	Name     string            `json:"name"`
+	Source   string            `json:"source"`
+	Revision manifest.Revision `json:"revision"` // the source's accepted revision
+	Sync     Sync              `json:"sync"`
+	Health   Health            `json:"health"`
+	Ready    bool              `json:"ready"` // Synced and Healthy
+	Outcome  state.Outcome     `json:"outcome"`
+	// Reasons lists problems and notices, most important first. `gitopsctl explain` describes each
+	// ID.
+	Reasons   []state.Reason     `json:"reasons,omitempty"`
+	Problems  []manifest.Problem `json:"problems,omitempty"`
+	Services  []ServiceStatus    `json:"services"`
+	Suspended bool               `json:"suspended,omitempty"`
+	Removing  bool               `json:"removing,omitempty"`
+	// Undecided is set between the acceptance of a change and the first decision about it.
+	Undecided bool `json:"undecided,omitempty"`
+	// DependsOn names the stacks that its tasks wait for.
+	DependsOn []string `json:"dependsOn,omitempty"`
+	// Down says which route answers almost only with errors, although all services run.
+	Down state.Reason `json:"down,omitzero"`
+	// DownSince is when those errors began.
+	DownSince time.Time `json:"downSince,omitzero"`
+	// StillNew names the services that keep the new version after others were rolled back.
+	StillNew []string `json:"stillNew,omitempty"`
+}
+
+// ServiceStatus is the current status of a service.
+type ServiceStatus struct {
+	Name    string        `json:"name"`
+	Stack   string        `json:"stack"`
+	Mode    manifest.Mode `json:"mode,omitempty"`
+	Desired int           `json:"desired"` // tasks that there should be
+	Ready   int           `json:"ready"`   // slots with a ready task
+	Updated int           `json:"updated"` // tasks of the target
+	// Completed counts the tasks that exited with code 0 and are not restarted.
+	Completed int               `json:"completed,omitempty"`
+	Drifted   int               `json:"drifted,omitempty"` // tasks with drift, see Report.Drift
+	Health    Health            `json:"health"`
+	Step      state.Step        `json:"step,omitempty"`
+	Image     string            `json:"image"`
+	Ports     []manifest.Port   `json:"ports,omitempty"`
+	Revision  manifest.Revision `json:"revision"`
+	Bad       manifest.Revision `json:"bad,omitzero"` // the revision that was rolled back
+	Reason    state.Reason      `json:"reason,omitzero"`
+	// NotStarted is set if the stack's rollout stalled before it reached the service.
+	NotStarted bool `json:"notStarted,omitempty"`
+	// NeedsDecision is set if the rollout can neither continue nor roll back by itself. Reason has the options.
+	NeedsDecision bool `json:"needsDecision,omitempty"`
+	// Canary describes the current canary or blue-green step.
+	Canary state.Reason `json:"canary,omitzero"`
+	Tasks  []TaskStatus `json:"tasks,omitempty"`
+	// Schedule is set for a scheduled job. Desired is then zero and Tasks lists its runs. Next is
+	// the wall time of the next tick, or zero while it is suspended.
+	Schedule *manifest.Schedule `json:"schedule,omitempty"`
+	Next     time.Time          `json:"next,omitzero"`
+	// Autoscale is set for an autoscaled service.
+	Autoscale *ScaleStatus `json:"autoscale,omitempty"`
+	// Asleep is set while the service is scaled to zero until its next request.
+	Asleep bool `json:"asleep,omitempty"`
+	// Joined names the services that run in its tasks through network_mode, including init containers.
+	Joined []string `json:"joined,omitempty"`
+	// DependsOn names the services of its stack that it needs.
+	DependsOn []string `json:"dependsOn,omitempty"`
+	// Containers has the containers of a Kubernetes workload, by their names in its pod.
+	Containers map[string]string `json:"containers,omitempty"`
+	// Down says why clients cannot reach the service, or one of its ports.
+	Down state.Reason `json:"down,omitzero"`
+}
+
+// ScaleStatus is the autoscaling status of a service.
+type ScaleStatus struct {
+	Min    int          `json:"min"`
+	Max    int          `json:"max"`
+	Reason state.Reason `json:"reason,omitzero"` // of the last change
+}
+
+// TaskStatus is the current status of a task.
+type TaskStatus struct {
+	state.Task
+	Report state.Report `json:"report"`
+	// NodeName is the name of the task's node.
+	NodeName string    `json:"nodeName,omitempty"`
+	Since    time.Time `json:"since"` // log time of the last report
+	Image    string    `json:"image"`
+	Earlier  bool      `json:"earlier,omitzero"` // retained from an earlier run of a job
+	Pod      string    `json:"pod,omitempty"`    // the name that it would have in Kubernetes
+}
+
+// Over reports whether the task ended and is not started again.
+func (t TaskStatus) Over() bool { return t.Report.HasFinished() }
+
+// OwesStopReport reports whether the task's node has yet to confirm the stop of a joined service.
+func (t TaskStatus) OwesStopReport(joined string) bool {
+	return converge.OwesStopReport(t.Report, joined)
+}
+
+// OfStack returns the status of a stack, or false if it does not exist.
+func OfStack(v *state.View, name string) (StackStatus, bool) {
+	e, ok := v.Stacks.Get(name)
+	if !ok {
+		return StackStatus{}, false
+	}
+	s := e.Value
+	src, _ := v.Sources.Get(s.Source)
+	latest, _ := deployment.Latest(&s)
+	st := StackStatus{
+		Name:     name,
+		Source:   s.Source,
+		Revision: src.Value.Accepted,
+		Outcome:  latest,
+		Problems: s.Wanted.Problems,
+		Removing: s.Removing,
+		Down:     s.Down,
+	}
+	if latest.Kind == state.RolledBack {
+		st.StillNew = deployment.StillNew(v, &s)
+	}
+	var rel state.Release
+	if s.Applied != nil {
+		r, _ := v.Releases.Get(s.Applied.Release)
+		rel, st.DependsOn = r.Value, r.Value.Stack.DependsOn
+	}
+	for _, svc := range rel.Names() {
+		one := serviceStatus(v, s, svc, rel.Services[svc])
+		addHoldStatus(v, &one)
+		addUndoneStatus(v, &one)
+		if deployment.IsFailureHook(&rel, svc) && !deployment.HasRolloutFailed(&s) {
+			one.Health, one.Step, one.Reason = Healthy, state.StepDone, state.Reason{} // the hook is not needed
+			one.Desired, one.Updated, one.Ready, one.Completed = 0, 0, 0, 0
+		}
+		one.Reason = plan.OfService(svc, one.Reason)
+		st.Services = append(st.Services, one)
+	}
+	st.Suspended = s.Suspended != nil || deployment.SuspendedInGit(s.Wanted)
+	if st.Down.ID == "" {
+		st.Down = answers.UnlistedRouteFailure(v, &s, &rel)
+	}
+	if st.Down.ID != "" {
+		st.DownSince = answers.FailingSince(v, name)
+	} else if stackHealth(s, st) == Healthy { // otherwise the errors have an explanation
+		st.Down = answers.RegressionOf(v, &s, &rel)
+	}
+	st.Health = stackHealth(s, st)
+	if !s.Removing {
+		st.Services = append(st.Services, unlistedServices(v, s, rel)...)
+	}
+	st.Sync, st.Reasons = syncOf(s, src.Value)
+	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || builds.IsBuilding(&s))
+	st.Undecided = st.Sync == OutOfSync && mayFollow && !deployment.IsUpToDate(s, s.Wanted) || deployment.HasChangedSinceRevert(&s)
+	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
+		st.Reasons = append(slices.Clip(st.Reasons),
+			plan.Reasonf(plan.ReasonPruned, "no longer in Git; kept because pruning is off"))
+	}
+	var own []state.Reason
+	if rel.Stack.HasBackups && volumes.IsSnapshotAwaited(v, &s) {
+		own = append(own, deployment.SnapshotAwaited)
+	}
+	unwell := 0 // reasons of unhealthy services come first
+	for _, svc := range st.Services {
+		said := func(r state.Reason) bool {
+			return r.ID == svc.Reason.ID && r.Repeats(svc.Reason)
+		}
+		if svc.Reason.ID != "" && !slices.ContainsFunc(st.Reasons, said) {
+			at := len(own)
+			if svc.Health != Healthy {
+				at = unwell
+				unwell++
+			}
+			own = slices.Insert(own, at, svc.Reason.Restate("%s: %s", svc.Name, svc.Reason.Message))
+		}
+		if svc.Drifted > 0 && st.Sync == Synced {
+			st.Sync = OutOfSync
+		}
+	}
+	// specific causes come before the progress notice
+	if n := len(st.Reasons) - 1; n >= 0 && st.Reasons[n].ID == plan.ReasonProgress {
+		st.Reasons, own = st.Reasons[:n:n], append(own, st.Reasons[n])
+	}
+	st.Reasons = append(st.Reasons, own...)
+	st.Ready = st.Sync == Synced && st.Health == Healthy
+	return st, true
+}
+
+// unlistedServices returns the services that exist but are not in the release. They do not affect
+// the stack's health.
+func unlistedServices(v *state.View, s state.Stack, rel state.Release) []ServiceStatus {
+	var out []ServiceStatus
+	for key, e := range v.Services.Below(s.Name + "/") {
+		name := key[len(s.Name)+1:]
+		if s.Applied == nil || !change.DepartureOf(&s, &rel, name).IsDropped() {
+			continue
+		}
+		why := "it is pruned once the other services are ready"
+		switch {
+		case e.Value.Removing:
+			why = "it is being removed"
+		case change.WasHandedOver(&e.Value):
+			why = "it was stopped for its successor and is pruned once the other services are ready"
+		case rel.Stack.PruneOff:
+			why = "kept because pruning is off"
+		}
+		st := serviceStatus(v, s, name, e.Value.Target)
+		if st.Step != state.StepPaused {
+			st.Step = state.StepDone // nothing continues its rollout
+		}
+		st.Reason = plan.OfService(name, plan.Reasonf(plan.ReasonPruned, "not in %s: %s", s.Applied.Revision, why))
+		out = append(out, st)
+	}
+	return out
+}
+
+// All returns the status of every stack, sorted by name.
+func All(v *state.View) []StackStatus {
+	out := make([]StackStatus, 0, v.Stacks.Len())
+	for name := range v.Stacks.All() {
+		st, _ := OfStack(v, name)
+		out = append(out, st)
+	}
+	return out
+}
+
+func stackHealth(s state.Stack, st StackStatus) Health {
+	switch {
+	case s.Removing: // its services are expected to be down
+		return Progressing
+	case s.Applied == nil:
+		return Missing
+	case st.Down.ID != "":
+		return Degraded
+	}
+	h := Healthy
+	for _, svc := range st.Services {
+		h = worse(h, svc.Health)
+	}
+	if h == Healthy && st.Outcome.Kind == "" {
+		return Progressing
+	}
+	if h == Healthy && st.Suspended {
+		return Suspended
+	}
+	return h
+}
+
+func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
+	var why, goes []state.Reason
+	if s.Wanted.Removal() {
+		goes = s.Wanted.Reasons
+	}
+	switch {
+	case s.Removing:
+		return OutOfSync, []state.Reason{{
+			ID:      plan.ReasonPruned,
+			Message: "being removed: the stack is no longer in its source",
+		}}
+	case s.Wanted.Decision == state.DecisionFailed:
+		return Failed, s.Wanted.Reasons
+	case len(src.Waiting) > 0:
+		return Blocked, src.Waiting
+	case src.Trouble != nil && src.Trouble.ID == plan.ReasonRender:
+		return Failed, []state.Reason{*src.Trouble}
+	case s.Wanted.Decision == state.DecisionBlocked:
+		return Blocked, s.Wanted.Reasons
+	case deployment.IsUnrestored(&s), deployment.IsUnfinishedRollback(s.Outcome):
+		latest, _ := deployment.Latest(&s)
+		return OutOfSync, []state.Reason{latest.Reason}
+	case s.Pinned != nil:
+		return OutOfSync, append([]state.Reason{*s.Pinned}, goes...)
+	case s.Waits != nil && s.Waits.ID == plan.ReasonApproval, builds.IsBlocked(&s):
+		return Blocked, append([]state.Reason{*s.Waits}, goes...)
+	case s.Waits != nil:
+		return OutOfSync, append([]state.Reason{*s.Waits}, goes...)
+	case s.Suspended != nil:
+		why = append([]state.Reason{*s.Suspended}, goes...)
+	default:
+		why = slices.Clone(s.Wanted.Reasons) // suspend: true in Git
+	}
+	switch {
+	case s.Applied == nil || s.Applied.Release != s.Wanted.Release:
+		return OutOfSync, why
+	case s.Outcome.Kind == state.Deployed:
+		return Synced, why
+	case s.Outcome.Kind == "":
+		return OutOfSync, append(why, plan.Reasonf(plan.ReasonProgress, "%s is being rolled out", s.Outcome.Change()))
+	case s.Outcome.Kind == state.RolledBack:
+		return OutOfSync, append(why, deployment.DescribeRollback(cmp.Or(s.Outcome.Reason.ID, plan.ReasonRolledBack), s.Name, s.Outcome))
+	}
+	return OutOfSync, append(why, s.Outcome.Reason)
+}

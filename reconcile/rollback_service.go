@@ -1,0 +1,164 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file returns one service to its stable spec, alone or together with others. The applied release stays.
+
+// rollbackReason recovers the cause of a rollback after a placement problem has overwritten it.
+// Before format 5, only the stack's outcome has it.
+func (s *serviceRun) rollbackReason(svc state.Service) state.Reason {
+	switch o := s.next.Outcome; {
+	case svc.Bad == "":
+		return state.Reason{}
+	case svc.BadReason.ID != "":
+		return svc.BadReason
+	case o.Kind != state.RolledBack:
+		return svc.Reason
+	default:
+		return o.Reason.Restate("%s", strings.TrimPrefix(o.Reason.Message, s.service+": "))
+	}
+}
+
+func (s *stackRun) canRollBack(svc state.Service) bool {
+	return deployment.CanRollBack(s.v, &s.entry.Value, &svc)
+}
+
+// wouldStableFit reports whether a rollback would help an unplaced slot: the stable spec does not
+// need the slot, still has a task in it, or fits. After a drain or a preemption, neither spec may
+// fit.
+func (s *serviceRun) wouldStableFit(svc *state.Service) bool {
+	stable, known := s.spec(svc.Stable)
+	for _, slot := range state.Keys(s.unplacedSlots) {
+		newSlot := known && !stable.IsGlobal() && slot > svc.Replicas(stable)
+		if !known || newSlot || slices.ContainsFunc(s.slotOccupants(s.key, slot), func(h schedule.Held) bool {
+			return !h.Leaving
+		}) {
+			return true
+		}
+		ask := schedule.Ask{
+			Service:   s.key,
+			Home:      s.homeNode(stable, slot),
+			Node:      s.slotNodes[slot],
+			Spec:      stable,
+			Platforms: s.ix.platforms(svc.Stable),
+		}
+		if s.board().Place(ask).Node != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// prepareJointRollback reports whether the service must roll back with its stack (rollback: stack)
+// or with a dependency, and sets its reason and stable spec if so. The failure hook never rolls
+// back.
+func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
+	notUpdating := svc.Target != s.release.Services[s.service] || svc.Bad != ""
+	if s.isFailureHook(s.service) || s.entry.Value.Banned != nil || notUpdating {
+		return false
+	}
+	if !s.release.Stack.RollbackStack {
+		other := s.rollbackTrigger(svc.Target)
+		if other == "" || s.dry != nil || !s.canRollBack(*svc) {
+			return false
+		}
+		if migration.MustNotDowngrade(s.v, s.key, svc, s.ix.spec(svc.Target)) {
+			return false
+		}
+		svc.Reason = plan.Reasonf(converge.ReasonDependedOn, "dependency %s was rolled back", other)
+		return true
+	}
+	back := s.entry.Value.Back
+	// the failed service may have been retried
+	if back == nil || s.next.Stable == nil || s.rollbackTrigger(svc.Target) == "" {
+		return false
+	}
+	stable, ok := s.v.Releases.Get(s.next.Stable.Release)
+	was := stable.Value.Services[s.service]
+	if !ok || was == "" || was == svc.Target || !s.v.Specs.Has(was) {
+		return false
+	}
+	svc.Reason, svc.Stable, svc.StableRevision = *back, was, s.next.Stable.Revision
+	return true
+}
+
+// requestStackRollback triggers rollback: stack for a failed job or new service, which cannot roll
+// back by itself.
+func (s *serviceRun) requestStackRollback(svc *state.Service, target *manifest.Service) {
+	alone := target.Job() || svc.Stable == "" && target.Update.FailureAction != manifest.ActionPause
+	stackCanRollBack := s.release.Stack.RollbackStack && s.next.Back == nil && s.next.Stable != nil
+	if alone && !s.isFailureHook(s.service) && deployment.HasFailed(svc) && stackCanRollBack {
+		s.next.Back = deployment.StackRollbackReason(s.service, svc.Reason)
+		s.plan.WakeAt(s.name, s.now.Log)
+	}
+}
+
+// rollbackTrigger returns the failed service that forces a service with this spec to roll back, or
+// "".
+func (s *stackRun) rollbackTrigger(spec string) string {
+	if !s.release.Stack.RollbackStack {
+		target, ok := s.spec(spec)
+		if !ok {
+			return ""
+		}
+		for _, dep := range target.DependsOn { // dependencies are decided first
+			if bad := s.plannedService(dep.Service).Bad; bad != "" && bad == s.release.Services[dep.Service] {
+				return dep.Service
+			}
+		}
+		return ""
+	}
+	for _, name := range s.names {
+		svc := s.plannedService(name)
+		if s.services[name] == nil { // not decided yet, so use the stored state
+			if e := s.v.Services.Ref(state.ServiceKey(s.name, name)); e != nil {
+				svc = &e.Value
+			}
+		}
+		want := s.release.Services[name]
+		failed := svc.Target == want && deployment.HasFailed(svc)
+		if !svc.Along && (svc.Bad == want || failed) {
+			return name
+		}
+	}
+	return ""
+}
+
+// rollback makes the stable spec the target again and remembers the bad one, so that it is not
+// tried again until Git changes.
+func (s *serviceRun) rollback(svc *state.Service) {
+	if !svc.Along {
+		svc.Reason.Message += migration.WarnOfChangedData(s.v, s.key, svc)
+	}
+	why := svc.Reason
+	if s.release.Stack.RollbackStack && s.next.Back == nil {
+		s.next.Back = deployment.StackRollbackReason(s.service, why)
+	}
+	from, _ := s.spec(svc.Target)
+	deployment.RecordRollbackCause(s.v, svc)
+	rollout.GoBack(svc, from, deployment.TasksOf(s.v, s.key), s.now.Log)
+	s.addStep(Step{Action: ActRollback, Cause: CauseRevision, Service: s.service, Revision: svc.Revision, Reason: why})
+	s.plan.WakeAt(s.name, s.now.Log)
+}
+
+// rollBackWithOthers rolls the service back if another service's failure requires it.
+func (s *serviceRun) rollBackWithOthers(svc *state.Service) bool {
+	if !s.prepareJointRollback(svc) {
+		return false
+	}
+	svc.Along = !deployment.HasFailed(svc) // otherwise it failed itself
+	s.rollback(svc)
+	return true
+}

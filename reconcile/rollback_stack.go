@@ -1,0 +1,225 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file applies the stable release again when the rollback of single services cannot restore a stack.
+
+// rollbackCause is one reason to return a whole stack to its stable release.
+type rollbackCause struct {
+	find func(s *stackRun, d change.Deployment, routes *answers.Result) *state.Reason
+
+	needsRoutes  bool // it is checked after pruning and the check of routes, not before
+	overridesPin bool // it also applies to a pinned stack
+	isGuarded    bool // rollbackObstacle can prevent it
+}
+
+// rollbackCauses are checked in order, and the first that applies gives the reason.
+var rollbackCauses = []rollbackCause{
+	{find: (*stackRun).findStrandedEntrance, isGuarded: true},
+	{find: (*stackRun).findFailedSuccessor, overridesPin: true}, // it checks for migrations itself
+	{find: (*stackRun).findAnnouncedRollback, needsRoutes: true},
+	{find: (*stackRun).findSplitChange, needsRoutes: true, isGuarded: true},
+	{find: (*stackRun).findBrokenRoute, needsRoutes: true, isGuarded: true},
+}
+
+// rollBackStack starts the rollback of the whole stack if one of the causes applies, and reports whether one does. The
+// rest of the stack's decision is then left to the next plan. routes is nil before they are checked.
+func (s *stackRun) rollBackStack(routes *answers.Result) bool {
+	stable := s.rollbackRelease()
+	if stable == nil {
+		return false
+	}
+	d := s.changeSince(stable)
+	for _, cause := range rollbackCauses {
+		isPinned := s.next.Pinned != nil && !cause.overridesPin
+		if cause.needsRoutes != (routes != nil) || isPinned {
+			continue
+		}
+		why := cause.find(s, d, routes)
+		if why == nil || cause.isGuarded && s.rollbackObstacle(d) != "" {
+			continue
+		}
+		s.returnTo(stable, *why)
+		return true
+	}
+	return false
+}
+
+// rollbackRelease returns the stable release, if the stack may return to it.
+func (s *stackRun) rollbackRelease() *state.Release {
+	to := s.next.Stable
+	isDifferent := to != nil && to.Release != s.next.Applied.Release
+	if s.dry != nil || !isDifferent || s.next.Banned != nil {
+		return nil
+	}
+	return s.ix.release(to.Release)
+}
+
+func (s *stackRun) changeSince(stable *state.Release) change.Deployment {
+	return change.Deployment{View: s.v, Stack: &s.next, Stable: stable, Applied: &s.release}
+}
+
+// findStrandedEntrance finds a service whose own rollback leaves a port or route with the wrong service.
+func (s *stackRun) findStrandedEntrance(d change.Deployment, _ *answers.Result) *state.Reason {
+	for _, name := range s.names {
+		if svc := s.plannedService(name); svc.Bad != "" && d.StrandsEntrance(name, s.plannedService) {
+			return deployment.StackRollbackReason(name, cmp.Or(svc.BadReason, svc.Reason))
+		}
+	}
+	return nil
+}
+
+// findFailedSuccessor finds a failed service that has no other spec to return to: it has taken over from a removed
+// one, or only its data has moved.
+func (s *stackRun) findFailedSuccessor(d change.Deployment, _ *answers.Result) *state.Reason {
+	for _, name := range s.names {
+		svc := s.plannedService(name)
+		target, isKnown := s.spec(svc.Target)
+		if !isKnown || !deployment.HasFailed(svc) || s.isFailureHook(name) {
+			continue
+		}
+		if target.Job() || target.Update.FailureAction == manifest.ActionPause {
+			continue
+		}
+		hasSameSpec := svc.Stable == svc.Target && d.Stable.Services[name] == svc.Target
+		isRelocated := hasSameSpec && data.Relocated(&d.Stable.Stack, &s.release.Stack, target) != ""
+		isSuccessor := svc.Stable == "" && d.HasTakenOver(target)
+		mayHaveMigrated := target.Update.FailureAction == "" && migration.HasMigratedPredecessor(d, target)
+		if (isRelocated || isSuccessor) && !mayHaveMigrated {
+			return deployment.StackRollbackReason(name, svc.Reason)
+		}
+	}
+	return nil
+}
+
+// findAnnouncedRollback continues a rollback that has waited for the failure hook.
+func (s *stackRun) findAnnouncedRollback(change.Deployment, *answers.Result) *state.Reason {
+	if !deployment.IsUnfinishedRollback(s.next.Outcome) {
+		return nil
+	}
+	return new(s.next.Outcome.Reason)
+}
+
+// findSplitChange finds a service that has rolled back alone, although the services that are still new do not work
+// with it.
+func (s *stackRun) findSplitChange(d change.Deployment, routes *answers.Result) *state.Reason {
+	if !routes.Blame.IsBlamed && !s.splitsServices(d) {
+		return nil
+	}
+	first := s.collectResults().rolledBack
+	if first == nil || len(deployment.StillNew(s.v, &s.next)) == 0 {
+		return nil
+	}
+	return &first.Reason
+}
+
+// findBrokenRoute finds a route that the deployment has broken, although no service has rolled back.
+func (s *stackRun) findBrokenRoute(_ change.Deployment, routes *answers.Result) *state.Reason {
+	if !routes.Blame.IsBlamed || s.collectResults().rolledBack != nil {
+		return nil
+	}
+	return new(routes.Failure)
+}
+
+// splitsServices reports whether a rollback has left services that cannot reach each other, which nothing shows behind
+// a published port: a name of the stable release is gone, or one side of a moved container port is still new.
+func (s *stackRun) splitsServices(d change.Deployment) bool {
+	if s.next.Outcome.Kind != "" {
+		return false
+	}
+	failed := slices.DeleteFunc(slices.Clone(s.names), func(name string) bool {
+		return s.plannedService(name).Bad != s.release.Services[name]
+	})
+	if len(failed) == 0 {
+		return false
+	}
+	if slices.ContainsFunc(d.Removed(), func(old data.User) bool { return canTakeBack(d, old) }) {
+		return true
+	}
+	changesOf := func(name string) (fields []manifest.Change) {
+		if old := s.ix.spec(d.Stable.Services[name]); old != nil {
+			_, fields = manifest.Compare(old, s.v.ServiceSpec(s.release.Services[name]))
+		}
+		return fields
+	}
+	movesFor := func(server, caller string) bool {
+		before := s.plannedService(server).Baseline
+		return before != nil && change.MovedContainerPort(before.Open, changesOf(server), changesOf(caller)) != ""
+	}
+	return slices.ContainsFunc(deployment.StillNew(s.v, &s.next), func(kept string) bool {
+		return slices.ContainsFunc(failed, func(back string) bool { return movesFor(kept, back) || movesFor(back, kept) })
+	})
+}
+
+// rollbackObstacle returns why the stack must not return to the stable release by itself, or "".
+func (s *stackRun) rollbackObstacle(d change.Deployment) string {
+	for _, old := range d.Removed() {
+		hadData := !old.Spec.Job() && len(data.Stored(s.v, old.Declarations, old.Spec, nil)) > 0
+		if hadData && !canTakeBack(d, old) {
+			return "the removed service " + old.Spec.Name + " had data"
+		}
+	}
+	for _, name := range s.names {
+		svc, oldHash := s.plannedService(name), d.Stable.Services[name]
+		spec, old := s.ix.spec(svc.Target), s.ix.spec(oldHash)
+		isUpdated := spec != nil && old != nil && svc.Target != oldHash
+		switch {
+		case !isUpdated || spec.Job():
+		case deployment.IsScaledToZero(svc, spec) && !deployment.IsScaledToZero(svc, old):
+			return name + " was scaled to zero"
+		case spec.Update.FailureAction == "":
+			if what := migration.MigratedSince(s.v, state.ServiceKey(s.name, name), oldHash); what != "" {
+				return "the new image of " + name + " may have migrated " + what
+			}
+		case spec.Update.FailureAction != manifest.ActionRollback:
+			return name + " has failure_action: " + string(spec.Update.FailureAction)
+		}
+	}
+	return ""
+}
+
+// canTakeBack reports whether a removed service was stopped for a successor that has all its data, and has run no new
+// image on it.
+func canTakeBack(d change.Deployment, old data.User) bool {
+	return slices.ContainsFunc(d.Heirs(old), func(heir *manifest.Service) bool { return !migration.HasMigratedPredecessor(d, heir) })
+}
+
+// returnTo applies the stable release again, until the next change.
+func (s *stackRun) returnTo(stable *state.Release, why state.Reason) {
+	to := s.next.Stable
+	restarts := deployment.RestartRelocated(s.v, &s.next, *stable, s.now.Log)
+	isAlreadyWritten := func(c state.Change) bool {
+		planned := s.plannedService(strings.TrimPrefix(c.Key, s.name+"/"))
+		return !s.v.Services.Ref(c.Key).Value.Equal(state.ForFormat(planned, s.v.Format))
+	}
+	if slices.ContainsFunc(restarts, isAlreadyWritten) { // a plan can write each service only once
+		return
+	}
+	o := &s.next.Outcome
+	if !deployment.IsUnfinishedRollback(*o) {
+		why.Message += deployment.NotUndone(s.v, s.name, s.next.Applied.Release, to.Release)
+		deployment.Transition(o, deployment.Result{Kind: state.RolledBack, Why: why, To: to.Revision, IsUnfinished: true}, s.now.Log)
+		s.addStep(Step{Action: ActRollback, Cause: CauseRevision, Revision: to.Revision, Reason: why})
+	}
+	hooks := s.release.Stack.Hooks
+	mayRunHook := hooks != nil && hooks.OnFailure != "" && deployment.PolicyDenial(&s.next).ID == ""
+	if mayRunHook && s.rolloutResult(hooks.OnFailure) == turnWaits { // the failed release's hook runs first
+		return
+	}
+	pinned := deployment.DescribeRollback(ReasonRolledBack, s.name, *o)
+	s.relocations = restarts
+	deployment.Begin(&s.next, *to, state.Trigger{}, s.now.Log)
+	s.next.Pinned = &pinned
+}
