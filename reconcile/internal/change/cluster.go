@@ -119,6 +119,9 @@ func lacksRoom(v *state.View, service string) bool {
 // startsBesideStack reports whether the services of a new stack take over a port or route of a removed stack, and may
 // all run beside it.
 func startsBesideStack(v *state.View, next []*manifest.Service, removed *state.Stack) bool {
+	if removed.Applied == nil {
+		return false
+	}
 	takesOver := false
 	for _, e := range v.Services.Below(removed.Name + "/") {
 		old := v.ServiceSpec(e.Value.Target)
