@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  timeout: 30m
+  timeout: 80m
   build-tags: [acceptance]
 
 issues:

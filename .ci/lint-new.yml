@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  timeout: 30m
+  timeout: 80m
   build-tags: [acceptance]
   relative-path-mode: wd
 
