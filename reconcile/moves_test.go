@@ -54,7 +54,7 @@ func TestMoves(t *testing.T) {
 	golden.File(t, "moves_test.golden", out.String(), *updateGolden)
 }
 
-// recordMove deploys two revisions, approves the second, and describes what became of it.
+// recordMove deploys two revisions, approves the second, and describes the result.
 func (w *world) recordMove(before, after string) string {
 	w.accept(w.readMove(before))
 	w.settle(false)
