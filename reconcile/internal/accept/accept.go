@@ -59,6 +59,9 @@ type Intake struct {
 	CarriedOver bool
 	// Compared is set if Bundle is a result of [compat.KeepDeployed], which the source then records.
 	Compared bool
+	// MountedFiles returns the text files of a mount from the repository, by their paths in the container. Without it,
+	// only variables and commands show which names a service calls.
+	MountedFiles func(m manifest.Mount) map[string]string
 
 	approved bool // set for a preview, which assumes approval
 }

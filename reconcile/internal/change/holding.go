@@ -1,0 +1,87 @@
+package change
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Kind is a way in which clients reach a service.
+type Kind string
+
+// The kinds of holdings.
+const (
+	KindName     Kind = "name"     // the service's name or an alias
+	KindFrontend Kind = "frontend" // the fully qualified name of a Kubernetes Service
+	KindPort     Kind = "port"
+	KindRoute    Kind = "route"
+)
+
+// Holding is something through which clients reach a service. Equal holdings are the same to a client, whichever
+// service has them.
+type Holding struct {
+	Kind    Kind
+	Network string // of a name or a frontend
+	Value   string // the name, the [schedule.PortKey], or the route's Match
+}
+
+// Holdings lists the names, fixed host ports and public routes of a service. A job serves no client, and has none.
+func Holdings(spec *manifest.Service) (all []Holding) {
+	if spec.Job() {
+		return nil
+	}
+	for _, at := range spec.Networks {
+		for _, name := range Names(spec, at.Network) {
+			all = append(all, Holding{KindName, at.Network, name})
+		}
+		for _, f := range spec.Frontends {
+			all = append(all, Holding{KindFrontend, at.Network, f.Name})
+		}
+	}
+	for _, p := range spec.Ports {
+		if p.Published != 0 {
+			all = append(all, portHolding(p))
+		}
+	}
+	for i := range spec.Routes {
+		if !spec.Routes[i].Internal {
+			all = append(all, routeHolding(&spec.Routes[i]))
+		}
+	}
+	return all
+}
+
+func portHolding(p manifest.Port) Holding { return Holding{Kind: KindPort, Value: schedule.PortKey(p)} }
+
+func routeHolding(r *manifest.Route) Holding { return Holding{Kind: KindRoute, Value: r.Match("")} }
+
+// Names returns the name of a service and its aliases on a network, or nil if it is not attached to that network.
+func Names(spec *manifest.Service, network string) []string {
+	if !isAttached(spec, network) {
+		return nil
+	}
+	return append([]string{spec.Name}, Aliases(spec, network)...)
+}
+
+// Aliases returns the additional names that a spec declares on a network, sorted.
+func Aliases(spec *manifest.Service, network string) (names []string) {
+	for i := range spec.Containers {
+		names = append(names, spec.Containers[i].ContainerName, spec.Containers[i].Name)
+	}
+	if !manifest.Templated(spec.Hostname) {
+		names = append(names, spec.Hostname)
+	}
+	for _, at := range spec.Networks {
+		if at.Network == network {
+			names = append(names, at.Aliases...)
+		}
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "" || name == spec.Name })
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func isAttached(spec *manifest.Service, network string) bool {
+	return slices.ContainsFunc(spec.Networks, func(at manifest.Attachment) bool { return at.Network == network })
+}
