@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -86,10 +87,15 @@ func (s *stackRun) prepare() {
 	s.release = *rel
 	s.names = rel.Names()
 	s.services = map[string]*state.Service{}
+	if change.IsKept(&s.next) { // keepServices decides them
+		return
+	}
+	s.checkTies()
 	s.next.ClusterIPs = s.vips.ClusterIPs(s.v, &s.next, &rel.Stack)
 	s.next.KeptClaims = volumes.KeptClaims(s.v, &s.next, &rel.Stack)
 	s.awaitsSnapshot = rel.Stack.HasBackups && s.dry == nil && volumes.IsSnapshotAwaited(s.v, &s.next)
 	s.order, s.rank = s.orderServices(rel, s.names)
+	s.findTurns()
 	if s.dry != nil {
 		lateness := func(name string) int { return slices.Index(s.dry.late, state.ServiceKey(s.name, name)) }
 		slices.SortStableFunc(s.order, func(a, b string) int { return lateness(a) - lateness(b) })
@@ -118,7 +124,10 @@ func (s *stackRun) decideStack() {
 	switch {
 	case s.entry.Value.Removing:
 		s.removeStack()
-	case s.services != nil:
+	case s.services == nil:
+	case change.IsKept(&s.next):
+		s.keepServices()
+	default:
 		s.conclude()
 	}
 	if !s.deleted && !reflect.DeepEqual(state.ForFormat(&s.next, s.v.Format), &s.entry.Value) {
@@ -137,10 +146,20 @@ func (s *stackRun) conclude() {
 		return
 	}
 	s.updateOutcome(&routes)
+	s.dropTies()
 }
 
 // checkRoutes records whether clients get answers from the stack.
-func (s *stackRun) checkRoutes() (r answers.Result) {
+func (s *stackRun) checkRoutes() answers.Result {
+	r := s.routeResult()
+	s.next.Down = r.Down
+	if r.Reopens {
+		deployment.Transition(&s.next.Outcome, deployment.Result{}, s.now.Log)
+	}
+	return r
+}
+
+func (s *stackRun) routeResult() (r answers.Result) {
 	if s.dry == nil {
 		r = answers.CheckRoutes(answers.Input{
 			View: s.v, Now: s.now, Routed: &s.ix.routed,
@@ -149,10 +168,6 @@ func (s *stackRun) checkRoutes() (r answers.Result) {
 		})
 		s.next.Pruned = r.Pruned
 		s.plan.WakeAt(s.name, r.Wake)
-	}
-	s.next.Down = r.Down
-	if r.Reopens {
-		deployment.Transition(&s.next.Outcome, deployment.Result{}, s.now.Log)
 	}
 	return r
 }

@@ -20,6 +20,7 @@
 //
 //	change       what a revision changes: who leaves, and who takes over a name, port, route or data
 //	answers      whether ports and routes answer, and which change is to blame
+//	ties         what a deployment waits for in other stacks, and which of their failures it shares
 //	deployment   outcomes, pins and holds
 //	dependency, jobs, migration   waits for other services, schedules, and data that a new image may have changed
 //	data, volumes                 where local data is, and who may use or delete it
@@ -32,7 +33,7 @@
 // rollout sets the pace of an update, and package schedule picks nodes.
 //
 //	run.go, index.go, due.go     the state of one decision, what is kept between them, and which stacks need one
-//	gate.go, hook.go, dependency.go, hold.go   what an update waits for
+//	gate.go, hook.go, dependency.go, order.go, hold.go   what an update waits for
 //	slots.go, tasks.go, job.go   from tasks to a rollout, and from its moves back to tasks
 //	place.go, home.go, subnet.go, ports.go     the node, data, addresses and host ports of a new task
 //	nodeloss.go, evacuate.go, rebalance.go, priority.go   why a task moves
@@ -40,6 +41,7 @@
 //	handover_ports.go            a port moves while both services run
 //	rollback_service.go          one service returns to its stable spec
 //	rollback_stack.go            the whole stack returns to its stable release, and the causes of that
+//	keep.go                      what has left Git serves until the rest of its commit is deployed
 //	prune.go, volume.go          what has left Git is removed
 //	outcome.go                   the result of a deployment
 package reconcile

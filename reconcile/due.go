@@ -8,7 +8,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
-	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -36,8 +35,8 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		}
 	}
 	builds.AddChangedStacks(v, decided, set)
-	if change.HaveSuccessorsChanged(v, decided) {
-		maps.Copy(set, ix.removingStacks())
+	if len(set) > 0 {
+		maps.Copy(set, ix.tiedStacks())
 	}
 	nodes, _ := v.Since(decided, "nodes")
 	all = all || len(nodes) > 0 || team.Published.Changed(v, decided) || haveFoundVolumesChanged(v, decided)

@@ -20,7 +20,7 @@ func (ix *Index) Whole() {
 	ix.addresses()
 	ix.parts("")
 	ix.wants()
-	ix.removingStacks()
+	ix.tiedStacks()
 	ix.serviceIndex()
 	ix.volumeIndex()
 }
@@ -62,8 +62,8 @@ func (ix *Index) Differs() string {
 	if ix.demand != nil {
 		check("wants", *ix.demand, *fresh.demand)
 	}
-	if ix.removing != nil {
-		check("removing stacks", ix.removing, fresh.removing)
+	if ix.tied != nil {
+		check("tied stacks", ix.tied, fresh.tied)
 	}
 	if ix.services != nil {
 		check("ports", ix.services.ports, fresh.services.ports)

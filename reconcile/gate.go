@@ -6,8 +6,10 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -20,14 +22,17 @@ func (s *stackRun) passGate() bool {
 	if w.Removal() { // a removal uses the applied settings
 		rel = s.ix.applied(*st)
 	}
-	hasAwaitedReturn := deployment.HasChangedSinceRevert(st) && !deployment.IsReturning(st)
+	mayResume := ties.WentBackWithOthers(st) && s.ties.MayResume(st)
+	hasAwaitedReturn := (mayResume || deployment.HasChangedSinceRevert(st)) && !deployment.IsReturning(st)
 	if hasAwaitedReturn {
 		st.Pinned = nil
 	}
 	isPending := rel != nil && !deployment.IsUpToDate(*st, w)
 	followsHook := deployment.AwaitsFailureHook(st) && !w.Removal()
 	willRevert := followsHook && s.rollbackRelease() != nil
-	gated := isPending && (hasAwaitedReturn || followsHook || rel.Stack.Gated() || builds.AreNeeded(s.v, w.Release))
+	isKept := change.IsKept(st) // it has passed its gate
+	hasGate := isPending && (rel.Stack.Gated() || builds.AreNeeded(s.v, w.Release))
+	gated := hasGate || isPending && (hasAwaitedReturn || followsHook || isKept)
 	frozen := st.Pinned != nil || st.Suspended != nil || deployment.SuspendedInGit(w)
 	if !gated || frozen || willRevert {
 		st.Waits = nil
@@ -36,7 +41,7 @@ func (s *stackRun) passGate() bool {
 	addStep := func(action Action, cause Cause, why state.Reason) {
 		s.addStep(Step{Action: action, Cause: cause, Source: st.Source, Revision: w.Revision, Reason: why})
 	}
-	if why := s.waitReason(rel); why != nil {
+	if why := s.waitReason(rel); why != nil && !isKept {
 		if st.Waits == nil || !st.Waits.SameAs(*why) {
 			st.Waits = why
 			action := ActWait
@@ -47,13 +52,20 @@ func (s *stackRun) passGate() bool {
 		}
 		return false
 	}
+	if w.Removal() && s.keepStack() {
+		return false
+	}
 	st.Waits = nil
 	st.Approved = ""
 	if w.Removal() {
 		src, _ := s.v.Sources.Get(st.Source)
 		st.Removing = true
+		st.Ties = nil
+		st.Delay = state.Reason{}
 		st.WithVolumes = volumes.ArePruned(*rel, src.Value.PruneVolumes)
-		addStep(ActRemove, CausePrune, w.Reasons[0])
+		if hasGate || !isKept { // otherwise Accept has reported it
+			addStep(ActRemove, CausePrune, w.Reasons[0])
+		}
 		return true
 	}
 	s.recordBuildPlatforms()

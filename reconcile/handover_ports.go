@@ -81,6 +81,12 @@ func (d *decision) wantedSpec(key string) *manifest.Service {
 	return nil
 }
 
+// hasServingPredecessor reports whether a new service starts beside a leaving one that serves its port or route.
+func (s *serviceRun) hasServingPredecessor(svc *state.Service, target *manifest.Service) bool {
+	isNew := svc.Stable == "" && !s.isKept
+	return isNew && len(s.outgoingTasks()) > 0 && s.changes.ServingPredecessor(&s.next, target) != ""
+}
+
 // inheritedBaseline returns what works in the leaving service that a new one starts beside, or nil. The new service
 // is then not ready until it listens there too.
 func (s *serviceRun) inheritedBaseline(hash string) *state.Baseline {

@@ -11,35 +11,64 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file hands ports, addresses and data from a removed service to its successor in the same
-// stack, as after a rename. The new task is prepared first. When it could start, only the old tasks
-// that block it are stopped.
+// This file hands ports, addresses and data from a removed service to its successor, as after a rename or a move. The
+// new task is prepared first. When it could start, only the old tasks that block it are stopped.
 
-// outgoingTasks returns the tasks of the stack's services that are waiting to be pruned.
+// outgoingTasks returns the tasks of the services that are waiting to be pruned: those of the stack, and those that
+// other stacks of its source keep for their ties.
 func (s *stackRun) outgoingTasks() []evictionCandidate {
-	if s.outgoingCache != nil || s.release.Stack.PruneOff {
+	if s.outgoingCache != nil {
 		return s.outgoingCache
 	}
 	s.outgoingCache = []evictionCandidate{}
-	for key := range s.v.Services.Below(s.name + "/") {
-		if !s.departureOf(key[len(s.name)+1:]).AwaitsPruning() {
-			continue
+	if change.IsKept(&s.next) {
+		return s.outgoingCache
+	}
+	s.outgoingCache = s.appendOutgoing(s.outgoingCache, &s.next, &s.release)
+	if isDeploying := s.next.Outcome.Kind == "" || s.next.Outcome.Kind == state.Stalled; !isDeploying {
+		return s.outgoingCache
+	}
+	if s.keptTasks == nil {
+		s.keptTasks = []evictionCandidate{}
+		for _, name := range state.Keys(s.ix.tiedStacks()) {
+			if other := &s.v.Stacks.Ref(name).Value; change.IsKeeping(other) && s.ix.applied(*other) != nil {
+				s.keptTasks = s.appendOutgoing(s.keptTasks, other, s.ix.applied(*other))
+			}
 		}
-		for _, t := range s.v.TasksOf(key) {
-			spec, known := s.spec(t.Value.Spec)
-			if !known || !t.Value.Ended.IsZero() || s.isNodeAbsent(t.Value.Node) {
-				continue
-			}
-			r := evictionCandidate{task: t.Value, version: t.Version}
-			r.Service, r.Held = key, schedule.Held{
-				Node:    t.Value.Node,
-				Spec:    spec,
-				Leaving: t.Value.Desired == state.DesiredStop,
-			}
+	}
+	for _, r := range s.keptTasks {
+		if r.task.Stack != s.name && s.v.Stacks.Ref(r.task.Stack).Value.Source == s.next.Source {
 			s.outgoingCache = append(s.outgoingCache, r)
 		}
 	}
 	return s.outgoingCache
+}
+
+func (d *decision) appendOutgoing(all []evictionCandidate, stack *state.Stack, applied *state.Release) []evictionCandidate {
+	for key := range d.v.Services.Below(stack.Name + "/") {
+		if !change.DepartureOf(stack, applied, key[len(stack.Name)+1:]).WillBeRemoved() {
+			continue
+		}
+		for _, t := range d.v.TasksOf(key) {
+			spec, known := d.spec(t.Value.Spec)
+			if !known || !t.Value.Ended.IsZero() || d.isNodeAbsent(t.Value.Node) {
+				continue
+			}
+			r := evictionCandidate{task: t.Value, version: t.Version}
+			r.Service = key
+			r.Held = schedule.Held{Node: t.Value.Node, Spec: spec, Leaving: t.Value.Desired == state.DesiredStop}
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// markWritten records that this plan changes a leaving service or its tasks, so that a handover waits for the next.
+func (d *decision) markWritten(key string) {
+	if d.written == nil {
+		d.written = map[string]bool{}
+	}
+	d.written[key] = true
 }
 
 // placeWithoutOutgoing places a task as if the outgoing tasks were gone.
@@ -65,12 +94,12 @@ func (s *stackRun) placeWithoutOutgoing(ask schedule.Ask) schedule.Placement {
 
 // predecessors returns the outgoing tasks that hold the fixed address or the data of a new task on a node.
 func (s *serviceRun) predecessors(node string, svc *state.Service, target *manifest.Service) (out []evictionCandidate) {
-	if len(s.outgoingTasks()) == 0 {
+	if len(s.outgoingTasks()) == 0 || s.isKept {
 		return nil
 	}
 	mounts := change.NewlyMounted(s.declarations, s.ix.spec(svc.Stable), target)
 	for _, r := range s.outgoingTasks() {
-		if change.BlocksStart(s.v, &r.task, target, mounts, node) {
+		if change.BlocksStart(s.v, &r.task, target, svc.Stable == "", mounts, node) {
 			out = append(out, r)
 		}
 	}
@@ -86,11 +115,11 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 	mounts := change.NewlyMounted(s.declarations, s.ix.spec(svc.Stable), target)
 	for _, w := range s.changes.WritersOf(mounts, node) {
 		old := w.Task
-		// Within a stack, the handover stops the old task once the new one is ready to start.
-		isHandedOver := !s.release.Stack.PruneOff && !s.isNodeAbsent(old.Node)
+		// The handover stops the old task once the new one is ready to start.
+		isHandedOver := s.goes(old.Key()) && !s.isNodeAbsent(old.Node) && !s.isKept
 		mayShare := target.Job() || !s.departureOf(old.Service).IsDropped()
 		switch {
-		case old.Stack == s.name && (isHandedOver || mayShare):
+		case isHandedOver, old.Stack == s.name && (mayShare || s.isKept):
 		case w.IsRetained:
 			return plan.Reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s", old.Key(), w.Target).
 				Advise("remove it (see `gitopsctl status %s`), or set x-gitops.shareData", old.Stack)
@@ -98,10 +127,17 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 			return plan.Reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
 		}
 	}
+	if s.next.Pinned == nil && !s.isKept { // no guard has checked what a rollback starts
+		return state.Reason{}
+	}
+	if w := change.HeirWriting(s.v, s.name, target, mounts, node); w != nil && (s.isKept || !s.goes(w.Task.Key())) {
+		return plan.Reasonf(ReasonDataInUse, "%s now uses the data mounted at %s", w.Task.Key(), w.Target).
+			Advise("run `gitopsctl stop %s` to return the data to this service", w.Task.Key())
+	}
 	return state.Reason{}
 }
 
-// goes reports whether a service of the stack is waiting to be pruned.
+// goes reports whether a service is waiting to be pruned.
 func (s *stackRun) goes(key string) bool {
 	return slices.ContainsFunc(s.outgoingTasks(), func(r evictionCandidate) bool { return r.Service == key })
 }
@@ -117,6 +153,7 @@ func (s *serviceRun) markPredecessors(svc *state.Service, target *manifest.Servi
 		if t.Desired != state.DesiredReady || t.Report.Phase != state.PhaseCreated || len(s.outgoingTasks()) == 0 {
 			continue
 		}
+		t.TakesOver = t.TakesOver || s.hasServingPredecessor(svc, target)
 		for _, r := range s.blockingTasks(t.Task, svc, target) {
 			rep, _ := s.v.Reports.Get(r.task.ID)
 			t.TakesOver = t.TakesOver || !r.Leaving && rep.Value.Ready()
@@ -135,22 +172,23 @@ func (s *serviceRun) markPredecessors(svc *state.Service, target *manifest.Servi
 // stopPredecessors stops the outgoing tasks that block a prepared task, and reports whether it must
 // wait.
 func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target *manifest.Service) (state.Item, bool) {
-	if len(s.outgoingTasks()) == 0 {
+	if len(s.outgoingTasks()) == 0 || s.isKept {
 		return nil, false
 	}
 	inWay := s.blockingTasks(t.Task, svc, target)
 	var item state.Item
-	for _, r := range inWay {
+	for _, r := range s.inStopOrder(inWay) {
 		e, _ := s.v.Services.Get(r.Service)
-		if r.Leaving || e.Value.Removing || s.handedOver[r.task.ID] {
+		if r.Leaving || e.Value.Removing || s.handedOver[r.task.ID] || s.written[r.Service] {
 			continue
 		}
 		if s.handedOver == nil {
 			s.handedOver = map[string]bool{}
 		}
 		s.handedOver[r.task.ID] = true
-		if !change.WasHandedOver(&e.Value) && !s.handedOver[r.Service] {
-			s.handedOver[r.Service] = true
+		isFirstTask := !s.handedOver[r.Service]
+		s.handedOver[r.Service] = true
+		if isFirstTask && !change.WasHandedOver(&e.Value) {
 			was := e.Value
 			was.Step, was.Stable, was.StableRevision = state.StepDone, "", manifest.Revision{}
 			item = append(item, state.Put(r.Service, e.Version, was))
@@ -160,9 +198,36 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 		next.StopWhy = plan.Reasonf(ReasonPruned, "removed from Git in %s, and %s needs its ports, data or resources",
 			s.next.Applied.Revision, t.ID)
 		item = append(item, state.Put(next.ID, r.version, next))
-		s.addStep(plan.TaskStep(ActStop, CausePrune, &next, next.StopWhy))
+		s.plan.Steps = append(s.plan.Steps, plan.TaskStep(ActStop, CausePrune, &next, next.StopWhy))
 	}
 	return item, len(inWay) > 0
+}
+
+// inStopOrder returns the tasks to stop now, so that the given ones can stop in the end. In a stack that is being
+// removed, their dependents stop first, as in removeStack.
+func (s *serviceRun) inStopOrder(tasks []evictionCandidate) (first []evictionCandidate) {
+	isSeen := map[string]bool{}
+	for queue := slices.Clone(tasks); len(queue) > 0; queue = queue[1:] {
+		r := queue[0]
+		if isSeen[r.task.ID] {
+			continue
+		}
+		isSeen[r.task.ID] = true
+		isNeeded := false
+		for _, other := range s.outgoingTasks() {
+			isDependent := other.task.Stack == r.task.Stack && slices.ContainsFunc(other.Spec.DependsOn,
+				func(d manifest.Dependency) bool { return d.Service == r.task.Service })
+			isRemoved := change.IsKept(&s.v.Stacks.Ref(r.task.Stack).Value)
+			if isDependent && isRemoved && !other.Spec.Job() && s.hasRunningTask(other.Service) {
+				isNeeded = true
+				queue = append(queue, other)
+			}
+		}
+		if !isNeeded {
+			first = append(first, r)
+		}
+	}
+	return first
 }
 
 // blockingTasks returns the outgoing tasks, stopping or not, that keep a task from running on its

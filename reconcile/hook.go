@@ -25,7 +25,9 @@ const (
 
 // turnOf returns a service's turn. It reads the log, so changes in this plan count from the next
 // one.
-func (s *stackRun) turnOf(name string) turn {
+func (s *stackRun) turnOf(name string) turn { return max(s.turns[name], s.turnAmongHooks(name)) }
+
+func (s *stackRun) turnAmongHooks(name string) turn {
 	h := s.release.Stack.Hooks
 	switch {
 	case s.awaitsSnapshot:
@@ -59,6 +61,8 @@ func (s *stackRun) rolloutResult(name string) turn {
 	targeted := ok && svc.Target == want
 	switch {
 	case ok && svc.Bad == want, targeted && svc.Step == state.StepPaused:
+		return turnNever
+	case s.turns[name] == turnNever:
 		return turnNever
 	case targeted && !svc.Removing && svc.Step == state.StepDone:
 		t, _ := s.hookResult(name, *svc)

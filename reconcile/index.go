@@ -40,7 +40,7 @@ type Index struct {
 	addrs     *addressIndex
 	subnets   map[string][]address.Subnet // by node, in order of their addresses
 	demand    *networkDemand
-	removing  map[string]bool // stacks
+	tied      map[string]bool // stacks
 	services  *servicesIndex
 	volumes   *data.Index
 	routed    routes.Index
@@ -421,22 +421,26 @@ func (ix *Index) changeStack(name string, old, now state.Stack) {
 		ix.demand.count(ix, name, old, -1)
 		ix.demand.count(ix, name, now, 1)
 	}
-	if old.Removing != now.Removing {
-		ix.removing = nil
+	if ix.tied != nil && isTied(&now) {
+		ix.tied[name] = true
+	} else {
+		delete(ix.tied, name)
 	}
 }
 
-// removingStacks returns the names of the stacks that are being removed.
-func (ix *Index) removingStacks() map[string]bool {
-	if ix.removing == nil {
-		ix.removing = map[string]bool{}
+func isTied(s *state.Stack) bool { return s.Ties != nil || s.Delay.ID != "" }
+
+// tiedStacks returns the names of the stacks whose decisions depend on the progress of others.
+func (ix *Index) tiedStacks() map[string]bool {
+	if ix.tied == nil {
+		ix.tied = map[string]bool{}
 		for name, e := range ix.v.Stacks.All() {
-			if e.Value.Removing {
-				ix.removing[name] = true
+			if isTied(&e.Value) {
+				ix.tied[name] = true
 			}
 		}
 	}
-	return ix.removing
+	return ix.tied
 }
 
 // servicesIndex aggregates over all services.

@@ -36,7 +36,7 @@ var moves = []move{
 }
 
 // TestMoves records the plan, the outcome and who serves for each move: in both update orders, with and without data,
-// and with an image that works or crashes. It states what happens, which is not always what should.
+// and with an image that works or crashes.
 func TestMoves(t *testing.T) {
 	var out strings.Builder
 	for _, m := range moves {

@@ -21,6 +21,7 @@ type serviceResults struct {
 	rolledBack *state.Service // the one that best explains a rollback
 	denied     bool           // policy keeps a service from finishing
 	pending    bool           // a rollout is still in progress
+	isTied     bool           // a service does not start because of another stack
 }
 
 // collectResults inspects the services as they will be after this plan.
@@ -78,7 +79,8 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		}
 	}
 	// The failure has ended in this plan, and the service gets its turn in the next one.
-	r.pending = isHeldBack && r.stalled == nil && r.rolledBack == nil && !r.denied
+	r.isTied = isHeldBack && s.tie.Culprit != ""
+	r.pending = isHeldBack && r.stalled == nil && r.rolledBack == nil && !r.denied && !r.isTied
 	return r
 }
 
@@ -147,6 +149,8 @@ func (s *stackRun) hasResumed() bool {
 		return !s.stillAwaitsData()
 	case isRetriedByNode(why):
 		return !s.hasPausedService()
+	case why.ID == plan.ReasonTied:
+		return s.tie.Culprit == ""
 	default:
 		return why.ID == ReasonPolicy || why.ID == rollout.ReasonAway
 	}
@@ -159,7 +163,8 @@ func isRetriedByNode(why state.Reason) bool {
 // isReasonOutdated reports whether an outcome that keeps its kind should get the current reason.
 func isReasonOutdated(stored, current state.Reason, services serviceResults) bool {
 	hasRollbackFailed := services.stalled != nil && services.stalled.Bad != ""
-	hasNewCause := isRetriedByNode(stored) && current.ID != stored.ID
+	hasNewCause := isRetriedByNode(stored) && current.ID != stored.ID ||
+		stored.ID == plan.ReasonTied || current.ID == plan.ReasonTied
 	return hasRollbackFailed || hasNewCause || stored.ID == rollout.ReasonAway || plan.AwaitsData(current)
 }
 
@@ -180,6 +185,8 @@ func (s *stackRun) resultOf(r serviceResults, routes *answers.Result) deployment
 		return deployment.Result{Kind: state.Stalled, Why: why}
 	case r.denied:
 		return deployment.Result{Kind: state.Stalled, Why: deployment.PolicyDenial(&s.next)}
+	case r.isTied && r.rolledBack == nil:
+		return deployment.Result{Kind: state.Stalled, Why: s.explainTie()}
 	case needsAnswers && routes.Failure.ID != "":
 		return deployment.Result{Kind: state.Stalled, Why: s.explainUnanswered(routes, r.rolledBack)}
 	case needsAnswers && routes.IsPending:
@@ -187,7 +194,7 @@ func (s *stackRun) resultOf(r serviceResults, routes *answers.Result) deployment
 	case r.rolledBack != nil:
 		return s.rollbackResult(r.rolledBack)
 	}
-	return deployment.Result{Kind: state.Deployed}
+	return s.resultOfTies()
 }
 
 func (s *stackRun) rollbackResult(svc *state.Service) deployment.Result {
@@ -255,12 +262,16 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 
 // explainKeptRename adds why a failed, renamed service was not replaced by its predecessor.
 func (s *stackRun) explainKeptRename(why state.Reason, svc *state.Service) state.Reason {
-	if svc.Stable != "" || s.next.Stable == nil || len(svc.Failed) == 0 {
+	if svc.Stable != "" || len(svc.Failed) == 0 {
 		return why
 	}
-	target, stable := s.ix.spec(svc.Target), s.ix.release(s.next.Stable.Release)
+	target, stable := s.ix.spec(svc.Target), s.rollbackRelease()
 	if target == nil || stable == nil || !migration.HasMigratedPredecessor(s.changeSince(stable), target) {
 		return why
+	}
+	if s.next.Stable == nil { // it has no earlier version of its own
+		return why.Restate("%s; not rolled back, because the new image may have migrated local data", why.Message).
+			Advise("push a fix, or revert the commit to go back anyway")
 	}
 	return migration.NotRolledBack(why, "rollback "+s.name)
 }

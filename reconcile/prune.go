@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -10,8 +11,8 @@ import (
 
 // This file removes services and stacks that are no longer in Git.
 
-// prune removes the services missing from the release, but only after all others have deployed.
-// After a rollback or a stall they may still be needed. It reports whether a removal begins.
+// prune removes the services missing from the release, but only after all others have deployed, and so have the stacks
+// that it is tied to. After a rollback or a stall they may still be needed. It reports whether a removal begins.
 func (s *stackRun) prune() (hasBegun bool) {
 	whole := len(s.dataBlockers) == 0
 	for _, name := range s.names {
@@ -19,13 +20,16 @@ func (s *stackRun) prune() (hasBegun bool) {
 		deployed := s.turnOf(name) == turnNow && svc.Step == state.StepDone && svc.Bad == ""
 		whole = whole && (s.isFailureHook(name) || deployed)
 	}
+	if whole {
+		whole, hasBegun = s.letGo()
+	}
 	for key, e := range s.v.Services.Below(s.name + "/") {
 		name := key[len(s.name)+1:]
 		if !s.departureOf(name).AwaitsPruning() {
 			continue
 		}
 		if !whole && !e.Value.Removing {
-			s.deleteStoppedTasks(name)
+			s.keepService(name)
 			continue
 		}
 		hasBegun = hasBegun || !e.Value.Removing
@@ -52,6 +56,10 @@ func (s *stackRun) deleteStoppedTasks(name string) {
 // it.
 func (s *stackRun) removeService(name string, why state.Reason) bool {
 	key := state.ServiceKey(s.name, name)
+	if s.handedOver[key] {
+		return false
+	}
+	s.markWritten(key)
 	e, _ := s.v.Services.Get(key)
 	var item state.Item
 	left := 0
@@ -76,6 +84,7 @@ func (s *stackRun) removeService(name string, why state.Reason) bool {
 	}
 	if left == 0 {
 		item = append(item, state.Delete[state.Service](key, e.Version))
+		item = append(item, address.Remember(s.v, &s.next, &e.Value, nil)...)
 		if e.Value.Gen > s.retired {
 			s.retired = e.Value.Gen
 			item = append(item, state.Set(state.RetiredKey, state.Retired{Gen: s.retired}))
@@ -129,9 +138,6 @@ func (s *stackRun) hasRunningTask(key string) bool {
 
 // removeStack removes a stack's services, then its networks and secrets, and releases its volumes.
 func (s *stackRun) removeStack() {
-	if s.dry == nil && s.changes.HasStartingSuccessor(&s.next) {
-		return
-	}
 	why := state.Reason{ID: ReasonPruned, Message: "no longer in its source"}
 	left := false
 	needed := s.dependenciesInUse()

@@ -74,6 +74,9 @@ func TestReconcile(t *testing.T) {
 			if format < state.CredentialsFormat && strings.Contains(path, "credentials/") {
 				continue
 			}
+			if text, _ := os.ReadFile(path); format < state.TiesFormat && strings.Contains(string(text), needsTies) {
+				continue
+			}
 			w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
 			w.format = format
 			w.defersIndexCheck = os.Getenv("INDEX_SOAK") == ""
@@ -85,6 +88,9 @@ func TestReconcile(t *testing.T) {
 		}
 	})
 }
+
+// needsTies marks a file whose results differ before log format 9.
+const needsTies = "# Needs log format 9."
 
 type world struct {
 	t      *testing.T

@@ -65,7 +65,7 @@ func (s *serviceRun) wouldStableFit(svc *state.Service) bool {
 // or with a dependency, and sets its reason and stable spec if so. The failure hook never rolls
 // back.
 func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
-	notUpdating := svc.Target != s.release.Services[s.service] || svc.Bad != ""
+	notUpdating := svc.Target != s.release.Services[s.service] || svc.Bad != "" || s.isKept
 	if s.isFailureHook(s.service) || s.entry.Value.Banned != nil || notUpdating {
 		return false
 	}

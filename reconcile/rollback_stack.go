@@ -29,6 +29,8 @@ type rollbackCause struct {
 var rollbackCauses = []rollbackCause{
 	{find: (*stackRun).findStrandedEntrance, isGuarded: true},
 	{find: (*stackRun).findFailedSuccessor, overridesPin: true}, // it checks for migrations itself
+	{find: (*stackRun).findFailedTakeover, isGuarded: true},
+	{find: (*stackRun).findFailedTie, isGuarded: true},
 	{find: (*stackRun).findAnnouncedRollback, needsRoutes: true},
 	{find: (*stackRun).findSplitChange, needsRoutes: true, isGuarded: true},
 	{find: (*stackRun).findBrokenRoute, needsRoutes: true, isGuarded: true},
@@ -57,14 +59,33 @@ func (s *stackRun) rollBackStack(routes *answers.Result) bool {
 	return false
 }
 
-// rollbackRelease returns the stable release, if the stack may return to it.
+// rollbackRelease returns the stable release, if the stack may return to it. A new stack that takes over from another
+// one returns to having no services, so that the other one can serve again.
 func (s *stackRun) rollbackRelease() *state.Release {
 	to := s.next.Stable
-	isDifferent := to != nil && to.Release != s.next.Applied.Release
-	if s.dry != nil || !isDifferent || s.next.Banned != nil {
+	switch {
+	case s.dry != nil || s.next.Banned != nil:
+		return nil
+	case to == nil && s.takesOver() && s.services != nil:
+		empty := manifest.Stack{Name: s.name, PruneVolumes: new(false)}
+		return &state.Release{Stack: empty, Services: map[string]string{}}
+	case to == nil || to.Release == s.next.Applied.Release:
 		return nil
 	}
 	return s.ix.release(to.Release)
+}
+
+// takesOver reports whether another stack still keeps something that this deployment takes from it.
+func (s *stackRun) takesOver() bool { return s.giver() != nil }
+
+func (s *stackRun) giver() *state.Stack {
+	for i := 0; s.next.Ties != nil && i < len(s.next.Ties.Takes); i++ {
+		e := s.v.Stacks.Ref(s.next.Ties.Takes[i])
+		if e != nil && e.Value.Ties != nil && !e.Value.Ties.IsReleased && slices.Contains(s.next.Ties.Follows, e.Value.Name) {
+			return &e.Value
+		}
+	}
+	return nil
 }
 
 func (s *stackRun) changeSince(stable *state.Release) change.Deployment {
@@ -102,6 +123,33 @@ func (s *stackRun) findFailedSuccessor(d change.Deployment, _ *answers.Result) *
 		}
 	}
 	return nil
+}
+
+// findFailedTakeover finds a failed service in a stack that takes over from another one.
+func (s *stackRun) findFailedTakeover(change.Deployment, *answers.Result) *state.Reason {
+	if !s.takesOver() {
+		return nil
+	}
+	for _, name := range s.names {
+		svc := s.plannedService(name)
+		target, isKnown := s.spec(svc.Target)
+		mayRollBack := isKnown && target.Update.FailureAction != manifest.ActionPause && !s.isFailureHook(name)
+		if mayRollBack && deployment.HasFailed(svc) && svc.Target == s.release.Services[name] {
+			return deployment.StackRollbackReason(name, svc.Reason)
+		}
+	}
+	return nil
+}
+
+// findFailedTie finds the failure of another stack without which this one cannot work.
+func (s *stackRun) findFailedTie(change.Deployment, *answers.Result) *state.Reason {
+	if !s.tie.MustReturn || s.tie.Culprit == "" {
+		return nil
+	}
+	if own := s.collectResults().rolledBack; own != nil { // otherwise it would be retried when the other one is
+		return &own.Reason
+	}
+	return new(s.ties.Explain(s.tie.Culprit, nil))
 }
 
 // findAnnouncedRollback continues a rollback that has waited for the failure hook.
@@ -148,15 +196,15 @@ func (s *stackRun) splitsServices(d change.Deployment) bool {
 	if slices.ContainsFunc(d.Removed(), func(old data.User) bool { return canTakeBack(d, old) }) {
 		return true
 	}
-	changesOf := func(name string) (fields []manifest.Change) {
+	editOf := func(name string) change.Edit {
+		var fields []manifest.Change
 		if old := s.ix.spec(d.Stable.Services[name]); old != nil {
 			_, fields = manifest.Compare(old, s.v.ServiceSpec(s.release.Services[name]))
 		}
-		return fields
+		return change.EditOf(fields, cmp.Or(s.plannedService(name).Baseline, &state.Baseline{}).Open)
 	}
 	movesFor := func(server, caller string) bool {
-		before := s.plannedService(server).Baseline
-		return before != nil && change.MovedContainerPort(before.Open, changesOf(server), changesOf(caller)) != ""
+		return change.MovedContainerPort(editOf(server), editOf(caller)) != ""
 	}
 	return slices.ContainsFunc(deployment.StillNew(s.v, &s.next), func(kept string) bool {
 		return slices.ContainsFunc(failed, func(back string) bool { return movesFor(kept, back) || movesFor(back, kept) })
@@ -175,7 +223,10 @@ func (s *stackRun) rollbackObstacle(d change.Deployment) string {
 		svc, oldHash := s.plannedService(name), d.Stable.Services[name]
 		spec, old := s.ix.spec(svc.Target), s.ix.spec(oldHash)
 		isUpdated := spec != nil && old != nil && svc.Target != oldHash
+		isHeir := spec != nil && !spec.Job() && spec.Update.FailureAction == "" && s.takesOver()
 		switch {
+		case isHeir && migration.HasMigratedPredecessor(d, spec):
+			return "the new image of " + name + " may have migrated local data"
 		case !isUpdated || spec.Job():
 		case deployment.IsScaledToZero(svc, spec) && !deployment.IsScaledToZero(svc, old):
 			return name + " was scaled to zero"
@@ -199,6 +250,9 @@ func canTakeBack(d change.Deployment, old data.User) bool {
 // returnTo applies the stable release again, until the next change.
 func (s *stackRun) returnTo(stable *state.Release, why state.Reason) {
 	to := s.next.Stable
+	if to == nil {
+		to = &state.Applied{Revision: cmp.Or(s.giver().Stable, s.giver().Applied).Revision, Release: manifest.Hash(*stable)}
+	}
 	restarts := deployment.RestartRelocated(s.v, &s.next, *stable, s.now.Log)
 	isAlreadyWritten := func(c state.Change) bool {
 		planned := s.plannedService(strings.TrimPrefix(c.Key, s.name+"/"))
@@ -220,6 +274,10 @@ func (s *stackRun) returnTo(stable *state.Release, why state.Reason) {
 	}
 	pinned := deployment.DescribeRollback(ReasonRolledBack, s.name, *o)
 	s.relocations = restarts
+	if s.next.Stable == nil {
+		s.relocations = append(s.relocations, state.Set(to.Release, *stable))
+		s.next.Stable = to
+	}
 	deployment.Begin(&s.next, *to, state.Trigger{}, s.now.Log)
 	s.next.Pinned = &pinned
 }

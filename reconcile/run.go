@@ -5,6 +5,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -40,7 +41,12 @@ type decision struct {
 	taskBuffer  []rollout.Task            // reused for the slots of each service
 	vips        address.VIPAllocator
 	changes     change.Cluster
-	dry         *dryRun // nil unless this is a dry run
+	ties        ties.Checker
+	// handedOver has the tasks and services that this plan stops for a successor. written has the leaving services
+	// that it changes otherwise. A plan can write each object only once.
+	handedOver, written map[string]bool
+	keptTasks           []evictionCandidate // see outgoingTasks; built on first use
+	dry                 *dryRun             // nil unless this is a dry run
 }
 
 // finish restores the index and returns the plan.
@@ -62,6 +68,7 @@ func (ix *Index) decision(now Now) *decision {
 		v:              ix.v,
 		ix:             ix,
 		changes:        change.Cluster{View: ix.v},
+		ties:           ties.Checker{View: ix.v},
 		now:            now,
 		retired:        retired.Value.Gen,
 		taken:          map[string][]address.Subnet{},
@@ -85,11 +92,11 @@ type stackRun struct {
 	deleted     bool
 	relocations state.Item // restarts to write together with a newly applied release
 	// services holds the planned state of the services decided so far.
-	services map[string]*state.Service
-	// Tasks of services that left the release, and the tasks and services that this plan stops for
-	// a successor.
-	outgoingCache []evictionCandidate
-	handedOver    map[string]bool
+	services      map[string]*state.Service
+	outgoingCache []evictionCandidate // see outgoingTasks
+
+	tie   ties.Verdict
+	turns map[string]turn // of the services that wait; see findTurns
 
 	// dataBlockers says why services keep their current spec; see checkUpdate.
 	dataBlockers map[string]state.Reason

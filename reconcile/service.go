@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -24,6 +25,7 @@ type serviceRun struct {
 	*stackRun
 	service string // name of the service
 	key     string // "stack/service"
+	isKept  bool   // it has left Git; see keepService
 
 	declarations  *manifest.Stack   // volumes and other declarations of the target's release
 	constraints   *schedule.Terms   // placement constraints, built on first use
@@ -61,6 +63,9 @@ func (s *serviceRun) decideService() {
 		e = &state.Entry[state.Service]{}
 	}
 	svc, want := e.Value, s.release.Services[s.service]
+	if s.isKept {
+		want = svc.Target
+	}
 	if s.preempted[s.key] && s.dry == nil { // this plan already changes its tasks
 		if svc.Target != want && svc.Bad != want {
 			svc.Step = state.StepUpdating // dependents must not take the new spec as deployed
@@ -84,7 +89,8 @@ func (s *serviceRun) decideService() {
 	}
 	s.declarations = s.stackOf(s.service, svc.Target)
 	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), target)
-	s.vips.Assign(s.v, s.key, &svc, target)
+	s.trackFormer(&svc, target)
+	s.vips.Assign(s.v, &s.next, &svc, target)
 	pins := s.trackCopies(&svc, target)
 	s.found.HasRoutes = len(target.Routes) > 0
 	s.resetFindings(&svc)
@@ -101,6 +107,7 @@ func (s *serviceRun) decideService() {
 	s.services[s.service] = &svc
 	if !known || !state.ForFormat(&svc, s.v.Format).Equal(&e.Value) {
 		item = append(item, state.PutRef(s.key, e.Version, &svc))
+		item = append(item, address.Remember(s.v, &s.next, &e.Value, &svc)...)
 	}
 	if len(item) > 0 {
 		s.plan.Items = append(s.plan.Items, item)
@@ -126,6 +133,10 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		s.next.Back = nil // a new failure gets its own reason
 	}
 	revision := s.next.Applied.Revision
+	if s.isKept { // it belongs to an earlier revision, and has no turn in this one
+		revision = svc.Revision
+		held = false
+	}
 	switch {
 	case (!known || returning) && held:
 		return false

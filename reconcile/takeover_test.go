@@ -79,7 +79,7 @@ func TestPortsMoveWithAnnouncedDowntimeOnly(t *testing.T) {
 		"stack name":               {web, "mall\n web on-80:1 port=8080:80" + first, "mall/web", false},
 		"stack name, stop-first":   {web, "mall\n web on-80:1 port=8080:80", "mall/web", true},
 		"stack name, data":         {web + " bind=/srv", "mall\n web on-80:1 port=8080:80 bind=/srv" + first, "mall/web", true},
-		"other stack":              {web + "\n a a:1", "shop\n a a:1\nmall\n web on-80:1 port=8080:80" + first, "mall/web", true},
+		"other stack":              {web + "\n a a:1", "shop\n a a:1\nmall\n web on-80:1 port=8080:80" + first, "mall/web", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newPlanWorld(t)
@@ -171,7 +171,7 @@ func TestRenamedStackMakesRoom(t *testing.T) {
 func TestForecastWarnsOfCoupledChanges(t *testing.T) {
 	const stack = "shop\n app on-8000:1 order=start-first %s\n proxy on-80:1 order=start-first %s"
 	for _, c := range [][3]string{
-		{"env.PORT=9000", "env.TO=app:9000", "leave port 8000"},
+		{"env.PORT=9000", "env.TO=app:9000", "shop/app appears to move from port 8000"},
 		{"env.PORT=8000 net=back", "env.TO=app:8000 net=back", "changes networks"},
 		{"env.PORT=8000 env.A=1", "env.TO=app:8000 env.A=1", ""},
 	} {
@@ -184,14 +184,15 @@ func TestForecastWarnsOfCoupledChanges(t *testing.T) {
 	}
 }
 
-func TestForecastWarnsOfARenamedBackend(t *testing.T) {
-	const stack = "%s\n %s on-8000:1 order=start-first check\n proxy on-80:1 port=80:80 order=start-first %s" + otherStacks
-	for _, c := range [][3]string{{"shop", "api", ""}, {"mall", "app", ""}, {"shop", "api", "after=api:healthy"}} {
-		w := newPlanWorld(t)
-		w.deployRevision("apps", fmt.Sprintf(stack, "shop", "app", ""))
-		if got := w.forecast(fmt.Sprintf(stack, c[0], c[1], c[2])); strings.Contains(got, reconcile.ReasonDowntime) != (c[2] == "") {
-			t.Errorf("%v: %s", c, got)
-		}
+// Both listen on 8000, and both lose that number.
+func TestForecastNamesTheServiceThatMovesItsPort(t *testing.T) {
+	const stacks = "api\n api on-8000:1 order=start-first net=n@shared env.PORT=%[1]d\n" +
+		"shop\n shop on-8000:1 order=start-first net=n@shared env.API=http://api:%[1]d"
+	w := newPlanWorld(t)
+	w.deployRevision("apps", fmt.Sprintf(stacks, 8000))
+	got := w.forecast(fmt.Sprintf(stacks, 9000))
+	if !strings.Contains(got, "api/api appears") || strings.Contains(got, "shop/shop appears") {
+		t.Error(got)
 	}
 }
 

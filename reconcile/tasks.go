@@ -165,7 +165,7 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 	}
 	place := s.placeInSlot(&ask, &m, svc, urgent)
 	takesOver := false
-	if place.Node == "" && len(s.outgoingTasks()) > 0 {
+	if place.Node == "" && len(s.outgoingTasks()) > 0 && !s.isKept {
 		if next := s.placeWithoutOutgoing(ask); next.Node != "" {
 			place, takesOver = next, true
 		}
@@ -184,7 +184,7 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		s.recordUnplaced(svc, m.Slot, why)
 		return nil
 	}
-	if takesOver || len(s.predecessors(place.Node, svc, target)) > 0 {
+	if takesOver || len(s.predecessors(place.Node, svc, target)) > 0 || s.hasServingPredecessor(svc, target) {
 		if s.dry == nil && s.holdReason(svc, target).ID != "" { // the predecessor serves until this can start
 			return nil
 		}

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -27,11 +28,13 @@ func (s *stackRun) releaseVolumes(service string, rel state.Release, goes bool, 
 		e, _ := s.v.Volumes.Get(key)
 		next := e.Value
 		users, tasks := volumes.Users(s.v, key)
+		isGivenUp := service == "" || next.Own && !volumes.IsDeclared(s.v, next)
+		heir := slices.IndexFunc(users, func(user string) bool { return service == "" || !strings.HasPrefix(user, s.name+"/") })
 		switch {
 		case s.changedVolumes[key]:
 			continue
-		case len(users) > 0 && service == "":
-			next.Stack, _, _ = strings.Cut(users[0], "/")
+		case isGivenUp && heir >= 0:
+			next.Stack, _, _ = strings.Cut(users[heir], "/")
 			next.Own = volumes.IsDeclared(s.v, next)
 		case len(users)+len(tasks) > 0:
 			continue

@@ -176,6 +176,7 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 	case s.Applied != nil && s.Applied.Release != j.targets[name] && (isPinned(&s) || s.Wanted.Release != j.targets[name]):
 		j.superseded(s, name, &p)
 	case reconcile.WentBack(s) && st.Undecided: // it follows once the stable release is back
+	case s.Ties != nil && st.Undecided: // it continues with the stack that had stopped it
 	case (atTarget || reconcile.WentBack(s)) && awaitsOtherStack(v, &s):
 	case reconcile.WentBack(s) && st.Outcome.Kind == state.Deployed: // releases up to 0.4.0 kept no outcome of a value
 		p.End, p.Reason = EndRolledBack, *s.Pinned

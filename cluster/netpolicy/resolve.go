@@ -125,7 +125,7 @@ func match(s endpoints.Service, ref string) (out []end) {
 		}
 		isNamed := ref == s.Key || ref == name || ref == t.ID
 		for _, at := range t.Manifest.Networks {
-			hasAddress := ref != "" && (ref == t.Addrs[at.Network] || ref == s.VIPs[at.Network])
+			hasAddress := ref != "" && (ref == t.Addrs[at.Network] || slices.Contains(s.VirtualIPs(at.Network), ref))
 			if isNamed || hasAddress {
 				e.networks = append(e.networks, at.Network)
 			}

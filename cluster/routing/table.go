@@ -132,8 +132,8 @@ func (l *layout) add(r routes.Route) {
 	})
 	l.addRules(&out, r)
 	l.addSockets(r.Route)
-	for _, text := range slices.Sorted(maps.Values(r.Service.VIPs)) {
-		if vip, err := netip.ParseAddr(text); err == nil && r.Internal {
+	for _, text := range l.internalAddresses(r) {
+		if vip, err := netip.ParseAddr(text); err == nil {
 			out.VIPs = append(out.VIPs, vip)
 			l.destinations = appendNew(l.destinations, netip.AddrPortFrom(vip, r.Port))
 			l.sockets = appendNew(l.sockets, ingress.Socket{Kind: ingress.Internal, Addr: "127.0.0.1:0"})
@@ -145,11 +145,23 @@ func (l *layout) add(r routes.Route) {
 	}
 }
 
-// addClusterIPs repeats an internal route for each port of a cluster IP that leads to it.
-func (l *layout) addClusterIPs(route ingress.Route) {
+// internalAddresses returns the sorted virtual IPs that lead to a route, which must be internal.
+func (l *layout) internalAddresses(r routes.Route) []string {
+	if !r.Internal {
+		return nil
+	}
 	if l.services == nil {
 		l.services = endpoints.Services(l.view, l.observer)
 	}
+	at := slices.IndexFunc(l.services, func(s endpoints.Service) bool { return s.Key == r.Service.Key })
+	if at < 0 {
+		return nil
+	}
+	return slices.Sorted(slices.Values(l.services[at].VirtualIPs("")))
+}
+
+// addClusterIPs repeats an internal route for each port of a cluster IP that leads to it.
+func (l *layout) addClusterIPs(route ingress.Route) {
 	for _, ip := range endpoints.ClusterIPs(l.view) {
 		addr, err := netip.ParseAddr(ip.Addr)
 		owner, ports := endpoints.RoutedPorts(ip, endpoints.Behind(ip, l.services))

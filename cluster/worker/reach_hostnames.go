@@ -70,7 +70,7 @@ func (w *Worker) hostNameLines(a *converge.Assignment, services []endpoints.Serv
 			continue
 		}
 		id := s.Manifest.Networks[0].Network
-		all := slices.DeleteFunc(append([]string{name, name + "." + a.Stack}, aliasesOf(s.Manifest, id)...), isUnusable)
+		all := slices.DeleteFunc(append([]string{name, name + "." + a.Stack}, endpoints.Aliases(s.Manifest, id)...), isUnusable)
 		addrs := endpoints.Addrs(w.localBackends(s), id)
 		if node, err := netip.ParseAddr(nodeAddr); len(addrs) == 0 && err == nil && publishesOwnPorts(s) {
 			addrs = []netip.Addr{node}

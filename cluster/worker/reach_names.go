@@ -45,7 +45,7 @@ func (w *Worker) discovery(
 				records[id] = append(records[id], legacyRecords(routable, id)...)
 				continue
 			}
-			vip := network.VirtualIP{Network: id, Addr: w.virtualIP(s, id)}
+			vip := network.VirtualIP{Network: id, Addr: w.virtualIP(s.VIPs[id], id)}
 			isHandedOver := slices.ContainsFunc(clusterIPs, func(ip state.ClusterIP) bool { return ip.Addr == s.VIPs[id] })
 			if isMacvlan || isHandedOver { // macvlan traffic does not pass through the node
 				vip.Addr = netip.Addr{}
@@ -56,8 +56,12 @@ func (w *Worker) discovery(
 			}
 			vip.Backends, vip.Translated = endpoints.Addrs(serving, id), translations(serving, id)
 			vip.Canary, vip.Weight = s.CanaryShare(serving, id)
-			if vip.Addr.IsValid() {
-				vips = append(vips, vip)
+			for _, addr := range s.VirtualIPs(id) {
+				own := vip
+				own.Addr = w.virtualIP(addr, id)
+				if own.Addr.IsValid() && vip.Addr.IsValid() {
+					vips = append(vips, own)
+				}
 			}
 			// Task records come first so that a reverse lookup returns a name for that same address.
 			records[id] = append(records[id], slotRecords(view, routable, id)...)
@@ -98,17 +102,17 @@ func (w *Worker) localNetworksOf(s endpoints.Service) []string {
 	return out
 }
 
-// virtualIP returns the service's virtual IP on a network, or the zero Addr. One inside an ipam
+// virtualIP parses a virtual IP on a network, or returns the zero Addr. One inside an ipam
 // subnet is unusable, because tasks would look for it on their own link.
-func (w *Worker) virtualIP(s endpoints.Service, id string) netip.Addr {
-	vip, err := netip.ParseAddr(s.VIPs[id])
+func (w *Worker) virtualIP(addr, id string) netip.Addr {
+	vip, err := netip.ParseAddr(addr)
 	if _, ok := w.cfg.Network.(Balancer); !ok || err != nil || w.networks[id].Subnet.Contains(vip) {
 		return netip.Addr{}
 	}
 	return vip
 }
 
-// serviceRecords returns the record of the service's names and that of tasks.NAME.
+// serviceRecords returns the records of the service's names and that of tasks.NAME.
 func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []names.Record {
 	stack, name, _ := strings.Cut(s.Key, "/")
 	local := endpoints.Filter(s.Tasks, func(t endpoints.Task) bool { return t.Node == w.cfg.Node })
@@ -122,20 +126,32 @@ func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []na
 		Members:   endpoints.Addrs(local, vip.Network),
 		Ports:     servicePorts(s.Manifest),
 	}
+	var aliases []string
 	for _, spec := range specsOf(s) {
-		service.Names = append(service.Names, aliasesOf(spec, vip.Network)...)
+		aliases = append(aliases, endpoints.Aliases(spec, vip.Network)...)
 	}
-	if s.HasMoved(vip.Network) {
-		service.Names = []string{name + "." + stack}
+	slices.Sort(aliases)
+	var aliasRecords []names.Record
+	for _, alias := range slices.Compact(aliases) {
+		at := slices.IndexFunc(s.NamedVIPs, func(ip state.ClusterIP) bool { return ip.Network == vip.Network && ip.Name == alias })
+		if at < 0 || !vip.Addr.IsValid() {
+			service.Names = append(service.Names, alias)
+			continue
+		}
+		own := service
+		own.Names = []string{alias}
+		own.Derived = nil
+		own.VIP = w.virtualIP(s.NamedVIPs[at].Addr, vip.Network)
+		aliasRecords = append(aliasRecords, own)
 	}
-	return []names.Record{service, {
+	return append([]names.Record{service, {
 		Stack:     stack,
 		Names:     []string{"tasks." + name + "." + stack, "tasks." + name},
 		Derived:   []string{"tasks." + stack + "_" + name},
 		Ports:     service.Ports,
 		Qualified: true,
 		Addrs:     vip.Backends,
-	}}
+	}}, aliasRecords...)
 }
 
 // groupRecords returns stable.NAME and canary.NAME for a service with canary steps.
@@ -211,7 +227,7 @@ func legacyRecords(tasks []endpoints.Task, id string) []names.Record {
 	first := tasks[0]
 	out := []names.Record{{
 		Stack: first.Stack,
-		Names: names.ServiceNames(first.Stack, first.Service, aliasesOf(first.Manifest, id)...),
+		Names: names.ServiceNames(first.Stack, first.Service, endpoints.Aliases(first.Manifest, id)...),
 		Addrs: endpoints.Addrs(endpoints.Ready(tasks), id),
 		Ports: servicePorts(first.Manifest),
 	}}
@@ -222,24 +238,6 @@ func legacyRecords(tasks []endpoints.Task, id string) []names.Record {
 		}
 	}
 	return out
-}
-
-// aliasesOf returns the additional names that a spec declares on a network.
-func aliasesOf(spec *manifest.Service, id string) []string {
-	var out []string
-	for i := range spec.Containers {
-		c := &spec.Containers[i]
-		out = append(out, c.ContainerName, c.Name)
-	}
-	if !manifest.Templated(spec.Hostname) {
-		out = append(out, spec.Hostname)
-	}
-	for _, at := range spec.Networks {
-		if at.Network == id {
-			out = append(out, at.Aliases...)
-		}
-	}
-	return slices.DeleteFunc(out, func(name string) bool { return name == "" || name == spec.Name })
 }
 
 // dnsClients describes the local tasks to the DNS server.

@@ -81,7 +81,7 @@ func (w *Worker) redirectToProxy(services []endpoints.Service, vips []network.Vi
 		}
 		vip, text := &vips[i], destination.Addr().String()
 		for _, s := range services {
-			if s.VIPs[vip.Network] == text {
+			if slices.Contains(s.VirtualIPs(vip.Network), text) {
 				clients := w.permittedClients(services, s, vip.Network, destination.Port())
 				vip.Proxied = append(vip.Proxied, network.ProxiedPort{Port: destination.Port(), Clients: clients})
 			}

@@ -77,6 +77,8 @@ func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
 		r := reasonf(ReasonStackOrder, "waits for stack %s to be deployed", other)
 		if o.Value.Stable != nil {
 			r = waitsForStack(v, other, o.Value.Stable.Release, t.Node, report)
+		} else if ties := o.Value.Ties; ties != nil && ties.IsReady && o.Value.Applied != nil { // it may wait for this one
+			r = waitsForStack(v, other, o.Value.Applied.Release, t.Node, report)
 		}
 		if r.ID != "" {
 			if why := stallReason(o.Value); why.ID != "" {

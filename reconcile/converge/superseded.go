@@ -59,13 +59,22 @@ func isSuperseded(v *state.View, t state.Task, spec *manifest.Service) bool {
 	case spec.Job(): // until its turn comes, a job runs its deployed version on schedule and on request
 		return want == "" || !fits(svc.Target) || spec.Schedule == nil && t.Request == ""
 	case svc.Stable == "":
-		return true
+		return want != "" || !isReturning(v, &stack.Value, t)
 	}
 	target := v.Specs.Ref(svc.Target)
 	isHeldBack := target != nil && t.Slot <= target.Value.Service.Partition
 	// A slot that has stopped its old task must not stay empty until a hook succeeds.
 	fillsSlot := want != "" && fits(svc.Target) && isAloneInSlot(v, t)
 	return !isHeldBack && !fillsSlot && !fits(svc.Stable)
+}
+
+// isReturning reports whether a task belongs to a service that has left Git, and serves again for a failed successor.
+func isReturning(v *state.View, stack *state.Stack, t state.Task) bool {
+	if stack.Ties == nil || stack.Stable == nil {
+		return false
+	}
+	stable, _ := v.Releases.Get(stack.Stable.Release)
+	return stable.Value.Services[t.Service] == t.Spec
 }
 
 // isAloneInSlot reports whether no other task of the slot is to run.

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -67,7 +68,8 @@ type Service struct {
 	// IsIsolated is set while only its own stack may reach the service, because data is being loaded.
 	IsIsolated bool
 
-	successor *manifest.Service
+	former  change.Former
+	yielded []string // virtual IPs that lead to another service
 }
 
 // Services returns all services as the observer sees them, sorted by key.
@@ -85,9 +87,7 @@ func Services(v *state.View, o Observer) []Service {
 			out = append(out, s)
 		}
 	}
-	for i := range out {
-		out[i].successor = successorOf(v, out[i], out)
-	}
+	shareAddresses(v, out)
 	return out
 }
 
@@ -123,6 +123,7 @@ func Find(v *state.View, o Observer, key string) Service {
 		}
 		s.Tasks = append(s.Tasks, task)
 	}
+	s.addFormer(v)
 	hasListener := slices.ContainsFunc(s.Tasks, func(t Task) bool { return t.fitness == ready && !t.listensNowhere })
 	for i, t := range s.Tasks {
 		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && hasListener {

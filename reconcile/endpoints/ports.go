@@ -37,7 +37,7 @@ type standing int
 
 const (
 	newcomer    standing = iota // none of its tasks listens behind the port yet
-	predecessor                 // it serves, but was removed from Git
+	predecessor                 // it serves, but Git has removed it or its port
 	owner
 )
 
@@ -69,7 +69,7 @@ func Publish(v *state.View, services []Service, node string) []Publication {
 			continue
 		}
 		var mesh, nodeLocal []manifest.Port
-		for _, p := range Ports(s.Service, s.Manifest) {
+		for _, p := range append(Ports(s.Service, s.Manifest), s.former.Ports...) {
 			if s.wantsMesh(p) && claims.allowsMesh(p) {
 				mesh = append(mesh, p)
 			} else {
@@ -116,6 +116,8 @@ func (s Service) publication(v *state.View, ports []manifest.Port, serving, here
 		return t.fitness == ready && !t.isClosed && slices.EqualFunc(t.Manifest.Ports, s.Manifest.Ports, isSame)
 	}
 	switch {
+	case len(s.former.Ports) > 0 && len(serving) > 0:
+		pub.standing = predecessor
 	case !slices.ContainsFunc(serving, isEstablished):
 	case s.isLeaving(v):
 		pub.standing = predecessor
@@ -191,7 +193,7 @@ func backendAddrs(v *state.View, tasks []Task) []netip.Addr {
 
 // isPublishing reports whether the service has ports, and tasks now or soon.
 func (s Service) isPublishing() bool {
-	if len(s.Manifest.Ports) == 0 {
+	if len(s.Manifest.Ports)+len(s.former.Ports) == 0 {
 		return false
 	}
 	expectsTasks := !s.Manifest.Job() && s.Replicas(s.Manifest) > 0

@@ -34,7 +34,8 @@ func (x *Index) Services(v *state.View) []string {
 	x.seen = v.Index
 	for _, key := range changed {
 		delete(x.routed, key)
-		if e := v.Services.Ref(key); e != nil && len(v.ServiceSpec(e.Value.Target).Routes) > 0 {
+		e := v.Services.Ref(key)
+		if e != nil && len(v.ServiceSpec(e.Value.Target).Routes)+len(v.ServiceSpec(e.Value.Former).Routes) > 0 {
 			x.routed[key] = true
 		}
 	}
@@ -56,9 +57,13 @@ type Route struct {
 // Address returns the URL of the route.
 func (r Route) Address() string { return r.URL(r.Service.Manifest.Name) }
 
-// HasConflict reports whether the route is shadowed, other than by a rename that is in progress.
+// HasConflict reports whether the route is shadowed, other than by a move that is in progress.
 func (r Route) HasConflict() bool {
-	return r.ShadowedBy != "" && !isBeingRemoved(r.view, r.ShadowedBy) && !isBeingRemoved(r.view, r.Service.Key)
+	isGiving := func(key string) bool {
+		e, _ := r.view.Services.Get(key)
+		return e.Value.Former != "" || isBeingRemoved(r.view, key)
+	}
+	return r.ShadowedBy != "" && !isGiving(r.ShadowedBy) && !isGiving(r.Service.Key)
 }
 
 func isBeingRemoved(v *state.View, key string) bool {
@@ -108,12 +113,15 @@ func rank(v *state.View, s *endpoints.Service) int {
 	if stack == nil || stack.Value.Pinned != nil {
 		base = pinned
 	}
+	canAnswer := func(t endpoints.Task) bool { // an older task may know nothing of the route
+		return !t.ListensNowhere() && (len(t.Manifest.Routes) > 0 || s.Former != "")
+	}
 	switch {
 	case len(endpoints.Ready(s.Tasks)) == 0:
 		return base + unready
-	case !slices.ContainsFunc(endpoints.Ready(s.Tasks), func(t endpoints.Task) bool { return !t.ListensNowhere() }):
+	case !slices.ContainsFunc(endpoints.Ready(s.Tasks), canAnswer):
 		return base + opening
-	case stack == nil || stack.Value.Removing || stack.Value.Unlisted || stack.Value.Applied == nil:
+	case stack == nil || stack.Value.Removing || stack.Value.Unlisted || stack.Value.Applied == nil || s.Former != "":
 		return base + leaving
 	}
 	if release, _ := v.Releases.Get(stack.Value.Applied.Release); release.Value.Services[s.Manifest.Name] != s.Target {

@@ -86,6 +86,10 @@ type Service struct {
 	DownSince time.Time `json:"downSince,omitzero" since:"7"`
 	// Unrotated says why some tasks do not get the current leased credentials.
 	Unrotated Reason `json:"unrotated,omitzero" since:"7"`
+	// NamedVIPs are the virtual IPs of its aliases, and those that came with a name from another service.
+	NamedVIPs []ClusterIP `json:"namedVIPs,omitempty" since:"9"`
+	// Former is an earlier spec from which it still holds [Ties.Keeps].
+	Former string `json:"former,omitempty" since:"9"`
 }
 
 // Equal reports whether two services are equal. It avoids [reflect.DeepEqual], which would take a
@@ -105,7 +109,7 @@ func (s *Service) Equal(o *Service) bool {
 		equalPointees(s.Scale, o.Scale) &&
 		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&
 		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince) &&
-		s.Unrotated == o.Unrotated
+		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

@@ -120,12 +120,16 @@ type Stack struct {
 	ClusterIPs []ClusterIP `json:"clusterIPs,omitempty" since:"8"`
 	// KeptClaims lists, sorted, the keys of [manifest.Stack.Claims] that were marked to be kept when last in Git.
 	KeptClaims []string `json:"keptClaims,omitempty" since:"8"`
+	// Ties connect the wanted release, or the removal, to other stacks until it is Deployed.
+	Ties *Ties `json:"ties,omitempty" since:"9"`
+	// Delay says what a deployment in progress waits for, in this stack or another.
+	Delay Reason `json:"delay,omitzero" since:"9"`
 }
 
 // LifetimesFormat is the first log format with the fields that [manifest.Stack.DropLifetimes] clears.
 const LifetimesFormat = 8
 
-// ClusterIP is the virtual IP of a frontend, whichever services are behind it.
+// ClusterIP is the virtual IP of a name, such as that of a frontend, whichever services are behind it.
 type ClusterIP struct {
 	Name    string `json:"name"`
 	Network string `json:"network"`

@@ -85,6 +85,8 @@ var reasonTraits = map[string]Traits{
 	"route.conflict":        {FaultChange, ByCommit, 0, ""},
 	"route.port":            {FaultChange, ByCommit, 0, ""},
 	"prune.waiting":         {FaultChange, ByCommit, 0, ""},
+	"stack.tied":            {FaultChange, ByCommit, 0, ""},
+	"stack.waiting":         {NoFault, ByItself, 0, ""},
 	"stack.upgrade":         {FaultCluster, ByOperator, 0, ""},
 	"stack.window":          {NoFault, ByItself, ClassPublic, ""},
 	"stack.suspended":       {NoFault, ByOperator, 0, ""},

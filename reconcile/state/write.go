@@ -64,6 +64,10 @@ func (w writer) service(s *Service) writer {
 	w = w.textsIfSet("vips", s.VIPs).valueIfSet("migrated", s.Migrated, true).reasonIfSet("badReason", s.BadReason)
 	w = w.textIfSet("asleep", s.Asleep).valueIfSet("baseline", s.Baseline != nil, s.Baseline).reasonIfSet("down", s.Down).
 		timeIfSet("downSince", s.DownSince).reasonIfSet("unrotated", s.Unrotated)
+	if len(s.NamedVIPs) > 0 { // valueIfSet would allocate for every service
+		w = w.key("namedVIPs").value(s.NamedVIPs)
+	}
+	w = w.textIfSet("former", s.Former)
 	return append(w, '}')
 }
 

@@ -106,8 +106,10 @@ func Revision(v *state.View, in Intake) plan.Plan {
 		a.reportError(*broken)
 	default:
 		a.markAccepted(&next)
+		a.findTies()
 		a.acceptStacks()
 		a.prune()
+		a.tieOtherStacks()
 		a.plan.Items = append(a.plan.Items, a.origins...)
 		a.recordSubmoduleStacks()
 	}
@@ -131,7 +133,8 @@ type acceptance struct {
 	revision *change.Revision
 	gone     []string // see prunableStacks
 	plan     plan.Plan
-	origins  []state.Item // see storeRouteOrigins
+	origins  []state.Item           // see storeRouteOrigins
+	ties     map[string]*state.Ties // those that no stack has got yet
 
 	// These are built on first use.
 	owners  map[string]volumeOwner // by volume name

@@ -169,15 +169,22 @@ func (a *acceptance) markRemoved(s *state.Stack) plan.Step {
 		why.Message = "no longer in the directory"
 	}
 	pending := state.Wanted{Revision: rev, Decision: state.DecisionAccepted, Reasons: []state.Reason{why}}
+	old := *s
+	s.Wanted = pending
+	a.tie(&old, s)
 	switch held := deployment.FreezeReason(*s, nil); {
 	case s.Applied == nil:
 	case held != nil:
-		s.Wanted = pending
 		return plan.Step{Action: plan.ActWait, Reason: *held}
 	case a.isGated(*s) && !a.isApproved():
-		s.Wanted = pending
 		return plan.Step{} // Decide reports what the gate waits for
+	case s.Ties != nil && len(s.Ties.Awaits) > 0:
+		s.Ties = change.MergeTies(s.Ties, nil)
+		s.Ties.IsReady = true
+		return plan.Step{Action: plan.ActRemove, Reason: why} // Decide does that after those stacks
 	}
+	s.Wanted = old.Wanted
+	s.Ties = nil
 	s.Removing, s.WithVolumes = true, a.prunesVolumes(*s)
 	return plan.Step{Action: plan.ActRemove, Reason: why}
 }

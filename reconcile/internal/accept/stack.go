@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -67,6 +68,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		return
 	}
 
+	a.tie(old, &next)
 	var item state.Item
 	wasAccepted := old.Wanted.Revision == next.Wanted.Revision && old.Wanted.Decision == state.DecisionAccepted
 	switch {
@@ -97,6 +99,9 @@ func (a *acceptance) listedStack(s state.Stack, f manifest.FoundStack) state.Sta
 	s.Dir = f.Dir
 	s.Removing = false
 	s.WithVolumes = false
+	if change.IsKept(&s) {
+		s.Waits = nil
+	}
 	s.Unlisted = false
 	s.Successors = nil
 	return s

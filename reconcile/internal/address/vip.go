@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -35,35 +37,59 @@ type VIPAllocator struct {
 	used map[string]bool // nil until the first allocation
 }
 
-// Assign sets Balanced and VIPs of the service that is being decided.
-func (a *VIPAllocator) Assign(v *state.View, key string, svc *state.Service, target *manifest.Service) {
-	svc.Balanced, svc.VIPs = v.Format >= state.BalancingFormat, nil
-	if stored := v.Services.Ref(key); stored != nil {
-		svc.Balanced, svc.VIPs = stored.Value.Balanced, stored.Value.VIPs
+// Assign sets Balanced, VIPs and NamedVIPs of the service that is being decided.
+func (a *VIPAllocator) Assign(v *state.View, stack *state.Stack, svc *state.Service, target *manifest.Service) {
+	key := state.ServiceKey(stack.Name, target.Name)
+	stored := &state.Service{Balanced: v.Format >= state.BalancingFormat}
+	n := naming{VIPAllocator: a, v: v, stack: stack, target: target}
+	if e := v.Services.Ref(key); e != nil {
+		stored = &e.Value
+		n.before = target
 	}
+	if stored.Target != svc.Target && n.before != nil {
+		n.before = v.FindSpec(stored.Target)
+	}
+	svc.Balanced = stored.Balanced
+	svc.VIPs = nil
+	svc.NamedVIPs = nil
 	if !svc.Balanced {
-		svc.VIPs = nil
 		return
 	}
 	next := map[string]string{}
-	if svc.Step != state.StepDone {
-		maps.Copy(next, svc.VIPs) // old tasks still serve them, and a rollback needs them again
+	named := slices.Clone(stored.NamedVIPs)
+	if svc.Step != state.StepDone { // old tasks still serve them, and a rollback needs them again
+		maps.Copy(next, stored.VIPs)
+	} else if svc.Former == "" {
+		named = slices.DeleteFunc(named, func(ip state.ClusterIP) bool {
+			return !slices.Contains(change.Names(target, ip.Network), ip.Name)
+		})
 	}
 	for _, at := range target.Networks {
 		if !WantsVIP(target, at) {
 			continue
 		}
-		vip := svc.VIPs[at.Network]
+		n.network = at.Network
+		var inherited []string
+		if len(target.Frontends) == 0 { // clients know the address of a Kubernetes Service instead
+			inherited = n.inherited(target.Name)
+		}
+		vip := stored.VIPs[at.Network]
+		if vip == "" && len(inherited) > 0 {
+			vip = inherited[0]
+		}
 		if vip == "" || isClusterIP(v, key, vip) {
 			vip = a.allocate(v, key+" "+at.Network)
 		}
 		if vip != "" {
 			next[at.Network] = vip
+			named = n.addNames(named, vip, inherited)
 		}
 	}
+	svc.VIPs = stored.VIPs
 	if !maps.Equal(next, svc.VIPs) {
 		svc.VIPs = maps.Clone(next)
 	}
+	svc.NamedVIPs = slices.DeleteFunc(named, func(ip state.ClusterIP) bool { return next[ip.Network] == "" })
 }
 
 // WantsVIP reports whether a service gets a virtual IP on a network. A fixed address is stable already.
@@ -72,22 +98,40 @@ func WantsVIP(spec *manifest.Service, at manifest.Attachment) bool {
 	return isBalanced && spec.NetworkMode == "" && at.IPv4 == ""
 }
 
+// load finds the addresses in use, once.
+func (a *VIPAllocator) load(v *state.View) {
+	if a.used != nil {
+		return
+	}
+	a.pool = vipRange(v)
+	a.used = map[string]bool{}
+	for _, e := range v.Services.All() {
+		for _, network := range state.Keys(e.Value.VIPs) {
+			a.used[e.Value.VIPs[network]] = true
+		}
+		for _, ip := range e.Value.NamedVIPs {
+			a.used[ip.Addr] = true
+		}
+	}
+	for _, e := range v.Stacks.All() {
+		for _, ip := range e.Value.ClusterIPs {
+			a.used[ip.Addr] = true
+		}
+	}
+}
+
+// reserve takes an address, and reports whether it was free and in the range.
+func (a *VIPAllocator) reserve(v *state.View, addr string) bool {
+	a.load(v)
+	isFree := !a.used[addr] && Contains(a.pool, addr)
+	a.used[addr] = true
+	return isFree
+}
+
 // allocate returns a free virtual IP, or "" if there is none. The search starts at a hash of the
 // owner: a service that comes back gets its old address, and another one is unlikely to.
 func (a *VIPAllocator) allocate(v *state.View, owner string) string {
-	if a.used == nil {
-		a.pool, a.used = vipRange(v), map[string]bool{}
-		for _, e := range v.Services.All() {
-			for _, network := range state.Keys(e.Value.VIPs) {
-				a.used[e.Value.VIPs[network]] = true
-			}
-		}
-		for _, e := range v.Stacks.All() {
-			for _, ip := range e.Value.ClusterIPs {
-				a.used[ip.Addr] = true
-			}
-		}
-	}
+	a.load(v)
 	if !a.pool.IsValid() {
 		return ""
 	}

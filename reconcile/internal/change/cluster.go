@@ -79,67 +79,6 @@ func (c *Cluster) ServingPredecessor(stack *state.Stack, next *manifest.Service)
 	return ""
 }
 
-// HasStartingSuccessor is the filter that keeps a removed stack running while it is deployed under a new name. That
-// ends with the outcome of the new stack, or as soon as that lacks room.
-func (c *Cluster) HasStartingSuccessor(removed *state.Stack) bool {
-	for name, e := range c.View.Stacks.All() {
-		isFirstRollout := e.Value.Stable == nil && e.Value.Outcome.Kind == "" && !e.Value.Removing
-		if !isFirstRollout || e.Value.Source != removed.Source {
-			continue
-		}
-		applied := c.View.AppliedRelease(&e.Value)
-		if applied == nil {
-			continue
-		}
-		var specs []*manifest.Service
-		hasRoom := true
-		for _, service := range applied.Names() {
-			specs = append(specs, c.View.ServiceSpec(applied.Services[service]))
-			hasRoom = hasRoom && !lacksRoom(c.View, state.ServiceKey(name, service))
-		}
-		if hasRoom && startsBesideStack(c.View, specs, removed) {
-			return true
-		}
-	}
-	return false
-}
-
-// HaveSuccessorsChanged reports whether [Cluster.HasStartingSuccessor] may have another result than at a log index.
-func HaveSuccessorsChanged(v *state.View, after uint64) bool {
-	stacks, _ := v.Since(after, "stacks")
-	services, _ := v.Since(after, "services")
-	return len(stacks) > 0 || slices.ContainsFunc(services, func(key string) bool { return lacksRoom(v, key) })
-}
-
-func lacksRoom(v *state.View, service string) bool {
-	e := v.Services.Ref(service)
-	return e != nil && e.Value.Reason.Is(state.ClassUnplaced)
-}
-
-// startsBesideStack reports whether the services of a new stack take over a port or route of a removed stack, and may
-// all run beside it.
-func startsBesideStack(v *state.View, next []*manifest.Service, removed *state.Stack) bool {
-	if removed.Applied == nil {
-		return false
-	}
-	takesOver := false
-	for _, e := range v.Services.Below(removed.Name + "/") {
-		old := v.ServiceSpec(e.Value.Target)
-		declarations := &v.ReleaseOf(removed, old.Name, e.Value.Target).Stack
-		if e.Value.Removing || len(data.Mounts(declarations, old, nil)) > 0 {
-			return false
-		}
-		for _, spec := range next {
-			l := linkSpecs(old, spec)
-			if areServers := !spec.Job() && !old.Job(); areServers && !l.canOverlap() {
-				return false
-			}
-			takesOver = takesOver || l.passesEntrance()
-		}
-	}
-	return takesOver
-}
-
 // NewlyMounted lists the data that a service's next spec writes to and its stable one, which may be nil, did not.
 // Services that already ran side by side on the same data share it on purpose.
 func NewlyMounted(declarations *manifest.Stack, stable, next *manifest.Service) []data.Mount {
@@ -154,14 +93,15 @@ func NewlyMounted(declarations *manifest.Stack, stable, next *manifest.Service) 
 	return slices.DeleteFunc(mounts, func(m data.Mount) bool { return slices.ContainsFunc(had, m.Overlaps) })
 }
 
-// BlocksStart is the filter of the handover within a stack. It reports whether the task of a service that awaits
-// pruning must stop before next starts on a node: it has the address of next, or writes to its [NewlyMounted] data.
-// Jobs are exempt from the data rule, because they may exist to work on that data.
-func BlocksStart(v *state.View, old *state.Task, next *manifest.Service, mounts []data.Mount, node string) bool {
+// BlocksStart is the filter of the handover. It reports whether the task of a leaving service must stop before next
+// starts on a node: it has the address of next, writes to its [NewlyMounted] data, or cannot run beside a new service.
+// Jobs need only the address, because they may exist to work on that data.
+func BlocksStart(v *state.View, old *state.Task, next *manifest.Service, isNew bool, mounts []data.Mount, node string) bool {
 	spec := v.ServiceSpec(old.Spec)
 	_, sharesData := data.SharedMount(mounts, data.Mounts(data.StackOfTask(v, old), spec, nil), old.Node == node)
 	areServers := !next.Job() && !spec.Job()
-	return holdsAddressOf(old, next) || areServers && sharesData
+	isExclusive := isNew && linkSpecs(spec, next).isExclusive()
+	return holdsAddressOf(old, next) || areServers && (sharesData || isExclusive)
 }
 
 // Writer is a task with writable data whose service has left Git.
@@ -206,19 +146,23 @@ func (c *Cluster) allWriters() []Writer {
 	return c.writers
 }
 
-// TakesName is the filter of DNS. It reports whether a service that runs a revision takes the name of one in another
-// stack that awaits pruning: it has that name, and that stack is deploying the same revision.
-func TakesName(stack *state.Stack, name string, next *manifest.Service, revision manifest.Revision) bool {
-	if next.Name != name {
-		return false
+// HeirWriting is the filter that keeps a rollback from starting a second writer. It returns a task in another stack that
+// runs the same program on the [NewlyMounted] data of a service, as its successor does after a move, or nil.
+func HeirWriting(v *state.View, stack string, spec *manifest.Service, mounts []data.Mount, node string) *Writer {
+	if len(mounts) == 0 || spec.Job() {
+		return nil
 	}
-	for _, o := range stack.History {
-		if o.Kind != state.Superseded {
-			break
+	for id := range v.Tasks.All() {
+		t := &v.Tasks.Ref(id).Value
+		other := v.FindSpec(t.Spec)
+		mayRun := other != nil && !other.Job() && t.Ended.IsZero() && v.Nodes.Has(t.Node)
+		if t.Stack == stack || !mayRun || !linkSpecs(spec, other).keepsRepository() {
+			continue
 		}
-		if o.Revision == revision {
-			return true
+		m, isShared := data.SharedMount(mounts, data.Mounts(data.StackOfTask(v, t), other, nil), t.Node == node)
+		if isShared && data.MountAt(other.Main(), m.Target) != nil {
+			return &Writer{Task: t, Target: m.Target}
 		}
 	}
-	return stack.Applied.Revision == revision
+	return nil
 }

@@ -10,7 +10,7 @@ type Departure struct {
 	isDropped       bool // the applied release of its stack lacks it
 	isPruneOff      bool
 	isStackUnlisted bool // the accepted revision lacks its stack
-	isStackRemoving bool
+	isStackRemoving bool // its removal has begun, or waits only for its ties
 }
 
 // DepartureOf returns the departure of a service. applied is the applied release of its stack, or nil.
@@ -23,7 +23,7 @@ func DepartureOf(stack *state.Stack, applied *state.Release, service string) Dep
 		isDropped:       applied.Services[service] == "",
 		isPruneOff:      applied.Stack.PruneOff,
 		isStackUnlisted: stack.Removing || stack.Unlisted || isRemovalPending,
-		isStackRemoving: stack.Removing,
+		isStackRemoving: stack.Removing || IsKept(stack),
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // Deployment compares the stable release of one stack with its applied one. Its filters decide about rollbacks of the
-// whole stack, and none looks at another stack.
+// whole stack.
 type Deployment struct {
 	View            *state.View
 	Stack           *state.Stack
@@ -49,12 +49,33 @@ func (d Deployment) hasHandedOver(old data.User, next *manifest.Service) bool {
 	if !WasHandedOver(&e.Value) {
 		return l.canOverlap() && l.passesPort()
 	}
-	return l.passesData() || l.passesPort() || l.passesAddress()
+	return l.passesData() || l.passesPort() || l.passesAddress() || l.isExclusive()
 }
 
-// DataPredecessors returns the removed services that wrote to data of next.
-func (d Deployment) DataPredecessors(next *manifest.Service) []data.User {
-	return slices.DeleteFunc(d.Removed(), func(old data.User) bool { return !d.linkTo(old, next).passesData() })
+// Predecessor is a service that another one replaces.
+type Predecessor struct {
+	data.User
+	Hash string // of its spec
+}
+
+// DataPredecessors returns the services that wrote to data of next: the removed ones of its stack, and those of the
+// stacks that it takes over from.
+func (d Deployment) DataPredecessors(next *manifest.Service) (all []Predecessor) {
+	for _, old := range d.Removed() {
+		all = append(all, Predecessor{old, d.Stable.Services[old.Spec.Name]})
+	}
+	for i := 0; d.Stack.Ties != nil && i < len(d.Stack.Ties.Takes); i++ {
+		giver := d.View.Stacks.Ref(d.Stack.Ties.Takes[i])
+		if giver == nil {
+			continue
+		}
+		for _, e := range d.View.Services.Below(giver.Value.Name + "/") {
+			if WasHandedOver(&e.Value) {
+				all = append(all, Predecessor{userOf(d.View, &giver.Value, e.Value.Target), e.Value.Target})
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(old Predecessor) bool { return !d.linkTo(old.User, next).passesData() })
 }
 
 // Heirs returns the new services for which a removed one was stopped, and that have all its data.

@@ -7,7 +7,7 @@
 //
 // There are three pairs of before and after:
 //
-//   - [Revision] compares the applied releases of a source with a rendered revision, for guards and plans.
+//   - [Revision] compares the applied releases of a source with a rendered revision, for guards, plans and ties.
 //   - [Cluster] compares the services that exist with the applied releases, for handovers.
 //   - [Deployment] compares the stable release of one stack with its applied one, for rollbacks.
 //

@@ -73,12 +73,58 @@ func (l link) passesData() bool {
 
 func mountsOf(u data.User) []data.Mount { return data.Mounts(u.Declarations, u.Spec, nil) }
 
-// canOverlap reports whether the successor may start while the old tasks still run. They may share a published port,
-// because no task binds one: its node forwards it to the service that package endpoints chooses.
+// canOverlap reports whether the successor may take a published port while the old tasks still run. No task binds one:
+// its node forwards it to the service that package endpoints chooses.
 func (l link) canOverlap() bool {
 	allowsOverlap := func(s *manifest.Service) bool { return !s.Job() && !s.Single() && s.NetworkMode == "" }
-	startsFirst := l.to.Spec.Update.StartFirst || l.to.Spec.BlueGreen != nil
-	return startsFirst && allowsOverlap(l.to.Spec) && allowsOverlap(l.from.Spec)
+	return startsFirst(l.to.Spec) && allowsOverlap(l.to.Spec) && allowsOverlap(l.from.Spec) && !l.isExclusive()
+}
+
+func startsFirst(s *manifest.Service) bool { return s.Update.StartFirst || s.BlueGreen != nil }
+
+// isExclusive reports whether a new service cannot run beside an old one, apart from their data, ports and addresses:
+// both need something that only one task can have, or it is the same service and must never run twice.
+func (l link) isExclusive() bool {
+	from, to := l.from.Spec, l.to.Spec
+	hasSameMAC := slices.ContainsFunc(from.Networks, func(at manifest.Attachment) bool {
+		return at.MAC != "" && slices.ContainsFunc(to.Networks, func(o manifest.Attachment) bool { return o.MAC == at.MAC })
+	})
+	hasSameDevice := slices.ContainsFunc(from.Main().Devices, func(d manifest.Device) bool {
+		return slices.ContainsFunc(to.Main().Devices, func(o manifest.Device) bool { return o.Source == d.Source })
+	})
+	mayBindSamePort := from.NetworkMode == "host" && to.NetworkMode == "host"
+	isSingle := l.passesName() && l.keepsRepository() && (from.Single() || to.Single() || !startsFirst(to))
+	return hasSameMAC || hasSameDevice || mayBindSamePort || isSingle
+}
+
+// needsStop reports whether the old tasks must stop before the new ones start. Jobs are exempt, because they may exist
+// to work on the data of a running service.
+func (l link) needsStop() bool {
+	if l.from.Spec.Job() || l.to.Spec.Job() {
+		return false
+	}
+	hasMounts := len(l.from.Spec.Main().Mounts) > 0 || len(l.from.Spec.Containers) > 1
+	passesData := hasMounts && !l.to.Spec.ShareData && l.passesData()
+	passesPort := len(l.from.Spec.Ports) > 0 && l.passesPort() && !l.canOverlap()
+	return passesData || passesPort || l.passesAddress() || l.isExclusive()
+}
+
+// isCopy reports whether both are the same program with the same settings, on a common network.
+func (l link) isCopy() bool {
+	hasSameImage := l.from.Spec.Main().Image == l.to.Spec.Main().Image
+	return hasSameImage && !changesSettings(l.from.Spec, l.to.Spec) && SharesNetwork(l.from.Spec, l.to.Spec)
+}
+
+// SharesNetwork reports whether two services can reach each other by name.
+func SharesNetwork(a, b *manifest.Service) bool {
+	return slices.ContainsFunc(a.Networks, func(at manifest.Attachment) bool { return isAttached(b, at.Network) })
+}
+
+// MayAwaitJob is the filter for the services that a job does not wait for. They may need its result to get ready: they
+// run the same program, or write to the same data.
+func MayAwaitJob(server, job data.User) bool {
+	l := link{server, job}
+	return l.keepsRepository() && len(mountsOf(server)) == 0 || l.passesData()
 }
 
 // keepsRepository reports whether both run the same image, whatever its tag or digest.

@@ -130,7 +130,7 @@ func (r *Revision) removedServices() (removed []data.User) {
 			continue
 		}
 		applied, next := r.applied(name), r.Rendered(name)
-		hasLeftEarlier := next == nil && (e.Value.Unlisted || e.Value.Removing)
+		hasLeftEarlier := next == nil && (e.Value.Unlisted || e.Value.Removing) && !IsKept(&e.Value)
 		if applied == nil || hasLeftEarlier {
 			continue
 		}

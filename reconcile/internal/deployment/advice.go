@@ -23,6 +23,8 @@ func NextStep(stack string, o state.Outcome) string {
 	retry := "run `gitopsctl retry " + stack + "`"
 	traits := state.TraitsOf(o.Reason.ID)
 	switch {
+	case o.Reason.ID == plan.ReasonTied: // its reason names the other stack
+		return ""
 	case o.Trigger.IsValue():
 		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
 	case o.Reason.ID == plan.ReasonRouteErrors:

@@ -62,6 +62,12 @@ func Begin(s *state.Stack, to state.Applied, trigger state.Trigger, now time.Tim
 	s.Back = nil
 	s.Banned = nil
 	s.Down = state.Reason{}
+	if s.Ties != nil {
+		ties := *s.Ties
+		ties.IsReady = false
+		ties.IsReleased = false
+		s.Ties = &ties
+	}
 }
 
 // isSeparateDeployment reports whether next gets its own entry in the history. A retry does not, and neither does a

@@ -1,6 +1,7 @@
 package forecast
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -64,63 +65,39 @@ func servingTask(v *state.View, stack, service string) (*state.Task, *state.Repo
 
 // takeoverDowntime returns a warning if a removed service stops before next is ready to replace it.
 func takeoverDowntime(r *change.Revision, stack *manifest.Stack, next *manifest.Service, removal *plan.Step) state.Reason {
-	task, report := servingTask(r.View, removal.Stack, removal.Service)
+	task, _ := servingTask(r.View, removal.Stack, removal.Service)
 	if task == nil || r.View.ServiceSpec(task.Spec).Job() {
 		return state.Reason{}
 	}
-	key := state.ServiceKey(stack.Name, next.Name)
-	isListening := report.Sockets != nil && len(report.Sockets.Open) > 0
-	isBackend := isListening && len(next.Ports)+len(next.Routes) == 0
-	switch gap := r.GapBetween(task, data.User{Stack: stack.Name, Declarations: stack, Spec: next}); {
-	case gap == "":
-	case gap != change.GapUnready:
-		return plan.Reasonf(ReasonDowntime, "%s stops before %s is ready to take over its %s", task.Key(), key, gap)
-	case isBackend && !isAwaitedByCallers(stack, next):
-		return plan.Reasonf(ReasonDowntime, "%s replaces %s, and can be called before it is ready", key, task.Key()).
-			Advise("give it a health check, and its callers depends_on with service_healthy")
+	gap := r.GapBetween(task, data.User{Stack: stack.Name, Declarations: stack, Spec: next})
+	if gap == "" {
+		return state.Reason{}
 	}
-	return state.Reason{}
-}
-
-// isAwaitedByCallers reports whether a service of the stack waits for the backend to be healthy.
-func isAwaitedByCallers(stack *manifest.Stack, backend *manifest.Service) bool {
-	for i := range stack.Services {
-		for _, d := range stack.Services[i].DependsOn {
-			if d.Service == backend.Name && d.Condition == manifest.Healthy {
-				return true
-			}
-		}
-	}
-	return false
+	return plan.Reasonf(ReasonDowntime, "%s stops before %s is ready to take over its %s",
+		task.Key(), state.ServiceKey(stack.Name, next.Name), gap)
 }
 
 // couplingDowntime returns a warning if the new tasks of a step and the old tasks of another cannot reach each other.
 func couplingDowntime(v *state.View, step, other *plan.Step, next, nextPeer *manifest.Service) state.Reason {
 	task, report := servingTask(v, step.Stack, step.Service)
-	peerTask, _ := servingTask(v, other.Stack, other.Service)
+	peerTask, peerReport := servingTask(v, other.Stack, other.Service)
 	if task == nil || peerTask == nil || nextPeer == nil || nextPeer.Job() || !other.Changes() {
 		return state.Reason{}
 	}
 	oldPeer := v.ServiceSpec(peerTask.Spec)
-	if !sharesNetwork(v.ServiceSpec(task.Spec), oldPeer) || !sharesNetwork(next, nextPeer) {
+	if !change.SharesNetwork(v.ServiceSpec(task.Spec), oldPeer) || !change.SharesNetwork(next, nextPeer) {
 		return state.Reason{}
 	}
-	if !sharesNetwork(next, oldPeer) {
+	if !change.SharesNetwork(next, oldPeer) {
 		return plan.Reasonf(ReasonDowntime, "%s changes networks, and is cut off from %s until both are updated",
 			task.Key(), peerTask.Key())
 	}
-	if report.Sockets == nil {
-		return state.Reason{}
+	editOf := func(s *plan.Step, r *state.Report) change.Edit {
+		return change.EditOf(s.Fields, cmp.Or(r.Sockets, &state.Sockets{}).Open)
 	}
-	if port := change.MovedContainerPort(report.Sockets.Open, step.Fields, other.Fields); port != "" {
-		return plan.Reasonf(ReasonDowntime, "%s appears to leave port %s, so requests from %s can fail until both are updated",
+	if port := change.MovedContainerPort(editOf(step, report), editOf(other, peerReport)); port != "" {
+		return plan.Reasonf(ReasonDowntime, "%s appears to move from port %s, so requests from %s can fail until both are updated",
 			task.Key(), port, peerTask.Key())
 	}
 	return state.Reason{}
-}
-
-func sharesNetwork(a, b *manifest.Service) bool {
-	return slices.ContainsFunc(a.Networks, func(at manifest.Attachment) bool {
-		return slices.ContainsFunc(b.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network })
-	})
 }

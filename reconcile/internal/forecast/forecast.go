@@ -151,7 +151,9 @@ func stopsEveryTask(v *state.View, step plan.Step, stack *manifest.Stack, next *
 		return false
 	}
 	tasks, ready := deployment.TasksOf(v, state.ServiceKey(stack.Name, next.Name)), 0
+	slots := map[int]bool{}
 	for _, t := range tasks {
+		slots[t.Slot] = true
 		if t.Desired == state.DesiredRun && t.Report.Ready() {
 			ready++
 		}
@@ -169,8 +171,10 @@ func stopsEveryTask(v *state.View, step plan.Step, stack *manifest.Stack, next *
 		return true
 	case startsFirst && scope != rollout.ExcludeSlot && !next.Single(), next.Partition > 0:
 		return false
-	case ready == 1:
+	case ready == 1 && len(slots) == 1:
 		return true
+	case ready == 1: // the rollout waits for the slot that is starting
+		ready = len(slots)
 	}
 	isPaced := next.Stateful || len(next.Canary) > 0 || next.Disruption != (manifest.Disruption{})
 	return !isPaced && (next.Update.Parallelism == 0 || next.Update.Parallelism >= ready)

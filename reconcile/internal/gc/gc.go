@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -105,6 +106,11 @@ func Collect(v *state.View) plan.Plan {
 		return isDerived && !secrets[key]
 	})
 	deleteUnused(&p, v.Networks, func(key string) bool { return !nets[key] })
+	for name, e := range address.FormerAddresses.All(v) {
+		if network, _, _ := strings.Cut(name, "/"); !nets[network] {
+			p.Items = append(p.Items, state.Item{address.FormerAddresses.Delete(name, e.Version)})
+		}
+	}
 	for name, n := range v.Networks.All() {
 		next := n.Value
 		next.Subnets = maps.Clone(next.Subnets)

@@ -34,21 +34,27 @@ func MayHaveMigrated(v *state.View, key string, svc *state.Service) bool {
 		return false
 	}
 	for _, e := range v.TasksOf(key) {
-		if e.Value.Spec != svc.Stable && ranNewImageOnData(v, e.Value, svc.Stable, &stable.Value.Service) {
+		if e.Value.Spec != svc.Stable && ranNewImageOnData(v, e.Value, oldVersion{e.Value.Stack, svc.Stable, &stable.Value.Service}) {
 			return true
 		}
 	}
 	return false
 }
 
+// oldVersion is a spec that has run in a stack.
+type oldVersion struct {
+	stack, hash string
+	spec        *manifest.Service
+}
+
 // ranNewImageOnData reports whether a task has run, on local data, an image that the old spec lacks.
-func ranNewImageOnData(v *state.View, t state.Task, oldHash string, old *manifest.Service) bool {
+func ranNewImageOnData(v *state.View, t state.Task, old oldVersion) bool {
 	spec, r := v.Specs.Ref(t.Spec), v.Reports.Ref(t.ID)
 	if spec == nil || r == nil || !hasStarted(&rollout.Task{Task: t, Report: r.Value}) {
 		return false
 	}
 	for _, m := range data.Stored(v, data.StackOfTask(v, &t), &spec.Value.Service, r.Value.Volumes) {
-		if m.Kind.Has(manifest.GuardMigration) && hasNewImage(v, t, spec.Value.Service.Container(m.Container), oldHash, old) {
+		if m.Kind.Has(manifest.GuardMigration) && hasNewImage(v, t, spec.Value.Service.Container(m.Container), old) {
 			return true
 		}
 	}
@@ -56,11 +62,11 @@ func ranNewImageOnData(v *state.View, t state.Task, oldHash string, old *manifes
 }
 
 // hasNewImage reports whether a container of a task has an image that the old spec lacks.
-func hasNewImage(v *state.View, t state.Task, c *manifest.Container, oldHash string, old *manifest.Service) bool {
+func hasNewImage(v *state.View, t state.Task, c *manifest.Container, old oldVersion) bool {
 	r, _ := v.Reports.Get(t.ID)
 	digest := r.Value.Images[c.Name]
-	return !slices.ContainsFunc(old.Containers, func(was manifest.Container) bool {
-		if pinned := images.PinOf(v, t.Stack, oldHash, was.Name); pinned != "" && digest != "" {
+	return !slices.ContainsFunc(old.spec.Containers, func(was manifest.Container) bool {
+		if pinned := images.PinOf(v, old.stack, old.hash, was.Name); pinned != "" && digest != "" {
 			return pinned == digest
 		}
 		return was.Image == c.Image
@@ -160,7 +166,7 @@ func hasAnyNewImage(v *state.View, t state.Task, stable string) bool {
 	spec, _ := v.Specs.Get(t.Spec)
 	old, _ := v.Specs.Get(stable)
 	return slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool {
-		return hasNewImage(v, t, &c, stable, &old.Value.Service)
+		return hasNewImage(v, t, &c, oldVersion{t.Stack, stable, &old.Value.Service})
 	})
 }
 
@@ -228,7 +234,7 @@ func NotRolledBack(why state.Reason, command string) state.Reason {
 // MigratedSince describes the data that a service's new image may have migrated since an old spec, or returns "".
 func MigratedSince(v *state.View, key, oldHash string) string {
 	for _, t := range v.TasksOf(key) {
-		if ranNewImageOnData(v, t.Value, oldHash, v.ServiceSpec(oldHash)) {
+		if ranNewImageOnData(v, t.Value, oldVersion{t.Value.Stack, oldHash, v.ServiceSpec(oldHash)}) {
 			return "local data"
 		}
 		if what := dataAtRisk(v, t.Value, oldHash); what != "" && hasAnyNewImage(v, t.Value, oldHash) {
@@ -243,7 +249,7 @@ func MigratedSince(v *state.View, key, oldHash string) string {
 func HasMigratedPredecessor(d change.Deployment, next *manifest.Service) bool {
 	for _, old := range d.DataPredecessors(next) {
 		for _, e := range d.View.TasksOf(state.ServiceKey(d.Stack.Name, next.Name)) {
-			if ranNewImageOnData(d.View, e.Value, d.Stable.Services[old.Spec.Name], old.Spec) {
+			if ranNewImageOnData(d.View, e.Value, oldVersion{old.Stack, old.Hash, old.Spec}) {
 				return true
 			}
 		}

@@ -39,7 +39,9 @@ func SetBalancing(v *state.View, b Balancing) (items []state.Item, summary strin
 		}
 		selected++
 		if e.Value.Balanced != b.Enable {
-			e.Value.Balanced, e.Value.VIPs = b.Enable, nil
+			e.Value.Balanced = b.Enable
+			e.Value.VIPs = nil
+			e.Value.NamedVIPs = nil
 			items = append(items, state.Item{state.Put(key, e.Version, e.Value)})
 		}
 	}

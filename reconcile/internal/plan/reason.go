@@ -17,6 +17,8 @@ const (
 	ReasonPinned      = "stack.pinned"         // a manual rollback does
 	ReasonApproval    = "stack.approval"       // a change of the stack waits for approval
 	ReasonWindow      = "stack.window"         // it waits for a sync window, or approval
+	ReasonWaiting     = "stack.waiting"        // it waits for a service or stack that changes with it
+	ReasonTied        = "stack.tied"           // that stack has failed, or is not being deployed
 	ReasonProgress    = "rollout.progress"     // a rollout is in progress
 	ReasonDone        = "rollout.done"         // it has succeeded
 	ReasonRolledBack  = "rollout.rolledback"   // it was undone

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -181,6 +182,9 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	}
 	for _, svc := range rel.Names() {
 		one := serviceStatus(v, s, svc, rel.Services[svc])
+		if change.IsKept(&s) && isStoppedForSuccessor(v, &s, svc) {
+			one = leavingStatus(v, s, svc, "it was stopped for its successor")
+		}
 		addHoldStatus(v, &one)
 		addUndoneStatus(v, &one)
 		if deployment.IsFailureHook(&rel, svc) && !deployment.HasRolloutFailed(&s) {
@@ -206,6 +210,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	st.Sync, st.Reasons = syncOf(s, src.Value)
 	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || builds.IsBuilding(&s))
 	st.Undecided = st.Sync == OutOfSync && mayFollow && !deployment.IsUpToDate(s, s.Wanted) || deployment.HasChangedSinceRevert(&s)
+	st.Undecided = st.Undecided || s.Ties != nil && (&ties.Checker{View: v}).MayResume(&s)
 	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
 		st.Reasons = append(slices.Clip(st.Reasons),
 			plan.Reasonf(plan.ReasonPruned, "no longer in Git; kept because pruning is off"))
@@ -257,15 +262,45 @@ func unlistedServices(v *state.View, s state.Stack, rel state.Release) []Service
 			why = "it was stopped for its successor and is pruned once the other services are ready"
 		case rel.Stack.PruneOff:
 			why = "kept because pruning is off"
+		case change.IsKeeping(&s) && len(s.Ties.Awaits) > 0:
+			why = "kept until the other services and the changes of " + state.ListSome(s.Ties.Awaits) + " are deployed"
 		}
-		st := serviceStatus(v, s, name, e.Value.Target)
-		if st.Step != state.StepPaused {
-			st.Step = state.StepDone // nothing continues its rollout
+		st := leavingStatus(v, s, name, why)
+		if st.Health == Degraded && isStillNeeded(v, &s, name, &e.Value) {
+			st = serviceStatus(v, s, name, e.Value.Target)
 		}
-		st.Reason = plan.OfService(name, plan.Reasonf(plan.ReasonPruned, "not in %s: %s", s.Applied.Revision, why))
 		out = append(out, st)
 	}
 	return out
+}
+
+// leavingStatus returns the status of an existing service that has left Git.
+func leavingStatus(v *state.View, s state.Stack, name, why string) ServiceStatus {
+	st := serviceStatus(v, s, name, v.Services.Ref(state.ServiceKey(s.Name, name)).Value.Target)
+	if st.Step != state.StepPaused {
+		st.Step = state.StepDone // nothing continues its rollout
+	}
+	revision := s.Applied.Revision
+	if change.IsKept(&s) {
+		revision = s.Wanted.Revision
+		st.Health = Progressing
+	}
+	st.Reason = plan.OfService(name, plan.Reasonf(plan.ReasonPruned, "not in %s: %s", revision, why))
+	return st
+}
+
+// isStillNeeded reports whether a service of the stable release is kept, and should be running.
+func isStillNeeded(v *state.View, s *state.Stack, name string, svc *state.Service) bool {
+	if !change.IsKeeping(s) || s.Stable == nil || svc.Removing || change.WasHandedOver(svc) {
+		return false
+	}
+	stable, _ := v.Releases.Get(s.Stable.Release)
+	return stable.Value.Services[name] == svc.Target && !v.ServiceSpec(svc.Target).Job()
+}
+
+func isStoppedForSuccessor(v *state.View, s *state.Stack, service string) bool {
+	e := v.Services.Ref(state.ServiceKey(s.Name, service))
+	return e != nil && change.WasHandedOver(&e.Value)
 }
 
 // All returns the status of every stack, sorted by name.
@@ -332,6 +367,9 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 		why = append([]state.Reason{*s.Suspended}, goes...)
 	default:
 		why = slices.Clone(s.Wanted.Reasons) // suspend: true in Git
+	}
+	if s.Delay.ID != "" {
+		why = append([]state.Reason{s.Delay}, why...)
 	}
 	switch {
 	case s.Applied == nil || s.Applied.Release != s.Wanted.Release:

@@ -1,0 +1,65 @@
+package accept
+
+import (
+	"reflect"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file records which stacks of a revision depend on each other.
+
+// findTies computes the ties of the revision. A dry run has none, because it lists all removals at once.
+func (a *acceptance) findTies() {
+	if a.in.approved || a.v.Format < state.TiesFormat {
+		return
+	}
+	a.ties = a.revision.Ties(change.TieInput{Removed: a.gone, IsChanged: a.isChanged, Files: a.in.MountedFiles})
+}
+
+// isChanged reports whether the revision changes what Git wants of a stack that it contains.
+func (a *acceptance) isChanged(name string) bool {
+	old, _ := a.v.Stacks.Get(name)
+	spec := a.revision.Rendered(name)
+	switch {
+	case a.in.Unchanged[name]:
+		return false
+	case spec == nil:
+		return old.Value.Wanted.Decision != state.DecisionFailed
+	}
+	return old.Value.Unlisted || manifest.Hash(releaseOf(spec)) != old.Value.Wanted.Release
+}
+
+// tie sets the ties of a stack whose wanted state has been updated. A new version starts over, but still awaits the
+// stacks that an earlier commit changed, for as long as it gives something up.
+func (a *acceptance) tie(old, next *state.Stack) {
+	found, givesUp := a.ties[next.Name]
+	delete(a.ties, next.Name)
+	isSameVersion := next.Wanted.Release == old.Wanted.Release && next.Wanted.Removal() == old.Wanted.Removal()
+	switch {
+	case a.in.approved:
+		next.Ties = nil
+	case isSameVersion || next.Wanted.Decision == state.DecisionFailed:
+		next.Ties = change.MergeTies(old.Ties, found)
+	case givesUp && old.Ties != nil && !old.Ties.IsReleased:
+		next.Ties = change.MergeTies(found, &state.Ties{Awaits: old.Ties.Awaits})
+	default:
+		next.Ties = change.MergeTies(found, nil)
+	}
+}
+
+// tieOtherStacks adds ties to the stacks that the revision leaves as they are.
+func (a *acceptance) tieOtherStacks() {
+	for _, name := range state.Keys(a.ties) {
+		e := a.v.Stacks.Ref(name)
+		if e == nil || e.Value.Source != a.in.Source {
+			continue
+		}
+		next := e.Value
+		next.Ties = change.MergeTies(e.Value.Ties, a.ties[name])
+		if !reflect.DeepEqual(next.Ties, e.Value.Ties) {
+			a.plan.Items = append(a.plan.Items, state.Item{state.Put(name, e.Version, next)})
+		}
+	}
+}

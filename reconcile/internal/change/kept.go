@@ -1,0 +1,144 @@
+package change
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file has the filters for what a stack keeps while it waits for the stacks that it is tied to.
+
+// IsKept reports whether a stack has left Git, and only its ties delay its removal.
+func IsKept(s *state.Stack) bool {
+	return s.Ties != nil && s.Ties.IsReady && s.Wanted.Removal() && !s.Removing
+}
+
+// IsKeeping reports whether the services that leave a stack wait for its ties.
+func IsKeeping(s *state.Stack) bool {
+	isFollowingGit := s.Pinned == nil && !s.Removing && (IsKept(s) || !s.Wanted.Removal())
+	return s.Ties != nil && !s.Ties.IsReleased && isFollowingGit
+}
+
+// Former is what a service still holds from an earlier spec.
+type Former struct {
+	Ports   []manifest.Port
+	Routes  []manifest.Route
+	Aliases []Holding
+}
+
+// IsEmpty reports whether the service holds nothing from that spec.
+func (f Former) IsEmpty() bool { return len(f.Ports)+len(f.Routes)+len(f.Aliases) == 0 }
+
+// FormerOf returns what an old spec holds that the target lacks and the stack's ties keep. old may be nil.
+func FormerOf(stack *state.Stack, old, target *manifest.Service) (f Former) {
+	if old == nil || !IsKeeping(stack) || len(stack.Ties.Keeps) == 0 {
+		return f
+	}
+	lost := without(Holdings(old), Holdings(target))
+	isKept := func(h Holding) bool { return slices.Contains(lost, h) && slices.Contains(stack.Ties.Keeps, h.Value) }
+	for _, p := range old.Ports {
+		if isKept(portHolding(p)) {
+			f.Ports = append(f.Ports, p)
+		}
+	}
+	for i := range old.Routes {
+		if isKept(routeHolding(&old.Routes[i])) {
+			f.Routes = append(f.Routes, old.Routes[i])
+		}
+	}
+	for _, h := range lost {
+		if h.Kind == KindName && isKept(h) && isAttached(target, h.Network) {
+			f.Aliases = append(f.Aliases, h)
+		}
+	}
+	return f
+}
+
+// Donor is a service that gives up a name.
+type Donor struct {
+	Service   *state.Service
+	Spec      *manifest.Service // the one that has the name
+	IsLeaving bool
+}
+
+// NameDonors is the filter of addresses. It returns the services that give a name on a network to a service of a
+// stack: those of that stack, and of the stacks that it takes over from.
+func NameDonors(v *state.View, stack *state.Stack, heir *manifest.Service, network, name string) (all []Donor) {
+	stacks := []string{stack.Name}
+	if stack.Ties != nil {
+		stacks = append(stacks, stack.Ties.Takes...)
+	}
+	hasName := func(spec *manifest.Service) bool { return slices.Contains(Names(spec, network), name) }
+	for _, giver := range stacks {
+		e := v.Stacks.Ref(giver)
+		if e == nil || v.AppliedRelease(&e.Value) == nil {
+			continue
+		}
+		applied := v.AppliedRelease(&e.Value)
+		for key := range v.Services.Below(giver + "/") {
+			service := key[len(giver)+1:]
+			d := Donor{Service: &v.Services.Ref(key).Value}
+			d.IsLeaving = DepartureOf(&e.Value, applied, service).WillBeRemoved()
+			isSelf := giver == stack.Name && service == heir.Name
+			next := v.FindSpec(applied.Services[service])
+			if isSelf || !d.IsLeaving && (next == nil || hasName(next)) {
+				continue
+			}
+			for _, hash := range []string{d.Service.Target, d.Service.Stable, d.Service.Former} {
+				if d.Spec = v.FindSpec(hash); d.Spec != nil && hasName(d.Spec) {
+					all = append(all, d)
+					break
+				}
+			}
+		}
+	}
+	return all
+}
+
+// MayBeCalledAs reports whether the clients of a donor's main address may have looked up a name that goes to an heir.
+// sharing lists the aliases without an address of their own. Many stacks have a service called web, so if there are
+// such aliases, that name alone does not suffice.
+func (d Donor) MayBeCalledAs(name string, heir *manifest.Service, sharing []string) bool {
+	if name != d.Spec.Name {
+		return d.IsLeaving && slices.Contains(sharing, name)
+	}
+	return len(sharing) == 0 || linkSpecs(d.Spec, heir).keepsRepository()
+}
+
+// HasHeir is the filter that keeps a stopped predecessor from returning. It reports whether a service that stays, in its
+// own stack or in one that this awaits, cannot run beside it, and did not before.
+func HasHeir(v *state.View, stack *state.Stack, svc *state.Service) bool {
+	old := userOf(v, stack, svc.Target)
+	for _, name := range append([]string{stack.Name}, stack.Ties.Awaits...) {
+		other := v.Stacks.Ref(name)
+		if other == nil {
+			continue
+		}
+		applied := v.AppliedRelease(&other.Value)
+		for key, e := range v.Services.Below(name + "/") {
+			stays := applied != nil && !DepartureOf(&other.Value, applied, key[len(name)+1:]).WillBeRemoved()
+			conflicts := func(hash string) bool {
+				return v.Specs.Has(hash) && link{old, userOf(v, &other.Value, hash)}.needsStop()
+			}
+			if stays && conflicts(e.Value.Target) && !conflicts(stableSpec(v, &other.Value, key[len(name)+1:])) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func stableSpec(v *state.View, stack *state.Stack, service string) string {
+	if stack.Stable == nil {
+		return ""
+	}
+	stable, _ := v.Releases.Get(stack.Stable.Release)
+	return stable.Value.Services[service]
+}
+
+func userOf(v *state.View, stack *state.Stack, hash string) data.User {
+	spec := v.ServiceSpec(hash)
+	return data.User{Stack: stack.Name, Declarations: &v.ReleaseOf(stack, spec.Name, hash).Stack, Spec: spec}
+}

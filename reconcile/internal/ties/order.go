@@ -1,0 +1,118 @@
+package ties
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file finds the services that the update of a caller or a job waits for.
+
+// AwaitedCallee returns the key of a new service that a caller's update waits for, or "", and whether it has failed.
+// The wait serves no purpose once the callee's predecessor has stopped.
+func (c *Checker) AwaitedCallee(s *state.Stack, caller string) (key string, hasFailed bool) {
+	if s.Ties == nil || s.Pinned != nil {
+		return "", false
+	}
+	for _, key := range s.Ties.Calls[caller] {
+		e, isKnown := c.View.Services.Get(key)
+		stack := c.stack(stackOf(key))
+		isUp := isKnown && e.Value.Step == state.StepDone && !e.Value.Removing && !change.WasHandedOver(&e.Value)
+		if !isUp && c.standingOf(stack.Name) != landed && !c.hasStoppedPredecessor(stack) {
+			return key, e.Value.Step == state.StepPaused
+		}
+	}
+	return "", false
+}
+
+func (c *Checker) hasStoppedPredecessor(s *state.Stack) bool {
+	stacks := []string{s.Name}
+	if s.Ties != nil {
+		stacks = append(stacks, s.Ties.Takes...)
+	}
+	for _, name := range stacks {
+		for _, e := range c.View.Services.Below(name + "/") {
+			if change.WasHandedOver(&e.Value) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// AwaitedServer returns the key of a service that changes with a job, on one of its networks, or "". It skips the
+// services that may themselves be waiting for the job.
+func (c *Checker) AwaitedServer(s *state.Stack, job data.User) string {
+	for _, server := range c.changingServers() {
+		isOwn := server.Stack == s.Name
+		// As under Compose, a new stack starts all at once, except for the order that it declares.
+		hasDeclaredOrder := isOwn && (len(job.Spec.DependsOn) > 0 || s.Stable == nil)
+		isRelated := c.stack(server.Stack).Source == s.Source && change.SharesNetwork(job.Spec, server.Spec)
+		if isRelated && !hasDeclaredOrder && !change.MayAwaitJob(server, job) {
+			return state.ServiceKey(server.Stack, server.Spec.Name)
+		}
+	}
+	return ""
+}
+
+// changingServers lists the services that are being updated and wait for no job, no callee and no operator.
+func (c *Checker) changingServers() []data.User {
+	if c.changing != nil {
+		return c.changing
+	}
+	c.changing = []data.User{}
+	for name, e := range c.View.Stacks.All() {
+		if e.Value.Outcome.Kind != "" || e.Value.Removing {
+			continue
+		}
+		s := c.stack(name)
+		applied := c.View.AppliedRelease(s)
+		if applied == nil || c.Check(s, false).IsHeld || slices.ContainsFunc(applied.Stack.DependsOn, c.isUndeployed) {
+			continue
+		}
+		waits := map[string]bool{}
+		for _, service := range applied.Names() {
+			spec := c.View.FindSpec(applied.Services[service])
+			if spec != nil && !spec.Job() && c.isChanging(s, applied, service) && !c.waits(s, applied, spec, waits) {
+				c.changing = append(c.changing, data.User{Stack: name, Declarations: &applied.Stack, Spec: spec})
+			}
+		}
+	}
+	return c.changing
+}
+
+func (c *Checker) isUndeployed(stack string) bool { return c.stack(stack).Stable == nil }
+
+func (c *Checker) isChanging(s *state.Stack, applied *state.Release, service string) bool {
+	e, _ := c.View.Services.Get(state.ServiceKey(s.Name, service))
+	svc, want := &e.Value, applied.Services[service]
+	hasNotBegun := svc.Target != want && svc.Bad != want
+	return (hasNotBegun || deployment.IsRollingOut(svc.Step)) && !c.awaitsOperator(svc)
+}
+
+// waits reports whether the update of a service comes after a job or a callee. known has the results so far.
+func (c *Checker) waits(s *state.Stack, applied *state.Release, spec *manifest.Service, known map[string]bool) bool {
+	if result, isKnown := known[spec.Name]; isKnown {
+		return result
+	}
+	isPendingJob := func(name string) bool {
+		e, _ := c.View.Services.Get(state.ServiceKey(s.Name, name))
+		isDone := e.Value.Target == applied.Services[name] && e.Value.Step == state.StepDone
+		return deployment.IsOneTimeJob(c.View.FindSpec(applied.Services[name])) && !isDone
+	}
+	result := s.Ties != nil && len(s.Ties.Calls[spec.Name]) > 0
+	if hooks := applied.Stack.Hooks; hooks != nil && hooks.PreDeploy != "" {
+		result = result || isPendingJob(hooks.PreDeploy)
+	}
+	known[spec.Name] = result
+	for _, d := range spec.DependsOn {
+		dependency := c.View.FindSpec(applied.Services[d.Service])
+		result = result || isPendingJob(d.Service) || dependency != nil && c.waits(s, applied, dependency, known)
+	}
+	known[spec.Name] = result
+	return result
+}

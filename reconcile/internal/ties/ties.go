@@ -1,0 +1,322 @@
+// Package ties says what follows for a deployment from the state of the stacks that it is tied to; see [state.Ties].
+//
+// Tied stacks roll out at the same time, and each then reports that it is ready. What a stack gives up goes once all
+// are ready. If one fails, those that follow it roll back, and the others keep what they would have given up. Both
+// continue by themselves when that stack is deployed again.
+package ties
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// standing is how far a stack is with the version that Git wants.
+type standing int
+
+const (
+	landed   standing = iota // nothing takes its version back any more
+	ready                    // it waits only for other stacks
+	rolling                  // it is being deployed
+	arriving                 // it is about to be
+	stopped                  // it has stalled, or rolled back, because of another stack
+
+	// These need an operator or a commit.
+	held   // its version may not be applied
+	stuck  // it has begun, and cannot finish
+	failed // its version does not work
+)
+
+// Verdict is what the ties of a stack allow.
+type Verdict struct {
+	IsHeld     bool // no service may begin its update
+	MustReturn bool // a stack that it follows has failed
+	MayRelease bool // it may give up what it keeps
+	MayEnd     bool // it may be Deployed
+	// IsSuccessorGone is set if what was to replace its leaving services has failed.
+	IsSuccessorGone bool
+
+	Culprit string // the stack that keeps it from ending until someone acts, or ""
+	Pending string // a stack that it still waits for, or ""
+}
+
+// Checker reads the stacks of one view.
+type Checker struct {
+	View      *state.View
+	standings map[string]standing
+	changing  []data.User // see changingServers
+}
+
+// Check returns the verdict on a stack. With isLettingGo, the stack keeps nothing for others.
+func (c *Checker) Check(s *state.Stack, isLettingGo bool) Verdict {
+	if s.Ties == nil || s.Pinned != nil || s.Outcome.Kind == state.Deployed && !change.IsKept(s) {
+		return Verdict{MayRelease: true, MayEnd: true}
+	}
+	var v Verdict
+	others := s.Ties.Follows
+	if !isLettingGo && !s.Ties.IsReleased {
+		others = partnersOf(s)
+	}
+	for _, name := range others {
+		c.add(&v, s, name)
+	}
+	if v.Culprit == "" && v.Pending == "" {
+		v.Pending = c.find(others, func(st standing) bool { return st > ready }, true)
+	}
+	v.MayRelease = v.Culprit == "" && v.Pending == ""
+	v.MayEnd = v.MayRelease
+	for _, name := range s.Ties.Follows { // that one may still fail when it gives something up
+		if v.MayEnd && c.standingOf(name) != landed && !c.follows(name, s.Name) {
+			v.MayEnd = false
+			v.Pending = name
+		}
+	}
+	isCurrent := s.Applied != nil && s.Applied.Release == s.Wanted.Release
+	v.IsHeld = v.IsHeld && isCurrent
+	v.MustReturn = v.MustReturn && isCurrent
+	v.IsSuccessorGone = v.Culprit != "" && c.isSuccessorGone(s)
+	return v
+}
+
+// add merges the state of one other stack into a verdict.
+func (c *Checker) add(v *Verdict, s *state.Stack, name string) {
+	standing := c.standingOf(name)
+	if standing <= ready {
+		return
+	}
+	other := c.stack(name)
+	culprit := ""
+	if standing >= stopped {
+		culprit = c.culpritOf([]string{name}, s.Name)
+	}
+	switch {
+	case culprit != "" && (v.Culprit == "" || standing == failed):
+		v.Culprit = culprit
+	case culprit == "" && v.Pending == "":
+		v.Pending = name
+	}
+	if slices.Contains(s.Ties.Follows, name) {
+		hasGoneBack := deployment.WentBack(*other)
+		v.IsHeld = v.IsHeld || hasGoneBack || standing == arriving || standing == held || standing == failed
+		v.MustReturn = v.MustReturn || standing == failed || hasGoneBack && culprit != ""
+	}
+}
+
+func partnersOf(s *state.Stack) []string {
+	if s.Ties == nil {
+		return nil
+	}
+	return slices.Concat(s.Ties.Follows, s.Ties.Awaits)
+}
+
+// stack returns a stack, which is zero if it does not exist.
+func (c *Checker) stack(name string) *state.Stack {
+	if e := c.View.Stacks.Ref(name); e != nil {
+		return &e.Value
+	}
+	return &state.Stack{}
+}
+
+// find returns the first stack with a standing that matches, among some and those that they are tied to. It continues
+// through stacks that are ready or, without throughReady, through those that another one has stopped.
+func (c *Checker) find(names []string, matches func(standing) bool, throughReady bool, seen ...string) string {
+	isSeen := map[string]bool{}
+	for _, name := range seen {
+		isSeen[name] = true
+	}
+	for queue := slices.Clone(names); len(queue) > 0; queue = queue[1:] {
+		name := queue[0]
+		if isSeen[name] {
+			continue
+		}
+		isSeen[name] = true
+		standing := c.standingOf(name)
+		if matches(standing) {
+			return name
+		}
+		if throughReady && standing == ready || !throughReady && standing == stopped {
+			queue = append(queue, partnersOf(c.stack(name))...)
+		}
+	}
+	return ""
+}
+
+// culpritOf returns the stack, other than self, that has stopped one of the named ones, or "".
+func (c *Checker) culpritOf(names []string, self string) string {
+	return c.find(names, func(st standing) bool { return st >= held }, false, self)
+}
+
+// follows reports whether one stack follows another, directly or through others.
+func (c *Checker) follows(name, other string) bool {
+	isSeen := map[string]bool{}
+	for queue := []string{name}; len(queue) > 0; queue = queue[1:] {
+		if ties := c.stack(queue[0]).Ties; ties != nil && !isSeen[queue[0]] {
+			queue = append(queue, ties.Follows...)
+		}
+		isSeen[queue[0]] = true
+	}
+	return isSeen[other]
+}
+
+// isSuccessorGone reports whether a stack that takes over from s has failed or rolled back, or none takes over.
+func (c *Checker) isSuccessorGone(s *state.Stack) bool {
+	hasSuccessor := false
+	for _, name := range s.Ties.Awaits {
+		other := c.stack(name)
+		if other.Ties == nil || !slices.Contains(other.Ties.Takes, s.Name) {
+			continue
+		}
+		hasSuccessor = true
+		if c.standingOf(name) == failed || deployment.WentBack(*other) {
+			return true
+		}
+	}
+	return !hasSuccessor
+}
+
+func (c *Checker) standingOf(name string) standing {
+	st, isKnown := c.standings[name]
+	if !isKnown {
+		if c.standings == nil {
+			c.standings = map[string]standing{}
+		}
+		st = c.classify(c.stack(name))
+		c.standings[name] = st
+	}
+	return st
+}
+
+func (c *Checker) classify(s *state.Stack) standing {
+	isFrozen := s.Pinned != nil || s.Suspended != nil || deployment.SuspendedInGit(s.Wanted)
+	switch {
+	case s.Name == "" || s.Removing:
+		return landed
+	case change.IsKept(s) && s.Waits == nil:
+		return ready
+	case change.IsKept(s):
+		return landed
+	case s.Wanted.Decision != state.DecisionAccepted:
+		return held
+	case deployment.HasChangedSinceRevert(s):
+		return arriving
+	case WentBackWithOthers(s):
+		return stopped
+	case deployment.WentBack(*s):
+		return failed
+	case s.Applied != nil && s.Applied.Release == s.Wanted.Release:
+		return c.classifyDeployment(s)
+	case isFrozen || s.Waits != nil && !builds.IsBuilding(s):
+		return held
+	}
+	return arriving
+}
+
+func (c *Checker) classifyDeployment(s *state.Stack) standing {
+	o := &s.Outcome
+	isReady := s.Ties != nil && s.Ties.IsReady
+	isTied := o.Reason.ID == plan.ReasonTied
+	switch {
+	case o.Kind == state.Deployed, o.Kind == state.Stalled && isTied && isReady:
+		return landed
+	case isTied:
+		return stopped
+	case o.Kind == state.Stalled && !c.hasService(s, deployment.HasFailed):
+		return stuck
+	case o.Kind != "":
+		return failed
+	case isReady:
+		return ready
+	case c.hasService(s, c.awaitsOperator):
+		return stuck
+	}
+	return rolling
+}
+
+func (c *Checker) hasService(s *state.Stack, matches func(*state.Service) bool) bool {
+	applied := c.View.AppliedRelease(s)
+	return applied != nil && slices.ContainsFunc(applied.Names(), func(name string) bool {
+		e := c.View.Services.Ref(state.ServiceKey(s.Name, name))
+		return e != nil && !deployment.IsFailureHook(applied, name) && matches(&e.Value)
+	})
+}
+
+// awaitsOperator reports whether a rollout continues only after a command.
+func (c *Checker) awaitsOperator(svc *state.Service) bool {
+	spec := c.View.FindSpec(svc.Target)
+	awaitsPromotion := spec != nil && rollout.Canary(*svc, spec) && rollout.Steps(spec)[svc.Stage].Promote
+	return awaitsPromotion || svc.Step != state.StepDone && (svc.Halted != nil || svc.Hold == state.HoldStopped)
+}
+
+// WentBackWithOthers reports whether a stack was rolled back only because of another one.
+func WentBackWithOthers(s *state.Stack) bool {
+	return deployment.WentBack(*s) && deployment.HasRevertEntry(s) && s.History[0].Reason.ID == plan.ReasonTied
+}
+
+// Culprit returns the stack because of which another one has stalled or rolled back, or "".
+func (c *Checker) Culprit(s *state.Stack) string {
+	if !isStopped(s) {
+		return ""
+	}
+	return c.culpritOf(partnersOf(s), s.Name)
+}
+
+// MayResume reports whether a stack has stalled or rolled back because of another one, and that is over.
+func (c *Checker) MayResume(s *state.Stack) bool {
+	if !isStopped(s) || s.Wanted.Decision != state.DecisionAccepted {
+		return false
+	}
+	return c.Culprit(s) == ""
+}
+
+func isStopped(s *state.Stack) bool {
+	isStalled := s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == plan.ReasonTied
+	return isStalled || WentBackWithOthers(s) || change.IsKept(s) && s.Waits != nil
+}
+
+// Explain says why a deployment cannot end. kept names what its stack keeps meanwhile.
+func (c *Checker) Explain(culprit string, kept []string) state.Reason {
+	other := c.stack(culprit)
+	what := "has failed"
+	switch c.standingOf(culprit) {
+	case held:
+		what = "is not being deployed"
+	case stuck:
+		what = "has not finished"
+	}
+	if other.Wanted.Removal() {
+		what = "is not being removed"
+	}
+	why := plan.Reasonf(plan.ReasonTied, "%s, which changes with it, %s", culprit, what)
+	if len(kept) > 0 {
+		why.Message += ", so " + state.ListSome(kept) + " " + pluralVerb(kept, "is", "are") + " kept"
+	}
+	return why.Advise("see `gitopsctl status %s`, and fix or revert that change: this one then continues by itself", culprit)
+}
+
+// ExplainWait says what a deployment that is still in progress waits for.
+func ExplainWait(pending string, kept []string) state.Reason {
+	if len(kept) == 0 {
+		return plan.Reasonf(plan.ReasonWaiting, "waiting for %s, which changes with it", pending)
+	}
+	return plan.Reasonf(plan.ReasonWaiting, "%s %s kept until %s is deployed", state.ListSome(kept),
+		pluralVerb(kept, "is", "are"), pending)
+}
+
+func pluralVerb(subjects []string, one, many string) string {
+	if len(subjects) == 1 {
+		return one
+	}
+	return many
+}
+
+func stackOf(key string) string {
+	stack, _, _ := strings.Cut(key, "/")
+	return stack
+}

@@ -1,0 +1,195 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file keeps what a commit removes or moves until the stacks that it is tied to are deployed.
+
+// checkTies finds out what the stack's ties allow. A user who has stopped all that it keeps needs none of it.
+func (s *stackRun) checkTies() {
+	s.next.Delay = state.Reason{}
+	isLettingGo := s.next.Ties != nil && len(s.keptNames()) == 0
+	s.tie = s.ties.Check(&s.next, isLettingGo)
+}
+
+// keptNames lists the services that have left Git and may still be needed, and what the others keep.
+func (s *stackRun) keptNames() (names []string) {
+	hold, isHeld := state.Holds.Get(s.v, state.HoldName(s.name, "user"))
+	applied := s.ix.applied(s.next)
+	for key, e := range s.v.Services.Below(s.name + "/") {
+		name := key[len(s.name)+1:]
+		isLeaving := change.DepartureOf(&s.next, applied, name).WillBeRemoved() || s.next.Wanted.Removal()
+		isStopped := isHeld && hold.Value.Covers(name)
+		if isLeaving && !isStopped && !e.Value.Removing && !s.v.ServiceSpec(e.Value.Target).Job() {
+			names = append(names, key)
+		}
+	}
+	if s.next.Ties != nil {
+		names = append(names, s.next.Ties.Keeps...)
+	}
+	return names
+}
+
+// updateTies changes the progress of the stack's ties.
+func (s *stackRun) updateTies(update func(*state.Ties)) {
+	next := *s.next.Ties
+	update(&next)
+	s.next.Ties = &next
+}
+
+// letGo reports whether the stack may give up what it keeps, given that all its services are deployed. It does so
+// only after its own routes have been checked, because other stacks may still make it roll back.
+func (s *stackRun) letGo() (mayPrune, hasBegun bool) {
+	if !change.IsKeeping(&s.next) || s.next.Outcome.Kind == state.Deployed {
+		return true, false
+	}
+	t := s.next.Ties
+	isAlone := len(t.Awaits)+len(t.Follows) == 0
+	if !isAlone && (!t.IsReady || !s.tie.MayRelease) {
+		return false, false
+	}
+	s.updateTies(func(t *state.Ties) { t.IsReleased = true })
+	return true, len(t.Keeps) > 0
+}
+
+// resultOfTies returns the state of a deployment whose own part has succeeded.
+func (s *stackRun) resultOfTies() deployment.Result {
+	if !change.IsKeeping(&s.next) && s.tie.MayEnd || s.next.Outcome.Kind == state.Deployed {
+		return deployment.Result{Kind: state.Deployed}
+	}
+	s.updateTies(func(t *state.Ties) { t.IsReady = true })
+	if s.tie.Culprit != "" {
+		return deployment.Result{Kind: state.Stalled, Why: s.explainTie()}
+	}
+	if s.tie.Pending != "" {
+		s.next.Delay = ties.ExplainWait(s.tie.Pending, s.keptNames())
+	}
+	deployment.Transition(&s.next.Outcome, deployment.Result{}, s.now.Log)
+	return deployment.Result{}
+}
+
+// explainTie says why another stack keeps the deployment from ending.
+func (s *stackRun) explainTie() state.Reason {
+	why := s.ties.Explain(s.tie.Culprit, s.keptNames())
+	if stable := s.rollbackRelease(); s.tie.MustReturn && stable != nil {
+		if obstacle := s.rollbackObstacle(s.changeSince(stable)); obstacle != "" {
+			why.Message = "not rolled back, because " + obstacle + ", although " + why.Message
+		}
+	}
+	return why
+}
+
+// keepStack delays the removal of a stack for its ties, and reports whether it does. An approval overrides a stall.
+func (s *stackRun) keepStack() bool {
+	st := &s.next
+	if st.Ties == nil || len(st.Ties.Awaits) == 0 || s.dry != nil {
+		return false
+	}
+	isOverridden := st.Ties.IsReady && st.Approved == st.Wanted.Approval()
+	st.Approved = ""
+	s.updateTies(func(t *state.Ties) { t.IsReady = true })
+	s.checkTies()
+	switch {
+	case s.tie.MayRelease || isOverridden:
+		return false
+	case s.tie.Culprit == "":
+		st.Waits = nil
+		st.Delay = ties.ExplainWait(s.tie.Pending, []string{s.name})
+	default:
+		why := s.ties.Explain(s.tie.Culprit, []string{s.name})
+		if st.Waits == nil || !st.Waits.SameAs(why) {
+			st.Waits = &why
+			s.addStep(Step{Action: ActWait, Cause: CausePrune, Source: st.Source, Revision: st.Wanted.Revision, Reason: why})
+		}
+	}
+	return true
+}
+
+// keepService decides a service that has left Git, but cannot be removed yet. While it serves, it is healed like any
+// other. After it was stopped for a successor, it returns once that has failed and gone.
+func (s *stackRun) keepService(name string) {
+	key := state.ServiceKey(s.name, name)
+	svc := &s.v.Services.Ref(key).Value
+	spec := s.ix.spec(svc.Target)
+	if s.handedOver[key] || s.preempted[key] {
+		return
+	}
+	isHeld := len(deployment.HoldsOn(s.v, s.name, name)) > 0 || svc.Hold != ""
+	var mayRun bool
+	switch {
+	case spec == nil || s.dry != nil:
+	case change.WasHandedOver(svc):
+		mayRun = s.tie.IsSuccessorGone && !change.HasHeir(s.v, &s.next, svc)
+	case isHeld:
+		mayRun = true
+	case spec.Job(): // its successor may be running the same schedule
+		mayRun = change.IsKept(&s.next) && s.tie.IsSuccessorGone
+	default:
+		mayRun = change.IsKeeping(&s.next) && s.hasServed(name, svc)
+	}
+	planned := len(s.plan.Items)
+	if mayRun {
+		run := s.newServiceRun(name)
+		run.isKept = true
+		run.decideService()
+		s.findings.HasRoutes = s.findings.HasRoutes || run.found.HasRoutes && change.IsKept(&s.next)
+	} else {
+		s.deleteStoppedTasks(name)
+	}
+	if len(s.plan.Items) > planned {
+		s.markWritten(key)
+	}
+}
+
+// hasServed reports whether a service runs a spec that has been deployed.
+func (s *stackRun) hasServed(name string, svc *state.Service) bool {
+	if svc.Stable == svc.Target {
+		return true
+	}
+	stable := s.next.Stable
+	return stable != nil && s.ix.release(stable.Release) != nil && s.ix.release(stable.Release).Services[name] == svc.Target
+}
+
+// keepServices decides all services of a stack that only its ties keep from being removed.
+func (s *stackRun) keepServices() {
+	order, _ := s.orderServices(&s.release, s.names)
+	for key := range s.v.Services.Below(s.name + "/") {
+		if name := key[len(s.name)+1:]; !slices.Contains(order, name) {
+			order = append(order, name)
+		}
+	}
+	for _, name := range order {
+		if e := s.v.Services.Ref(state.ServiceKey(s.name, name)); e != nil && !e.Value.Removing {
+			s.keepService(name)
+		}
+	}
+	s.next.Down = s.routeResult().Down
+}
+
+// trackFormer records the spec whose ports, routes and aliases the service holds in addition to those of its target.
+func (s *serviceRun) trackFormer(svc *state.Service, target *manifest.Service) {
+	svc.Former = ""
+	if s.next.Ties == nil || s.next.Stable == nil {
+		return
+	}
+	if stable := s.ix.release(s.next.Stable.Release); stable != nil {
+		if old := stable.Services[s.service]; !change.FormerOf(&s.next, s.ix.spec(old), target).IsEmpty() {
+			svc.Former = old
+		}
+	}
+}
+
+// dropTies forgets the ties of a deployment that has ended.
+func (s *stackRun) dropTies() {
+	st := &s.next
+	if st.Outcome.Kind == state.Deployed && st.Pinned == nil && st.Applied.Release == st.Wanted.Release {
+		st.Ties = nil
+	}
+}

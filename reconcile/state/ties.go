@@ -1,0 +1,24 @@
+package state
+
+// TiesFormat is the first log format with [Ties] and [Service.NamedVIPs].
+const TiesFormat = 9
+
+// Ties connect the deployment of a stack to those of other stacks, when a commit removes or moves something that
+// clients use. All lists are sorted.
+type Ties struct {
+	// Awaits lists the stacks that must be deployed before this one gives anything up.
+	Awaits []string `json:"awaits,omitempty"`
+	// Follows lists the stacks without which its new version cannot work. If one of them fails, it rolls back.
+	Follows []string `json:"follows,omitempty"`
+	// Takes lists the stacks from which it takes over a name, port, route or data.
+	Takes []string `json:"takes,omitempty"`
+	// Calls maps a service to the keys of the services whose new names it uses. Its update waits for them.
+	Calls map[string][]string `json:"calls,omitempty"`
+	// Keeps lists the ports, routes and aliases that its services hold until IsReleased, although Git lacks them.
+	Keeps []string `json:"keeps,omitempty"`
+
+	// IsReady is set once only other stacks keep the deployment, or the removal, from ending.
+	IsReady bool `json:"ready,omitempty"`
+	// IsReleased is set once it has begun to give up what it kept.
+	IsReleased bool `json:"released,omitempty"`
+}
