@@ -169,6 +169,23 @@ func TestLabEndpoint(t *testing.T) {
 			wait.Until(t, patient, name, func() bool { who, _, _ := ask(t, host, "10.210.1.2:80"); return who == "shop/web.1" })
 		}
 	})
+	t.Run("a broken link is found and repaired", func(t *testing.T) {
+		serve(t, m, "shop/web.1", 80)
+		for name, harm := range map[string][]string{
+			"host end down":   {"ip", "link", "set", m.veths["shop/web.1"][1], "down"},
+			"task end down":   {"nsenter", "--net=" + path, "ip", "link", "set", "eth1", "down"},
+			"address flushed": {"nsenter", "--net=" + path, "ip", "addr", "flush", "dev", "eth1"},
+		} {
+			if problem, err := m.RepairLinks(t.Context(), e); problem != "" || err != nil {
+				t.Fatalf("before %s: %q, %v", name, problem, err)
+			}
+			run(t, "", harm[0], harm[1:]...)
+			if problem, err := m.RepairLinks(t.Context(), e); problem == "" || err != nil {
+				t.Fatalf("%s: %q, %v", name, problem, err)
+			}
+			wait.Until(t, patient, name, func() bool { who, _, _ := ask(t, host, "10.210.1.2:80"); return who == "shop/web.1" })
+		}
+	})
 	t.Run("a stranger is told", func(t *testing.T) {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name, attrs.MasterIndex = "stranger", m.networks["shop_inner"].index

@@ -145,8 +145,7 @@ type HeldError struct{ Ports []PortTaken }
 func (e *HeldError) Error() string {
 	var out []string
 	for _, p := range e.Ports {
-		out = append(out, fmt.Sprintf("port %s is in use by another program on this node (%s); stop it or publish another port",
-			p.Port, p.Reason))
+		out = append(out, p.Describe())
 	}
 	return strings.Join(out, "; ")
 }
@@ -251,6 +250,15 @@ func proxied(services []Service) []names.Port {
 type PortTaken struct {
 	Port
 	Reason string
+}
+
+// Describe says why the port cannot be published, and what to do.
+func (p PortTaken) Describe() string {
+	if strings.HasSuffix(p.Reason, syscall.EADDRNOTAVAIL.Error()) {
+		return fmt.Sprintf("port %s is on an address that this node does not have; add the address or publish on another one", p.Port)
+	}
+	return fmt.Sprintf("port %s is in use by another program on this node (%s); stop that program or publish a different port",
+		p.Port, p.Reason)
 }
 
 // probing serializes port probes. Two concurrent probes would mistake each other for a program that holds the port.

@@ -29,7 +29,7 @@ func (j *job) create(ctx context.Context) (out actionResult) {
 		gateways = append(gateways, n.Gateway)
 	}
 	if taken := network.PortsTaken(ctx, j.ports, gateways); len(taken) > 0 {
-		out.err = &reasonError{ReasonPortTaken, true, portTakenError(taken[0])}
+		out.err = &reasonError{ReasonPortTaken, true, errors.New(taken[0].Describe())}
 		return out
 	}
 	ns, err := j.attachNetworks(ctx)
@@ -164,10 +164,19 @@ func (j *job) hostname() string {
 
 // attachNetworks creates the task's network namespace and returns its path, or "" for the host's.
 func (j *job) attachNetworks(ctx context.Context) (string, error) {
-	t := &j.task
-	if t.Spec.NetworkMode == "host" {
+	if j.task.Spec.NetworkMode == "host" {
 		return "", nil
 	}
+	e, err := j.endpoint()
+	if err != nil {
+		return "", err
+	}
+	return j.cfg.Network.Attach(ctx, e)
+}
+
+// endpoint returns the desired state of the task's network namespace.
+func (j *job) endpoint() (network.Endpoint, error) {
+	t := &j.task
 	e := network.Endpoint{Task: t.ID, Sysctls: netSysctls(t.Spec.Sysctls)}
 	e.OwnRouting = routingOf(&t.Spec) != names.RoutingManaged
 	for i, at := range t.Spec.Networks {
@@ -175,11 +184,11 @@ func (j *job) attachNetworks(ctx context.Context) (string, error) {
 			break
 		}
 		if err := j.networkErrs[at.Network]; err != nil {
-			return "", err // Attach would only report a missing network
+			return e, err // Attach would only report a missing network
 		}
 		addr, err := netip.ParseAddr(t.Addrs[at.Network])
 		if err != nil {
-			return "", fmt.Errorf("network %s: the task has no address", at.Network)
+			return e, fmt.Errorf("network %s: the task has no address", at.Network)
 		}
 		name := t.Spec.InterfaceName(i)
 		e.Interfaces = append(e.Interfaces,
@@ -190,10 +199,7 @@ func (j *job) attachNetworks(ctx context.Context) (string, error) {
 			}
 		}
 	}
-	if err := j.addLANs(e.Interfaces); err != nil {
-		return "", err
-	}
-	return j.cfg.Network.Attach(ctx, e)
+	return e, j.addLANs(e.Interfaces)
 }
 
 // netSysctls returns the sysctls of the network namespace. The runtime sets the others.

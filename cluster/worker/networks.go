@@ -125,6 +125,40 @@ func (w *Worker) checkBridges(ctx context.Context) {
 	}
 }
 
+// linkRepairer is an optional interface of a [Network].
+type linkRepairer interface {
+	RepairLinks(ctx context.Context, e network.Endpoint) (problem string, err error)
+}
+
+// checkLinks repairs the links of running tasks, and records an event for each that was broken.
+func (w *Worker) checkLinks(ctx context.Context, view *state.View) {
+	repairer, ok := w.cfg.Network.(linkRepairer)
+	if !ok {
+		return
+	}
+	for _, a := range w.assignments(view) {
+		m := w.memory[a.ID]
+		if m == nil || m.Busy || a.Desired != state.DesiredRun || !w.lastReports[a.ID].Running() || a.Spec.NetworkMode != "" {
+			continue
+		}
+		j := job{Worker: w, task: a}
+		e, err := j.endpoint()
+		problem := ""
+		if err == nil {
+			problem, err = repairer.RepairLinks(ctx, e)
+		}
+		if err != nil && ctx.Err() == nil {
+			w.log.Error("failed to check the links of a task", "task", a.ID, "err", err)
+		}
+		if problem != "" && err == nil {
+			w.pendingEvents = append(w.pendingEvents, state.Event{
+				Kind: converge.EventHeal, Stack: a.Stack, Service: a.Service, Task: a.ID, Revision: a.Revision,
+				Reason: state.Reason{ID: converge.ReasonDriftMissing, Message: "corrected: " + problem},
+			})
+		}
+	}
+}
+
 // watchFirewall signals that another program changed the firewall. It coalesces changes, because programs write their
 // rules in many steps. Without it, the next periodic check finds the change.
 func (w *Worker) watchFirewall(ctx context.Context, changed chan<- struct{}) {

@@ -48,7 +48,7 @@ func (w *Worker) reportUnpublished(all []endpoints.Publication, assigned []conve
 				return p == held.Port
 			}
 			if slices.ContainsFunc(hostPorts(pub.Ports), isHeld) {
-				problems[pub.Service] = portTakenError(held).Error()
+				problems[pub.Service] = held.Describe()
 				break
 			}
 		}
@@ -65,11 +65,6 @@ func (w *Worker) reportUnpublished(all []endpoints.Publication, assigned []conve
 		}
 		w.lastReports[a.ID] = report
 	}
-}
-
-func portTakenError(p network.PortTaken) error {
-	return fmt.Errorf("port %s is in use by another program on this node (%s); stop that program or publish a different port",
-		p.Port, p.Reason)
 }
 
 func hostPorts(ports []manifest.Port) []network.Port {

@@ -40,7 +40,18 @@ func (j *job) stopContainers(ctx context.Context, ids []string) error {
 			},
 		})
 	}
-	return stopInOrder(all, concurrentStops(spec), spec.StopGrace.Std())
+	return stopInOrder(all, concurrentStops(spec), j.stopGrace())
+}
+
+// stopGrace returns how long the task may take to stop. A commit that raises the period also protects the task that it
+// replaces.
+func (j *job) stopGrace() time.Duration {
+	grace := j.task.Spec.StopGrace
+	if j.view != nil {
+		svc, _ := j.view.Services.Get(j.task.Key())
+		grace = max(grace, j.view.ServiceSpec(svc.Value.Target).StopGrace)
+	}
+	return grace.Std()
 }
 
 // entranceAddrs returns the listening TCP sockets of the task to which a published port or a route leads.

@@ -150,6 +150,7 @@ func (w *Worker) Run(ctx context.Context) error {
 			w.checkEdits(ctx, group, view)
 			w.checkNetwork(ctx)
 			w.checkBridges(ctx)
+			w.checkLinks(ctx, w.cfg.Log.View())
 		case <-firewall:
 			w.checkNetwork(ctx)
 		case <-repair:
