@@ -21,6 +21,7 @@ import (
 //	                                              It has answered before, unless never; proven: since the deployment.
 //	                                              With same, they continue those of an earlier revision; unavailable: 503
 //	                                              With after=D, they have already lasted that long
+//	                                              With also=STACK/SERVICE, that route fails alike
 //	answers STACK/SERVICE                         its route answers again
 //	listen TASK PORTS                             the task now listens on these ports, written as in an image's name
 //	unready [TASK]                                the task fails its readiness check from now on; without one, none does
@@ -45,6 +46,8 @@ func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) 
 			HasAnswered: !d.HasArg("never"), IsProven: d.HasArg("proven"), IsUnavailable: d.HasArg("unavailable"),
 		}
 		started := fault.Deployment
+		var also string
+		d.MaybeScanArgs(w.t, "also", &also)
 		if e, _ := faults.Get(w.view(), arg(0)); d.HasArg("same") {
 			fault.Deployment = e.Value.Deployment
 		}
@@ -55,6 +58,12 @@ func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) 
 		for ; fault.Lasted < span && outcome().Started.Equal(started); fault.Lasted += time.Second {
 			fault.Failed, fault.Requests = fault.Failed+5, fault.Requests+5
 			w.put(faults.Set(arg(0), fault))
+			if also != "" {
+				other := fault
+				_, other.Service, _ = strings.Cut(also, "/")
+				other.URL = "http://" + other.Service + ".test"
+				w.put(faults.Set(also, other))
+			}
 			w.settleFor(time.Second, false)
 		}
 		w.say("the errors lasted %s", fault.Lasted)
@@ -86,7 +95,7 @@ func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) 
 }
 
 // describeSockets reports the sockets of a task whose image is named like on-80-lo9090:1, which listens on port 80,
-// and on 9090 of its loopback interface. Other images report none.
+// and on 9090 of its loopback interface. With ex5672, the image also exposes that port. Other images report none.
 func (w *world) describeSockets(r *state.Report, t state.Task) {
 	name, _, _ := strings.Cut(w.image(t.Spec), ":")
 	if !r.Running() || name != "on" && !strings.HasPrefix(name, "on-") {
@@ -96,6 +105,10 @@ func (w *world) describeSockets(r *state.Report, t state.Task) {
 		r.Health = state.HealthStarting
 	}
 	r.Spec, r.Sockets, r.MemoryKills = t.Spec, &state.Sockets{}, w.kills[t.ID]
+	name, exposed, hasExposed := strings.Cut(name, "-ex")
+	if hasExposed {
+		r.Exposed = map[string][]string{t.Service: {exposed + "/tcp"}}
+	}
 	for _, port := range strings.Split(cmp.Or(w.sockets[t.ID], name), "-")[1:] {
 		if local, isLocal := strings.CutPrefix(port, "lo"); isLocal {
 			r.Sockets.Loopback = append(r.Sockets.Loopback, local+"/tcp")

@@ -76,6 +76,11 @@ func (s *serviceRun) gatherSlots(
 		if t.Current && !absent {
 			s.plan.WakeAt(s.name, answers.RequireServing(&t, &svc, target, s.now.Log, s.dry != nil))
 			s.trackImageWait(&t, &svc)
+		} else if !absent && t.Done.IsZero() && t.Desired == state.DesiredRun { // it must not displace the one that serves
+			s.plan.WakeAt(s.name, answers.RequireServing(&t, &svc, s.v.ServiceSpec(t.Spec), s.now.Log, s.dry != nil))
+		}
+		if t.IsUnheard = !absent && t.Report.Running() && nodes.IsUnheard(s.v, t.Node); t.IsUnheard {
+			t.Report.Health = state.HealthUnknown
 		}
 		i, ok := at[t.Slot]
 		if !ok {

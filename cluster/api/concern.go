@@ -172,6 +172,7 @@ func Concerns(e Evidence) []Concern {
 	sortConcerns(all)
 	traceCauses(all, e.Stacks)
 	hintAtOtherStacks(all, e.Stacks)
+	hintAtOwnChange(all, e.Stacks)
 	attributeCauses(all)
 	return all
 }

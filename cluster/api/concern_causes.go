@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -102,6 +103,11 @@ func dependencyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*Co
 	if c.Kind == ConcernFeature {
 		return find(s.Name, func(o *Concern) bool {
 			return c.Reason == reasonNoTasks && o.Kind == ConcernService && (o.Subject == c.Subject || c.Subject == s.Name)
+		})
+	}
+	if c.Reason == reconcile.ReasonRouteErrors && s.Outcome.Reason.ID != c.Reason { // a service behind the route is down
+		return find(s.Name, func(o *Concern) bool {
+			return o.Kind == ConcernService && o.Severity == SeverityCritical && o.Subject != c.Subject
 		})
 	}
 	if !c.isDependent { // a running service fails when one that it needs is down
@@ -216,6 +222,7 @@ func hintAtOtherStacks(all []Concern, stacks []reconcile.StackStatus) {
 			continue
 		}
 		var newest time.Time
+		var suspect state.Outcome
 		for k := range stacks {
 			other, o := &stacks[k], stacks[k].Outcome
 			isDuring := o.Started.Before(c.Since.Add(samplingDelay)) && (o.Kind == "" || c.Since.Before(o.Ended.Add(sideEffectWindow)))
@@ -224,9 +231,53 @@ func hintAtOtherStacks(all []Concern, stacks []reconcile.StackStatus) {
 			}
 			newest = o.Started
 			c.Hint = ""
+			suspect = state.Outcome{}
 			if other.Name != c.Stack {
 				c.Hint = "the errors began when stack " + other.Name + " got " + ShortCommits(o.Change())
+				suspect = o
 			}
 		}
+		if suspect.Kind == state.Stalled && suspect.Reason.ID == c.Reason && c.Action != "" { // it has no advice of its own
+			_, c.Action = SplitReason(suspect.Reason)
+			c.Next = c.Action
+		}
 	}
+}
+
+// crashInterval is the longest average time between crashes for which a crash loop counts as going back to a deployment.
+const crashInterval = 10 * time.Minute
+
+// hintAtOwnChange points from a crash loop to the update that has started it, after the rollout's monitor period.
+func hintAtOwnChange(all []Concern, stacks []reconcile.StackStatus) {
+	for i := range all {
+		c := &all[i]
+		if !c.IsCrash() || c.follows != "" {
+			continue
+		}
+		at := slices.IndexFunc(stacks, func(s reconcile.StackStatus) bool { return s.Name == c.Stack })
+		if at < 0 || !hasCrashedSinceUpdate(&stacks[at], c.Subject) {
+			continue
+		}
+		o := stacks[at].Outcome
+		c.Hint = joinAdvice("the crashes began after the deployment of "+ShortCommits(o.Change()), c.Hint)
+		if o.Trigger.Kind == "" {
+			undo := "if that change is the cause, run `gitopsctl rollback " + c.Stack + "`"
+			c.Action = joinAdvice(c.Action, undo)
+			c.Next = joinAdvice(c.Next, undo)
+		}
+	}
+}
+
+func hasCrashedSinceUpdate(s *reconcile.StackStatus, service string) bool {
+	o := &s.Outcome
+	isPinned := slices.ContainsFunc(s.Reasons, func(why state.Reason) bool { return why.ID == reconcile.ReasonPinned })
+	if o.Kind != state.Deployed || isPinned {
+		return false
+	}
+	isLooping := func(t reconcile.TaskStatus) bool {
+		isOfUpdate := t.Key() == service && t.Why.ID == rollout.ReasonUpdate && !t.Made.Before(o.Started) && !t.Made.After(o.Ended)
+		failures := t.Report.Failures
+		return isOfUpdate && failures >= converge.CrashLoopFailures && t.Since.Sub(o.Ended) <= time.Duration(failures)*crashInterval
+	}
+	return slices.ContainsFunc(s.Services, func(svc reconcile.ServiceStatus) bool { return slices.ContainsFunc(svc.Tasks, isLooping) })
 }

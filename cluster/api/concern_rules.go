@@ -291,6 +291,9 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 	case svc.Down.ID != "":
 		c.Reason = svc.Down.ID
 		c.quote(key+": ", svc.Down)
+	case svc.Reason.ID == converge.ReasonUnhealthy && svc.Health == reconcile.Healthy: // it has recovered
+		c.Severity = SeverityInfo
+		c.Title = key + " was restarted"
 	default:
 		return Concern{}, false
 	}

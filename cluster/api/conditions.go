@@ -31,6 +31,7 @@ type quorum struct {
 	age         time.Duration // since the last contact with a leader
 	voters      int
 	unreachable []string // names of voters
+	silent      []string // see [Fresh.Silent]
 }
 
 func quorumOf(v *state.View, backend Backend) quorum {
@@ -42,11 +43,11 @@ func quorumOf(v *state.View, backend Backend) quorum {
 	q := quorum{leader: leader, age: fresh.Age(), voters: len(voters)}
 	// A single node has no leader while it starts, but its state cannot be out of date.
 	q.lost = (leader == "" && v.Nodes.Len() > 1) || q.age > StaleAfter
-	silent := fresh.Silent()
+	q.silent = fresh.Silent()
 	for _, id := range voters {
 		node, _ := v.Nodes.Get(id)
 		// Without a leader nothing updates the log, so only this node's gossip is current.
-		if slices.Contains(silent, id) || (!q.lost && node.Value.Gone != nil) {
+		if slices.Contains(q.silent, id) || (!q.lost && node.Value.Gone != nil) {
 			q.unreachable = append(q.unreachable, cmp.Or(node.Value.Name, id))
 		}
 	}
@@ -112,6 +113,9 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	q := quorumOf(v, r.backend)
 	if self, ok := r.backend.(interface{ NodeID() string }); ok && q.leader == "" {
 		reconcile.ExpireLeases(v, st.Stacks, self.NodeID(), q.age)
+	}
+	for i := range st.Stacks {
+		st.Stacks[i].DiscountNodes(q.silent)
 	}
 	st.NoQuorum, st.Conditions = q.lost, clusterConditions(v, r.backend, q, r.caller)
 	st.Concerns = selectConcerns(Concerns(Evidence{

@@ -86,6 +86,7 @@ func (c calendar) outcome(o state.Outcome) state.Outcome {
 func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 	s.Outcome = c.outcome(s.Outcome)
 	s.DownSince = c.wall(s.DownSince)
+	s.LastErrors = c.wall(s.LastErrors)
 	for i := range s.Services {
 		for j := range s.Services[i].Tasks {
 			t := &s.Services[i].Tasks[j]

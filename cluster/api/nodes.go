@@ -68,7 +68,7 @@ const (
 	NodeAlive   = "alive"
 	NodeStuck   = "stuck"  // alive, but it cannot replicate or apply the Raft log; see `gitopsctl node show`
 	NodeGone    = "gone"   // unreachable; its tasks are replaced
-	NodeSilent  = "silent" // unreachable from the answering node; nothing is decided until there is a quorum
+	NodeSilent  = "silent" // sends no heartbeats, but is not gone yet, or there is no quorum to decide that
 	NodeHeld    = "held"   // lost together with many others; its tasks are replaced only after an operator confirms
 )
 
@@ -77,7 +77,7 @@ func (n NodeInfo) Presence() string {
 	switch {
 	case n.Joining():
 		return NodeJoining
-	case n.Gone == nil && n.Silent:
+	case n.Gone == nil && (n.Silent || n.Unheard):
 		return NodeSilent
 	case n.Gone == nil && n.Stuck != "":
 		return NodeStuck

@@ -3,6 +3,7 @@ package routing
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +26,8 @@ const (
 	// sampleLifetime is how long a sample may take to fill, and how long the errors of a route that has served its
 	// revision are reported without further requests.
 	sampleLifetime = 5 * time.Minute
+	// departureLifetime is how long a URL may be without a route, and still count as having answered.
+	departureLifetime = 10 * time.Minute
 	// The counters are read more often while a stack with routes is being deployed.
 	busyCountInterval, idleCountInterval = time.Second, 5 * time.Second
 	refreshInterval                      = 15 * time.Second // of the record of a lasting fault
@@ -104,6 +107,13 @@ type errorCounter struct {
 	*router
 	routed  routes.Index
 	watches map[string]*routeWatch // by record name
+	// departed has the last watch of each URL that has left its service, by URL. A route that moves may be absent a while.
+	departed map[string]departure
+}
+
+type departure struct {
+	*routeWatch
+	at time.Time // wall time
 }
 
 func (r *router) runErrorCounter(ctx context.Context, _ control.State) error {
@@ -170,6 +180,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 	}
 	records, now, old := state.RouteFaults.OnNode(c.ID), c.Now().Wall, c.watches
 	c.watches = make(map[string]*routeWatch, len(stats.Routes))
+	c.noteDepartures(old, stats.Routes, now)
 	var changes []state.Change
 	faults := 0
 	interrupted := sync.OnceValue(func() []string { return c.interruptedStacks(v) })
@@ -182,7 +193,11 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 		if w == nil {
 			stored, _ := records.Get(v, name)
 			w = newRouteWatch(route, stored, now)
-			hasInherited = w.inherit(old, stats.Routes)
+			if former, isMoved := c.departed[route.URL]; isMoved {
+				w.inherit(former, o, now.Add(o.Started.Sub(c.Now().Log)), now)
+				hasInherited = true
+				delete(c.departed, route.URL)
+			}
 			risen, _ := state.RouteRegressions.OnNode(c.ID).Get(v, name)
 			w.rise = newRegressionWatch(route, o, risen.Value)
 		}
@@ -191,7 +206,11 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 		isDeciding := o.Kind == "" || w.isFrontend
 		w.rise.skipInterruption(route, func() bool { return slices.Contains(interrupted(), stack) })
 		w.rise.observe(route, o, now)
+		wasFailing := w.fault != nil
 		hasFailed := w.observe(route, o, now) || hasInherited && w.fault != nil
+		if wasFailing && w.fault == nil && v.Records.Ref(state.RouteRegressions.OnNode(c.ID).Key(name)) == nil {
+			w.rise.dismiss(route, now)
+		}
 		if w.fault != nil && w.fault.IsProven && now.Sub(w.failed) > sampleLifetime {
 			w.fault = nil
 		}
@@ -231,24 +250,39 @@ func newRouteWatch(stats ingress.RouteStats, stored state.Entry[state.RouteFault
 	return w
 }
 
-// inherit continues the watch of the service that had this URL until now, as before a rename. Clients see one route.
-func (w *routeWatch) inherit(watches map[string]*routeWatch, served []ingress.RouteStats) bool {
-	for _, former := range watches {
-		isFormerRoute := func(r ingress.RouteStats) bool {
-			return r.Service == former.counted.Service && r.URL == former.counted.URL
-		}
-		if former.counted.URL != w.counted.URL || slices.ContainsFunc(served, isFormerRoute) {
+// noteDepartures remembers the watches whose routes are no longer served, and forgets those that nobody took over.
+func (c *errorCounter) noteDepartures(watches map[string]*routeWatch, served []ingress.RouteStats, now time.Time) {
+	maps.DeleteFunc(c.departed, func(_ string, d departure) bool { return now.Sub(d.at) > departureLifetime })
+	isServed := make(map[[2]string]bool, len(served))
+	for _, r := range served {
+		isServed[[2]string{r.Service, r.URL}] = true
+	}
+	for _, w := range watches {
+		if isServed[[2]string{w.counted.Service, w.counted.URL}] {
 			continue
 		}
-		w.hasAnswered = w.hasAnswered || former.hasAnswered
-		if former.fault != nil {
-			fault := *former.fault
-			_, fault.Service, _ = strings.Cut(w.counted.Service, "/")
-			w.fault = &fault
-			w.failingSince = former.failingSince
-			w.failed = former.failed
+		if c.departed == nil {
+			c.departed = map[string]departure{}
 		}
-		return true
+		c.departed[w.counted.URL] = departure{w, now}
 	}
-	return false
+}
+
+// inherit continues the watch of the service that had this URL before a rename or a move. Clients see one route. o is
+// the deployment of the new stack, and started its wall time.
+func (w *routeWatch) inherit(former departure, o state.Outcome, started, now time.Time) {
+	w.hasAnswered = w.hasAnswered || former.hasAnswered
+	if former.fault == nil || !former.at.Equal(now) { // after a gap, its errors say nothing about the present
+		return
+	}
+	fault := *former.fault
+	_, fault.Service, _ = strings.Cut(w.counted.Service, "/")
+	// failingSince is the start of a sample, which can precede the first error.
+	if former.failingSince.After(started.Add(-idleCountInterval)) && !fault.Deployment.Equal(o.Started) {
+		fault.Deployment = o.Started
+		fault.IsProven = false
+	}
+	w.fault = &fault
+	w.failingSince = former.failingSince
+	w.failed = former.failed
 }

@@ -47,7 +47,7 @@ func TestRouteFaults(t *testing.T) {
 				former := w
 				stats = ingress.RouteStats{Service: "s/proxy"}
 				w = newRouteWatch(stats, state.Entry[state.RouteFault]{}, now)
-				w.inherit(map[string]*routeWatch{"web": former}, []ingress.RouteStats{stats})
+				w.inherit(departure{former, now}, o, o.Started, now)
 				continue
 			case "deployed":
 				o.Kind = state.Deployed
@@ -69,6 +69,55 @@ func TestRouteFaults(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s: got %q, want %q", requests, got, want)
+		}
+	}
+}
+
+func TestRouteRecordFollowsAMove(t *testing.T) {
+	began := time.Unix(1e9, 0)
+	for name, test := range map[string]struct {
+		moved, gap time.Duration // after the first errors
+		want       string
+	}{
+		"errors of the new stack's deployment": {moved: -time.Second, want: "answered, new deployment"},
+		"errors from before it":                {moved: time.Minute, want: "answered, old deployment"},
+		"absent in between":                    {moved: time.Minute, gap: time.Minute, want: "answered"},
+	} {
+		old := ingress.RouteStats{Service: "old/web", URL: "http://a.test"}
+		former := &routeWatch{counted: old, hasAnswered: true, failingSince: began, fault: &state.RouteFault{HasAnswered: true}}
+		left := began.Add(2 * time.Minute)
+		now, o := left.Add(test.gap), state.Outcome{Started: began.Add(test.moved)}
+		var c errorCounter
+		c.noteDepartures(map[string]*routeWatch{"old": former}, nil, left)
+		c.noteDepartures(nil, nil, now)
+		w := newRouteWatch(ingress.RouteStats{Service: "new/web", URL: old.URL}, state.Entry[state.RouteFault]{}, now)
+		w.inherit(c.departed[old.URL], o, o.Started, now)
+		got := map[bool]string{true: "answered"}[w.hasAnswered]
+		if w.fault != nil {
+			got += map[bool]string{true: ", new deployment", false: ", old deployment"}[w.fault.Deployment.Equal(o.Started)]
+		}
+		if got != test.want {
+			t.Errorf("%s: got %q, want %q", name, got, test.want)
+		}
+	}
+}
+
+func TestEndedFaultLeavesNoRegression(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	stats, o := ingress.RouteStats{Service: "s/web"}, state.Outcome{Kind: state.Deployed}
+	stats.Responses[1] = 100
+	w := newRegressionWatch(stats, o, state.RouteFault{})
+	o = state.Outcome{Kind: state.Stalled, Started: now}
+	w.observe(stats, o, now)
+	for _, step := range []string{"fails", "fails again"} {
+		stats.Responses[4] += 10
+		if w.observe(stats, o, now); w.regression == nil {
+			t.Fatalf("the route %s, and has no regression", step)
+		}
+		w.dismiss(stats, now)
+		stats.Responses[1]++
+		if w.observe(stats, o, now); w.regression != nil {
+			t.Fatalf("the route answers, and still has the regression %+v", w.regression)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -148,11 +149,25 @@ func (p *prober) record(port taskPort, s *portState, err error, now time.Time) {
 	grace := startGrace
 	if s.hasWorked {
 		grace = probeGrace
+	} else {
+		grace = max(grace, p.slowStartTime(port))
 	}
 	s.due, s.fault = now.Add(checkInterval/2), portFault{Cause: "does not accept connections"}
 	if s.fault.IsLasting = now.Sub(s.failingSince) >= grace; s.fault.IsLasting && errors.Is(err, syscall.ECONNREFUSED) {
 		s.fault.Cause = "refuses connections, and " + describeListeners(p.listeners(port.task), port.addr.Port())
 	}
+}
+
+// slowStartTime returns the progress deadline of a task that is expected to open a port late, or zero.
+func (p *prober) slowStartTime(port taskPort) time.Duration {
+	v := p.View()
+	task, _ := v.Tasks.Get(port.task)
+	svc, _ := v.Services.Get(task.Value.Key())
+	report, _ := v.Reports.Get(port.task)
+	if !converge.MayOpenLate(fmt.Sprintf("%d/tcp", port.addr.Port()), svc.Value.Baseline, &report.Value) {
+		return 0
+	}
+	return v.ServiceSpec(task.Value.Spec).Update.Deadline.Std()
 }
 
 func describeListeners(all []netip.AddrPort, wanted uint16) string {

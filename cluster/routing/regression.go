@@ -51,6 +51,19 @@ func (w *regressionWatch) skipInterruption(stats ingress.RouteStats, isExplained
 	}
 }
 
+// dismiss forgets a regression whose errors were those of a fault that has ended. Further errors start another.
+func (w *regressionWatch) dismiss(stats ingress.RouteStats, now time.Time) {
+	if w.regression == nil && w.until.IsZero() {
+		return
+	}
+	if w.regression != nil {
+		w.until = now.Add(regressionHorizon)
+	}
+	w.regression = nil
+	w.start = sampleOf(stats)
+	w.current = sample{}
+}
+
 // interruptedStacks returns the stacks that are interrupted, and those whose routes may lead to them.
 func (c *errorCounter) interruptedStacks(v *state.View) (names []string) {
 	now := c.Now().Log

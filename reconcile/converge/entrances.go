@@ -53,6 +53,21 @@ func Entrances(spec *manifest.Service, r *state.Report) (out []Entrance) {
 	return out
 }
 
+// MayOpenLate reports whether a closed port is more likely a slow start than a mistake: an image of the task exposes it
+// or it has worked before, and the task does not listen on it at a wrong address.
+func MayOpenLate(port string, before *state.Baseline, r *state.Report) bool {
+	s := r.Sockets
+	if s == nil || slices.Contains(s.Open, port) || slices.Contains(s.Loopback, port) || slices.Contains(s.IPv6Only, port) {
+		return false
+	}
+	for _, exposed := range r.Exposed {
+		if slices.Contains(exposed, port) {
+			return true
+		}
+	}
+	return before != nil && slices.Contains(before.Open, port)
+}
+
 // RoutePort returns the port of a task to which a route leads.
 func RoutePort(route *manifest.Route, spec *manifest.Service, r *state.Report) uint16 {
 	if !route.ImagePort {

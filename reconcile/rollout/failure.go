@@ -30,7 +30,7 @@ func (m *machine) evaluateFailures() {
 		}
 		for i := range slot.Tasks {
 			t := &slot.Tasks[i]
-			if slot.Away || !t.Current || t.Desired == state.DesiredStop || slices.Contains(svc.Failed, t.ID) {
+			if slot.Away || t.IsUnheard || !t.Current || t.Desired == state.DesiredStop || slices.Contains(svc.Failed, t.ID) {
 				continue
 			}
 			if why, bad := m.checkTask(t); bad {

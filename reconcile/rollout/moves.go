@@ -32,6 +32,11 @@ func (m *machine) planMoves() {
 			m.outdated++
 			continue
 		}
+		if cur != nil && cur.IsUnheard { // the next slot waits until its node returns or is lost
+			m.busy++
+			m.unready++
+			continue
+		}
 		if cur != nil && m.settleSlot(slot, cur, old) {
 			continue
 		}

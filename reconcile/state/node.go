@@ -83,7 +83,13 @@ type Node struct {
 	Unreachable []string `json:"unreachable,omitempty"`
 	// StuckCause is the code for Stuck; see [Node.StuckBy].
 	StuckCause CauseCode `json:"stuckCause,omitempty" since:"7"`
+	// Unheard is set by the leader while it has no heartbeats of a node that is not Gone yet. The node gets no new tasks,
+	// and its tasks do not count as ready.
+	Unheard bool `json:"unheard,omitempty" since:"9"`
 }
+
+// UnheardFormat is the first log format with [Node.Unheard].
+const UnheardFormat = 9
 
 // Joining reports whether the node has been admitted but has not registered yet.
 func (n Node) Joining() bool { return n.Port != "" && n.Incarnation == 0 }

@@ -172,8 +172,11 @@ func Liveness(members []gossip.Member, unreached map[string]time.Duration, now t
 			For:         max(0, now.Sub(m.Since)),
 			Unreached:   unreached[m.ID],
 		}
-		if m.State == gossip.Gone && !m.Heard {
+		if (m.State == gossip.Gone || m.State == gossip.Suspected) && !m.Heard {
 			list[i].Presence = reconcile.PresenceUnheard
+		}
+		if m.State == gossip.Suspected && !m.Heard { // suspicion alone never makes a node gone, however long it lasts
+			list[i].For = min(list[i].For, reconcile.LeftGrace/2)
 		}
 	}
 	return list

@@ -6,6 +6,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -40,57 +42,87 @@ func (c *routeCheck) endedWithoutRequests(e state.Entry[state.RouteFault]) bool 
 	return runsNewCode && !c.hasNewerBackend()
 }
 
-func (c *routeCheck) isBehind(backend *state.Stack, frontend string) bool {
-	return slices.Contains(c.Routed.Frontends(c.View, backend), frontend)
-}
-
 // hasNewerBackend reports whether the errors of the stack's routes count against a later deployment behind them.
 func (c *routeCheck) hasNewerBackend() bool {
 	for _, e := range c.View.Stacks.All() {
 		o := &e.Value.Outcome
 		isUnfinished := o.Kind == "" || o.Kind == state.Stalled
-		if isUnfinished && o.Started.After(c.outcome.Started) && c.isBehind(&e.Value, c.Stack.Name) {
+		if isUnfinished && o.Started.After(c.outcome.Started) && routes.IsBehind(c.View, &e.Value, c.Stack) {
 			return true
 		}
 	}
 	return false
 }
 
-// otherSuspects returns the other stacks whose deployments may have caused the errors of a frontend.
-func (c *routeCheck) otherSuspects(frontend string, fault state.Entry[state.RouteFault]) (names []string) {
+// otherSuspects returns the other stacks whose deployments may have caused the errors of a frontend, and still run.
+func (c *routeCheck) otherSuspects(frontend *state.Stack, fault state.Entry[state.RouteFault]) (names []string) {
 	for name, e := range c.View.Stacks.All() {
-		if name == c.Stack.Name || !isSuspect(&e.Value, fault) || deployment.WentBack(e.Value) {
+		other := &e.Value
+		if name == c.Stack.Name || !isSuspect(other, fault) || isUndone(c.View, other) {
 			continue
 		}
-		if name == frontend || c.isBehind(&e.Value, frontend) {
+		if name == frontend.Name || routes.IsBehind(c.View, other, frontend) && !isBystander(c.View, other, frontend, fault) {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// addBackends makes the rollouts of the other suspects explain errors during a frontend's deployment, as its own do. It
+// isUndone reports whether nothing of a stack's latest change runs any longer, or will in a moment.
+func isUndone(v *state.View, s *state.Stack) bool {
+	return deployment.WentBack(*s) || s.Outcome.Kind == state.RolledBack && len(deployment.StillNew(v, s)) == 0
+}
+
+// addBackends makes the rollouts and rollbacks behind a frontend explain errors during its deployment, as its own do. It
 // reports whether one of them has stalled for a failure of its own.
-func (c *routeCheck) addBackends() (hasFailed bool) {
-	for _, name := range c.out.Blame.OtherSuspects {
+func (c *routeCheck) addBackends(fault state.Entry[state.RouteFault]) (hasFailed bool) {
+	for name := range c.View.Stacks.All() {
 		backend := &c.View.Stacks.Ref(name).Value
-		if o := &backend.Outcome; o.Kind == state.Stalled && !isStalledByErrors(o) {
-			hasFailed = true
-		} else if c.isOpen() {
-			c.backends = append(c.backends, backend)
+		o := &backend.Outcome
+		isReturning := deployment.WentBack(*backend) && o.Started.After(c.outcome.Started)
+		if !isReturning && !isSuspect(backend, fault) || !routes.IsBehind(c.View, backend, c.Stack) {
+			continue
 		}
+		tasks := changeOf(c.View, backend)
+		failsFirst := !isReturning && c.failsFirst(backend)
+		isUp := tasks.areRunning || tasks.areServing && tasks.starting == nil
+		if isUp && !isReturning && !failsFirst && hasRoutes(c.View, backend) {
+			// Sites often share a network without calling each other, so its rollout alone explains nothing.
+			c.backends = append(c.backends, taskChange{changed: tasks.changed, areRunning: true})
+			continue
+		}
+		switch {
+		case o.Kind == state.Stalled && !isReturning && (failsFirst || !isStalledByErrors(o)):
+			hasFailed = true
+		case failsFirst && o.Kind == "" && !c.hasPassed(tasks.changed.Add(watchLimit)): // its rollback may end the errors
+			c.backends = append(c.backends, taskChange{changed: tasks.changed})
+		default:
+			c.backends = append(c.backends, tasks)
+		}
+	}
+	if !c.isOpen() {
+		c.backends = nil
 	}
 	return hasFailed
 }
 
-// checkFrontends checks a stack without routes by the routes in front of it. A shared network does not prove that they
-// call it, so their errors stall the deployment for as long as they last, and roll nothing back.
+// failsFirst reports whether the deployment of a stack that this one calls has broken a route of its own.
+func (c *routeCheck) failsFirst(backend *state.Stack) bool {
+	hasBroken := slices.ContainsFunc(trustedFaults(c.View, state.RouteFaults, backend.Name),
+		func(e state.Entry[state.RouteFault]) bool { return e.Value.HasAnswered && isSuspect(backend, e) })
+	return hasBroken && mentions(c.View, c.Stack, backend) && !mentions(c.View, backend, c.Stack)
+}
+
+// checkFrontends checks a stack by the routes of others in front of it. A shared network does not prove that they call
+// it, so their errors stall the deployment for as long as they last, and roll nothing back.
 func (c *routeCheck) checkFrontends() {
 	names := c.Routed.Frontends(c.View, c.Stack)
 	if len(names) == 0 {
 		return
 	}
-	c.awaitReports()
+	if !c.Findings.HasRoutes { // otherwise that is done
+		c.awaitReports()
+	}
 	for _, name := range names {
 		for _, e := range trustedFaults(c.View, state.RouteFaults, name) {
 			if isSuspect(c.Stack, e) {
@@ -105,6 +137,10 @@ func (c *routeCheck) checkFrontend(frontend *state.Stack, e state.Entry[state.Ro
 	if spec := c.View.FindSpec(svc.Value.Target); spec == nil || spec.IgnoresAnswers {
 		return
 	}
+	isAway := svc.Value.Hold != "" || rollout.Awaits(svc.Value.Reason)
+	if isAway || isBystander(c.View, c.Stack, frontend, e) {
+		return
+	}
 	isDeploying := frontend.Outcome.Kind == ""
 	mayAwaitThisStack := c.Stack.Stable == nil && len(c.View.AppliedRelease(frontend).Stack.DependsOn) > 0
 	if isDeploying && mayAwaitThisStack {
@@ -112,16 +148,19 @@ func (c *routeCheck) checkFrontend(frontend *state.Stack, e state.Entry[state.Ro
 	}
 	c.out.Blame.HasBroken = true
 	isStalled := isStalledByErrors(c.outcome)
+	own := changeOf(c.View, frontend)
 	switch {
 	case !c.isFailing(e, isStalled):
 	case !isStalled && isDeploying: // its rollout or its rollback may end the errors
 		c.pendUntil(c.lastChange().changed.Add(AnswerWatch))
+	case !isStalled && e.At.Before(own.changed.Add(reportDelay)): // no request has failed since its tasks changed
+		c.pendUntil(own.changed.Add(errorSilence))
 	case !isStalled && frontend.Down.ID == "": // the errors may be its own
 		c.pendUntil(c.lastChange().changed.Add(watchLimit))
 	case c.out.Failure.ID == "":
 		c.out.Failure = plan.Reasonf(plan.ReasonRouteErrors, "route %s of stack %s began to fail during this deployment",
 			e.Value.URL, frontend.Name)
-		c.out.Blame.OtherSuspects = c.otherSuspects(frontend.Name, e)
+		c.out.Blame.OtherSuspects = c.otherSuspects(frontend, e)
 	}
 }
 

@@ -25,6 +25,7 @@ const (
 type Service struct {
 	View      *state.View
 	Now       time.Time // log time
+	Wall      time.Time // the same instant on the leader's clock
 	Key, Name string
 	Planned   *state.Service // as it will be after this plan
 	Target    *manifest.Service
@@ -43,8 +44,8 @@ type PortResult struct {
 
 // CheckPorts finds out whether clients can reach a service, other than during a normal start.
 //
-// A closed port may be a mistake or a slow start. It is taken as a mistake after a few seconds if the task listens
-// somewhere else instead. Otherwise the task has until its progress deadline, like one that is not healthy yet.
+// A closed port may be a mistake or a slow start. If the image exposes it or it has worked before, the task has until
+// its progress deadline, like one that is not healthy yet. Any other port is soon taken as a mistake.
 func CheckPorts(s Service) PortResult {
 	svc := s.Planned
 	out := PortResult{Baseline: svc.Baseline}
@@ -98,6 +99,9 @@ func (s *Service) checkUpdate(out *PortResult, c *clock) {
 	isCertain := isPausedByPort || r.Reason.Cause.Code == state.CauseNeverPassed
 	if isCertain || !isBeingChecked && c.hasPassed(out.DownSince.Add(startTime(s.Target))) {
 		why := cmp.Or(r.Reason, r.Ended, state.Reason{Message: "it has not started"})
+		if why.ID == ReasonPortClosed && newest.FailAt.IsZero() && !isPausedByPort { // nothing shows a mistake
+			why = plan.Reasonf(converge.ReasonStarting, "is still starting: %s yet", why.Cause.Summary)
+		}
 		out.Down = plan.Reasonf(ReasonDown, "no task is ready since the update began: %s: ", newest.ID).Quote(why)
 		out.Down.Cause = converge.Blame(newest.ID, *r)
 	}
@@ -128,6 +132,9 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	if isElsewhere {
 		grace = max(firstUseGrace, grace-normalStartTime)
 	}
+	if converge.MayOpenLate(e.Port, out.Baseline, &newest.Value) {
+		grace = max(grace, s.Target.Update.Deadline.Std()-s.uptimeAt(newest))
+	}
 	isDue := c.hasPassed(newest.At.Add(grace))
 	isOutage := e.IsRoute || len(open) == 0 && (isElsewhere || hasServed)
 	why := describeClosed(e, sockets)
@@ -142,6 +149,29 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	if isDue && !e.IsRoute { // the nodes probe routes, and report them
 		out.Down = why
 	}
+}
+
+// uptimeAt returns how long a task had run at the time of a report, or zero if that is unknown.
+func (s *Service) uptimeAt(r *state.Entry[state.Report]) time.Duration {
+	if r.Value.StartedUnix == 0 {
+		return 0
+	}
+	return max(0, s.Wall.Sub(time.Unix(r.Value.StartedUnix, 0))-s.Now.Sub(r.At)).Truncate(time.Second)
+}
+
+// findClosedRoute returns a route of a service on whose port none of its ready tasks listens, with their newest report.
+func findClosedRoute(v *state.View, key, hash string) (closed converge.Entrance, r *state.Report, isFound bool) {
+	spec := v.ServiceSpec(hash)
+	open, newest := findOpenEntrances(v, key, hash, spec)
+	if newest == nil || mayForward(spec) {
+		return closed, nil, false
+	}
+	for _, e := range converge.Entrances(spec, &newest.Value) {
+		if e.IsRoute && !open[e.Name] {
+			return e, &newest.Value, true
+		}
+	}
+	return closed, nil, false
 }
 
 // findOpenEntrances returns the entrances on which a ready task of a spec listens, and the newest report of such tasks.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -43,11 +44,11 @@ type routeCheck struct {
 	Input
 	clock
 	outcome  *state.Outcome
-	backends []*state.Stack // other stacks whose changes count like the stack's own
+	backends []taskChange // of other stacks, which count like the stack's own
 	out      Result
 }
 
-// CheckRoutes checks a stack by the errors of its routes or, if it has none, of the routes in front of it.
+// CheckRoutes checks a stack by the errors of its routes, and of the routes in front of it.
 func CheckRoutes(s Input) Result {
 	out := Result{Answer: s.Findings.Ports, Pruned: s.Stack.Pruned}
 	if !s.Findings.HasRoutes && !awaitsAnswers(&s.Stack.Outcome) {
@@ -56,7 +57,9 @@ func CheckRoutes(s Input) Result {
 	c := routeCheck{Input: s, clock: clock{now: s.Now.Log}, outcome: &s.Stack.Outcome, out: out}
 	if s.Findings.HasRoutes {
 		c.checkOwnRoutes()
-	} else {
+	}
+	if awaitsAnswers(c.outcome) && c.out.Down.ID == "" {
+		c.backends = nil
 		c.checkFrontends()
 	}
 	c.out.Wake = c.wake
@@ -73,8 +76,8 @@ func (c *routeCheck) checkOwnRoutes() {
 	}
 	fault, was := e.Value, c.Stack.Down
 	c.out.Blame.HasBroken = fault.HasAnswered && (c.beganInDeployment(fault) || deployment.IsUnrestored(c.Stack))
-	c.out.Blame.OtherSuspects = c.otherSuspects(c.Stack.Name, e)
-	hasFailedBackend := c.addBackends()
+	c.out.Blame.OtherSuspects = c.otherSuspects(c.Stack, e)
+	hasFailedBackend := c.addBackends(e)
 	if !c.isFailing(e, was.ID != "") {
 		return
 	}
@@ -195,6 +198,9 @@ func (c *routeCheck) graceFor(fault state.RouteFault, starting *manifest.Service
 	if starting != nil {
 		grace = startTime(starting)
 	}
+	if !fault.HasAnswered {
+		grace = max(grace, c.openingTime(fault.Service))
+	}
 	if !fault.IsUnavailable || fault.IsProven {
 		return grace
 	}
@@ -205,6 +211,20 @@ func (c *routeCheck) graceFor(fault state.RouteFault, starting *manifest.Service
 		}
 	}
 	return grace
+}
+
+// openingTime returns how long a service has to open the port of a route, or zero if no such port is closed.
+func (c *routeCheck) openingTime(service string) time.Duration {
+	svc := c.planned(service)
+	spec := c.View.ServiceSpec(svc.Target)
+	e, report, isClosed := findClosedRoute(c.View, state.ServiceKey(c.Stack.Name, service), svc.Target)
+	switch {
+	case !isClosed:
+		return 0
+	case converge.MayOpenLate(e.Port, svc.Baseline, report):
+		return max(startTime(spec), spec.Update.Deadline.Std())
+	}
+	return startTime(spec)
 }
 
 // newestFault returns the fault with the latest errors since the applied revision began to roll out.
@@ -225,6 +245,7 @@ type taskChange struct {
 	changed    time.Time
 	starting   *manifest.Service // an updated service that does not listen on its ports yet, if any
 	areRunning bool              // no service rolls out, is stopped or lacks a ready task
+	areServing bool              // no service lacks a ready task
 }
 
 func (t *taskChange) advance(to time.Time) {
@@ -235,28 +256,33 @@ func (t *taskChange) advance(to time.Time) {
 
 // lastChange returns the latest change of the tasks of the stack and its backends.
 func (c *routeCheck) lastChange() taskChange {
-	all := taskChange{changed: c.outcome.Started, areRunning: true}
+	all := findChange(c.View, c.Stack, c.planned)
 	all.advance(c.out.Pruned)
 	for _, backend := range c.backends {
-		one := taskChange{changed: backend.Outcome.Started, areRunning: true}
-		one.advance(backend.Pruned)
-		one.addServices(c.View, backend, func(name string) *state.Service {
-			e, _ := c.View.Services.Get(state.ServiceKey(backend.Name, name))
-			return &e.Value
-		})
-		all.advance(one.changed)
-		all.starting = cmp.Or(all.starting, one.starting)
-		if !one.areRunning {
-			return taskChange{changed: all.changed}
-		}
+		all.advance(backend.changed)
+		all.starting = cmp.Or(all.starting, backend.starting)
+		all.areRunning = all.areRunning && backend.areRunning
 	}
-	all.addServices(c.View, c.Stack, c.planned)
 	return all
 }
 
-// addServices adds the services of a stack, up to the first that does not run.
-func (t *taskChange) addServices(v *state.View, stack *state.Stack, service func(name string) *state.Service) {
-	for _, name := range v.AppliedRelease(stack).Names() {
+// changeOf returns the latest change of the tasks of a stored stack.
+func changeOf(v *state.View, stack *state.Stack) taskChange {
+	t := findChange(v, stack, func(name string) *state.Service {
+		e, _ := v.Services.Get(state.ServiceKey(stack.Name, name))
+		return &e.Value
+	})
+	t.advance(stack.Pruned)
+	return t
+}
+
+func findChange(v *state.View, stack *state.Stack, service func(name string) *state.Service) taskChange {
+	t := taskChange{changed: stack.Outcome.Started, areRunning: true, areServing: true}
+	release := v.AppliedRelease(stack)
+	if release == nil {
+		return t
+	}
+	for _, name := range release.Names() {
 		svc := service(name)
 		spec := v.FindSpec(svc.Target)
 		if spec == nil || spec.Job() || deployment.IsScaledToZero(svc, spec) {
@@ -277,11 +303,10 @@ func (t *taskChange) addServices(v *state.View, stack *state.Stack, service func
 				t.starting = spec
 			}
 		}
-		if !isServing || svc.Step != state.StepDone || svc.Hold != "" {
-			*t = taskChange{changed: t.changed}
-			return
-		}
+		t.areServing = t.areServing && isServing
+		t.areRunning = t.areRunning && isServing && svc.Step == state.StepDone && svc.Hold == ""
 	}
+	return t
 }
 
 // isOpening reports whether a task listens on only some of the ports of its predecessors, and on no other.

@@ -2,10 +2,13 @@ package answers
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -48,22 +51,76 @@ func RegressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 	return state.Reason{}
 }
 
-// UnlistedRouteFailure returns a reason if a route fails whose service has left the release, but still serves it.
-func UnlistedRouteFailure(v *state.View, s *state.Stack, rel *state.Release) state.Reason {
-	if s.Outcome.Kind == "" || s.Removing || v.Records.Len() == 0 {
+// FindOutage returns a reason if a route fails for which [CheckRoutes] blames nothing: a rollout or a task explains the
+// errors, or the route's service has left the release. Planned interruptions get the time of a normal start.
+func FindOutage(v *state.View, s *state.Stack, rel *state.Release) state.Reason {
+	if s.Applied == nil || s.Removing || v.Records.Len() == 0 {
 		return state.Reason{}
 	}
-	for _, e := range trustedFaults(v, state.RouteFaults, s.Name) {
-		fault := e.Value
-		svc := v.Services.Ref(state.ServiceKey(s.Name, fault.Service))
-		if svc == nil || !change.DepartureOf(s, rel, fault.Service).IsDropped() || v.ServiceSpec(svc.Value.Target).IgnoresAnswers {
-			continue
-		}
-		if fault.Lasted >= errorGrace && fault.Failed >= minFailedRequests && !svc.Value.Removing {
-			return describeFault(fault)
+	for _, e := range checkedFaults(v, s.Name) {
+		if e.Value.Failed >= minFailedRequests && isOutage(v, s, rel, e) {
+			return describeFault(e.Value)
 		}
 	}
 	return state.Reason{}
+}
+
+func isOutage(v *state.View, s *state.Stack, rel *state.Release, e state.Entry[state.RouteFault]) bool {
+	fault := e.Value
+	grace := errorGrace
+	for _, svc := range v.Services.Below(s.Name + "/") {
+		isRestarting := s.Outcome.Kind != state.Stalled && deployment.IsRollingOut(svc.Value.Step)
+		if s.Outcome.Kind == "" || isRestarting || svc.Value.Hold != "" {
+			grace = normalStartTime
+		}
+	}
+	if fault.Lasted < grace || s.Outcome.Kind == "" && !fault.HasAnswered {
+		return false
+	}
+	if change.DepartureOf(s, rel, fault.Service).IsDropped() {
+		return true
+	}
+	tasks := changeOf(v, s)
+	isDecided := tasks.areRunning && s.Outcome.Kind != ""
+	isCurrent := !e.At.Before(tasks.changed.Add(reportDelay))
+	return !isDecided && isCurrent && acceptsRequests(v, state.ServiceKey(s.Name, fault.Service))
+}
+
+// acceptsRequests reports whether a ready task of a service listens on the port of a route. Without one, the service
+// reports its own failure.
+func acceptsRequests(v *state.View, key string) bool {
+	for id, e := range v.TasksOf(key) {
+		r := v.Reports.Ref(id)
+		if r == nil || e.Value.Desired != state.DesiredRun || !r.Value.Ready() || nodes.IsLost(v, e.Value.Node) {
+			continue
+		}
+		isOpen := func(at converge.Entrance) bool { return at.IsRoute && slices.Contains(r.Value.Sockets.Open, at.Port) }
+		if r.Value.Sockets == nil || slices.ContainsFunc(converge.Entrances(v.ServiceSpec(e.Value.Spec), &r.Value), isOpen) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkedFaults returns the faults of a stack's routes that are meant to answer.
+func checkedFaults(v *state.View, stack string) []state.Entry[state.RouteFault] {
+	return slices.DeleteFunc(trustedFaults(v, state.RouteFaults, stack), func(e state.Entry[state.RouteFault]) bool {
+		svc := v.Services.Ref(state.ServiceKey(stack, e.Value.Service))
+		return svc == nil || svc.Value.Removing || v.ServiceSpec(svc.Value.Target).IgnoresAnswers
+	})
+}
+
+// LastErrors returns the log time of the latest errors of a stack's routes that have not answered since, or zero.
+func LastErrors(v *state.View, stack string) (last time.Time) {
+	if v.Records.Len() == 0 {
+		return last
+	}
+	for _, e := range checkedFaults(v, stack) {
+		if e.At.After(last) {
+			last = e.At
+		}
+	}
+	return last
 }
 
 func describeFault(fault state.RouteFault) state.Reason {

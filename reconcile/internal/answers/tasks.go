@@ -27,6 +27,16 @@ func RequireServing(t *rollout.Task, svc *state.Service, target *manifest.Servic
 	return c.wake
 }
 
+// Listens reports whether a task of an unfinished rollout has opened the ports and routes that worked before it.
+func Listens(t *state.Task, r *state.Report, svc *state.Service, spec *manifest.Service) bool {
+	if svc.Step == state.StepDone || t.Spec != svc.Target {
+		return true
+	}
+	corrected := rollout.Task{Task: *t, Report: *r}
+	requireEntrances(&corrected, svc, spec)
+	return corrected.Report.Health == r.Health
+}
+
 func wasListening(svc *state.Service) bool { return svc.Baseline != nil && len(svc.Baseline.Open) > 0 }
 
 // requireListener makes a new task count as starting while it listens on no port, although its predecessors did. The

@@ -52,7 +52,7 @@ func (c *Cache) Get(id string) *schedule.Node {
 		EngineLabels: e.Value.EngineLabels,
 	}
 	n.Barred = c.barredStacks(team.Node{Name: n.Name, Facts: &n.Facts})
-	if e.Value.Stuck != "" {
+	if e.Value.Stuck != "" || IsUnheard(c.v, id) {
 		n.Availability = schedule.Stuck
 	}
 	switch e.Value.Availability { // the operator's setting takes precedence

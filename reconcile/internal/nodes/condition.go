@@ -20,6 +20,12 @@ func IsLost(v *state.View, node string) bool {
 	return e == nil || e.Value.Gone != nil || IsCutOff(v, node)
 }
 
+// IsUnheard reports whether a node sends no heartbeats, and still has time to return.
+func IsUnheard(v *state.View, id string) bool {
+	e := v.Nodes.Ref(id)
+	return e != nil && e.Value.Unheard && v.Nodes.Len() > 1
+}
+
 // IsStuck reports whether a node cannot carry out its assignments.
 func IsStuck(v *state.View, id string) bool {
 	e := v.Nodes.Ref(id) // called for every task, so avoid a copy

@@ -15,9 +15,9 @@ import (
 //
 // Gossip may be wrong, so only the log counts. A node that gossip declares dead is marked Gone
 // until it is seen again, with two exceptions. An agent that left gracefully, or that this leader
-// has never seen, gets [LeftGrace] to return, because its containers may still run. If many nodes
-// fail at once, the network is the likely cause, and their tasks are held until an operator
-// confirms.
+// has never seen, gets [LeftGrace] to return, because its containers may still run. Meanwhile it is
+// marked Unheard. If many nodes fail at once, the network is the likely cause, and their tasks are
+// held until an operator confirms.
 //
 // A node can answer gossip and still not replicate the log, which needs TCP and certificates. It is
 // marked Stuck.
@@ -47,6 +47,9 @@ const (
 	// LeftGrace is how long an agent that left gracefully may stay away. It covers a package
 	// upgrade on a slow machine, but not a reboot, which stops the tasks.
 	LeftGrace = time.Minute
+	// A node is marked unheard after restartTime if its agent left, and after firstBeatTime if it was never seen.
+	restartTime   = 10 * time.Second
+	firstBeatTime = time.Second
 	// reachGrace is how long replication to a live node may fail before the node is marked stuck.
 	reachGrace = 10 * time.Second
 	// A mass failure is the loss, within massFailureWindow, of at least massFailureMinimum nodes
@@ -96,10 +99,23 @@ func Observe(v *state.View, seen []Sighting, now plan.Now) (p plan.Plan, wake ti
 			}
 		case (s.Presence == PresenceLeft || s.Presence == PresenceUnheard) && s.For < LeftGrace:
 			later(LeftGrace - s.For)
+			wait := firstBeatTime - s.For
+			if s.Presence == PresenceLeft {
+				wait = restartTime - s.For
+			}
+			switch {
+			case e.Value.Unheard || e.Value.Joining() || v.Format < state.UnheardFormat:
+			case wait > 0:
+				later(wait)
+			default:
+				setUnheard(&p, s.Node, e, true)
+			}
 		case s.Presence == PresenceGone, s.Presence == PresenceLeft, s.Presence == PresenceUnheard:
 			went = append(went, s)
 		case s.Presence == PresenceSuspected:
 			suspected++
+		case e.Value.Unheard:
+			setUnheard(&p, s.Node, e, false)
 		case s.Unreached > 0 && e.Value.Stuck == "" && !e.Value.Joining():
 			if wait := reachGrace - min(s.For, s.Unreached); wait > 0 {
 				later(wait)
@@ -131,6 +147,7 @@ func Observe(v *state.View, seen []Sighting, now plan.Now) (p plan.Plan, wake ti
 	for _, s := range went {
 		e, _ := v.Nodes.Get(s.Node)
 		e.Value.Gone = &state.Gone{Since: now.Log, Incarnation: s.Incarnation, Held: held}
+		e.Value.Unheard = false
 		why := plan.Reasonf(ReasonGone, "%s is unreachable", v.NodeName(s.Node))
 		if s.Presence == PresenceLeft {
 			why.Message = fmt.Sprintf("the agent on %s was stopped and did not return within %s",
@@ -163,6 +180,12 @@ func withHoldNotice(v *state.View, id string, held bool, why state.Reason) state
 		"%s. Several nodes failed at once, so their tasks are not rescheduled: bring them back, "+
 			"or run `gitopsctl node confirm-gone %s` if the node is down",
 		why.Message, v.NodeName(id))
+}
+
+// setUnheard adds a change without an event, because the node's loss or return has one if it matters.
+func setUnheard(p *plan.Plan, id string, e state.Entry[state.Node], isUnheard bool) {
+	e.Value.Unheard = isUnheard
+	p.Items = append(p.Items, state.Item{state.Put(id, e.Version, e.Value)})
 }
 
 // addNodeChange adds the change of a node to a plan.

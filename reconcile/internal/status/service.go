@@ -164,7 +164,9 @@ func (b *statusBuilder) addTasks(key string) {
 func (b *statusBuilder) countTask(t *TaskStatus) {
 	svc, st := &b.svc, &b.st
 	standsIn := svc.Instead != "" && t.Spec == svc.Instead
-	if (t.Spec == svc.Target && t.Restart >= svc.Restart || standsIn) && t.Slot != b.updatedSlot {
+	serves := t.Report.Ready() && t.Desired == state.DesiredRun && answers.Listens(&t.Task, &t.Report, svc, b.target)
+	isUpdated := t.Spec == svc.Target && t.Restart >= svc.Restart && (serves || !b.hasServingPredecessor(t))
+	if (isUpdated || standsIn) && t.Slot != b.updatedSlot {
 		b.updatedSlot = t.Slot
 		st.Updated++
 	}
@@ -179,7 +181,7 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 		}
 	}
 	exited := complete && !b.target.Job()
-	ready := standsIn || (t.Report.Ready() && t.Desired == state.DesiredRun)
+	ready := standsIn || serves
 	if id := t.Report.Reason.ID; ready && (id == converge.ReasonCrashLoop || id == converge.ReasonReload) {
 		b.crashLoop = plan.Reasonf(id, "task %d: ", t.Slot).Quote(t.Report.Reason)
 	}
@@ -204,6 +206,20 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 		b.readySlot = t.Slot
 		st.Ready++
 	}
+}
+
+// hasServingPredecessor reports whether an older task of the slot is the one that counts as ready.
+func (b *statusBuilder) hasServingPredecessor(t *TaskStatus) bool {
+	if b.svc.Step == state.StepDone || b.target.Job() {
+		return false
+	}
+	for id, e := range b.v.Tasks.Below(state.SlotKey(t.Key(), t.Slot) + ".") {
+		r := b.v.Reports.Ref(id)
+		if e.Value.Service == t.Service && e.Value.Gen < t.Gen && e.Value.Desired == state.DesiredRun && r != nil && r.Value.Ready() {
+			return true
+		}
+	}
+	return false
 }
 
 // wasServer reports whether a task that exited was expected to keep running. Compose files do not
@@ -293,7 +309,21 @@ func (b *statusBuilder) notice(spec *state.Spec, awaited state.Reason) (why stat
 	if b.svc.Step == state.StepUpdating {
 		why = cmp.Or(why, drainingTask(b.v, b.st), awaited)
 	}
-	return why
+	return cmp.Or(why, b.unhealthyRestart())
+}
+
+// unhealthyRestart returns a note if a task last restarted for its health check, which a busy program can fail too.
+func (b *statusBuilder) unhealthyRestart() state.Reason {
+	if b.st.Health != Healthy || b.target.Main().Probe != nil || !converge.RestartsUnhealthy(b.target) {
+		return state.Reason{}
+	}
+	for i := range b.st.Tasks {
+		if t := &b.st.Tasks[i]; t.Desired == state.DesiredRun && t.Report.Ended.ID == converge.ReasonUnhealthy {
+			return plan.Reasonf(converge.ReasonUnhealthy, "task %d was restarted, because it failed its health check", t.Slot).
+				Advise("if it was only busy, set `x-gitops: {restartUnhealthy: false}`")
+		}
+	}
+	return state.Reason{}
 }
 
 // awaitedDependency returns the dependency that an unfinished rollout is waiting for, if any.

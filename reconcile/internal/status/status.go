@@ -76,10 +76,12 @@ type StackStatus struct {
 	Undecided bool `json:"undecided,omitempty"`
 	// DependsOn names the stacks that its tasks wait for.
 	DependsOn []string `json:"dependsOn,omitempty"`
-	// Down says which route answers almost only with errors, although all services run.
+	// Down says which route answers almost only with errors.
 	Down state.Reason `json:"down,omitzero"`
 	// DownSince is when those errors began.
 	DownSince time.Time `json:"downSince,omitzero"`
+	// LastErrors is when a route last failed that has not answered since, even if that is no outage yet.
+	LastErrors time.Time `json:"-"`
 	// StillNew names the services that keep the new version after others were rolled back.
 	StillNew []string `json:"stillNew,omitempty"`
 }
@@ -91,7 +93,7 @@ type ServiceStatus struct {
 	Mode    manifest.Mode `json:"mode,omitempty"`
 	Desired int           `json:"desired"` // tasks that there should be
 	Ready   int           `json:"ready"`   // slots with a ready task
-	Updated int           `json:"updated"` // tasks of the target
+	Updated int           `json:"updated"` // tasks of the target, except those that an older task still stands in for
 	// Completed counts the tasks that exited with code 0 and are not restarted.
 	Completed int               `json:"completed,omitempty"`
 	Drifted   int               `json:"drifted,omitempty"` // tasks with drift, see Report.Drift
@@ -196,7 +198,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	}
 	st.Suspended = s.Suspended != nil || deployment.SuspendedInGit(s.Wanted)
 	if st.Down.ID == "" {
-		st.Down = answers.UnlistedRouteFailure(v, &s, &rel)
+		st.Down = answers.FindOutage(v, &s, &rel)
 	}
 	if st.Down.ID != "" {
 		st.DownSince = answers.FailingSince(v, name)
@@ -207,6 +209,8 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	if !s.Removing {
 		st.Services = append(st.Services, unlistedServices(v, s, rel)...)
 	}
+	st.LastErrors = answers.LastErrors(v, name)
+	st.DiscountNodes(unheardNodes(v, &st))
 	st.Sync, st.Reasons = syncOf(s, src.Value)
 	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || builds.IsBuilding(&s))
 	st.Undecided = st.Sync == OutOfSync && mayFollow && !deployment.IsUpToDate(s, s.Wanted) || deployment.HasChangedSinceRevert(&s)
