@@ -28,6 +28,11 @@ type signal struct {
 	isAftermath bool
 	// inherited marks a problem that follows from one outside the stack, for destinations limited to stacks.
 	inherited bool
+	// isFailing is set while requests fail, even if that is no problem yet. It holds back a recovery.
+	isFailing bool
+	// outages names what is down, and change what was deployed last. Together they are the causes of a critical problem.
+	outages []string
+	change  string
 	// remark is the text of a recovery that happens now.
 	remark string
 }
@@ -57,7 +62,8 @@ func observe(v *state.View, e api.Evidence) observation {
 		stack, _ := v.Stacks.Get(status.Name)
 		o["deploy/"+status.Name] = signal{occurrences: outcomes(v, stack.Value, verdicts[i])}
 		// A stack whose fix is still rolling out has not recovered yet.
-		health := signal{unsettled: status.Health == reconcile.Progressing}
+		health := signal{isFailing: !status.LastErrors.IsZero() && e.Now.Sub(status.LastErrors) < errorMemory}
+		health.unsettled = health.isFailing || status.Health == reconcile.Progressing
 		if verdicts[i].End == api.EndRolledBack && verdicts[i].StillNew == "" {
 			health.remark = "It runs the previous version."
 		}
@@ -75,7 +81,8 @@ func observe(v *state.View, e api.Evidence) observation {
 	all := slices.DeleteFunc(concerns, func(c api.Concern) bool { return api.IsPreviewSource(c.Source) })
 	if hasNodeJustReturned(v, e.Now) { // its tasks are starting, which is part of its recovery
 		all = slices.DeleteFunc(all, func(c api.Concern) bool {
-			isStarting := c.IsWaiting() && !strings.HasPrefix(c.CausedBy, "node ")
+			isEffect := c.Reason == reconcile.ReasonRouteErrors && c.CausedBy != ""
+			isStarting := (c.IsWaiting() || isEffect) && !strings.HasPrefix(c.CausedBy, "node ")
 			if isStarting {
 				o.keepOpen(c.Stack)
 			}
@@ -88,6 +95,7 @@ func observe(v *state.View, e api.Evidence) observation {
 	for _, status := range e.Stacks {
 		if s := o["health/"+status.Name]; s.problem != nil {
 			s.isAftermath = isAftermath(status, all, e.Now)
+			s.change = status.Revision.Commit + status.Outcome.Release
 			o["health/"+status.Name] = s
 		}
 	}
@@ -99,6 +107,9 @@ func observe(v *state.View, e api.Evidence) observation {
 	o.addEvents(v)
 	return o
 }
+
+// errorMemory is how long a route counts as failing without further requests. Nodes renew their record twice as often.
+const errorMemory = 30 * time.Second
 
 // returnGrace is how long the tasks of a node that has returned may take to start before that is a problem.
 const returnGrace = 2 * time.Minute
@@ -255,14 +266,27 @@ func (o observation) addConcern(v *state.View, c api.Concern) {
 	if subject == "" {
 		return
 	}
-	if first := o[subject].problem; first != nil {
+	s := o[subject]
+	if c.Kind == api.ConcernService && c.Severity == api.SeverityCritical {
+		s.outages = append(s.outages, outageOf(c))
+		o[subject] = s
+	}
+	if first := s.problem; first != nil {
 		first.Message += "\n\n" + p.Title + "\n" + p.Message
 		if p.Fingerprint != "" {
 			first.Fingerprint = shortHash(first.Fingerprint + p.Fingerprint)
 		}
 		return
 	}
-	o[subject] = signal{problem: &p, inherited: c.Inherited}
+	o[subject] = signal{problem: &p, inherited: c.Inherited, outages: s.outages}
+}
+
+// outageOf names what a critical concern says is down. It ignores the reason of a task, which changes with each restart.
+func outageOf(c api.Concern) string {
+	if c.Reason == reconcile.ReasonRouteErrors {
+		return c.Subject + " " + c.Reason
+	}
+	return c.Subject
 }
 
 // problemOf formats a concern. It returns no subject for one that is not sent as a problem.

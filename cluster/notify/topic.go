@@ -36,6 +36,8 @@ const (
 	maxText            = 1000 // bytes
 	maxPendingOutcomes = 20   // per stack; later ones are grouped
 	maxPendingChanges  = 2    // per subject: the first change and the latest
+	maxOutages         = 40   // remembered per subject
+	recoveryDelay      = 10 * time.Second
 	retention          = 7 * 24 * time.Hour
 )
 
@@ -86,6 +88,8 @@ type topic struct {
 	Last       string         `json:"last,omitempty"`     // its identity
 	Pending    []notification `json:"pending,omitempty"`
 	QuietUntil time.Time      `json:"quietUntil,omitzero"` // log time; changes are grouped until then
+	// Outages has hashes of the critical causes that were sent since the subject was last calm. Only those are grouped.
+	Outages []string `json:"outages,omitempty"`
 }
 
 func (t topic) isEmpty() bool {
@@ -98,6 +102,9 @@ func (t topic) advance(d destination, subject string, o observation, now reconci
 	t.Pending = slices.DeleteFunc(slices.Clone(t.Pending), isExpired)
 	if len(t.Pending) == 0 && !now.Log.Before(t.QuietUntil) {
 		t.QuietUntil = time.Time{}
+		if t.Open == nil {
+			t.Outages = nil
+		}
 	}
 	s, exists := o[subject]
 	if !exists && !strings.HasPrefix(subject, noticePrefix) { // a removed stack or node has not recovered
@@ -120,7 +127,35 @@ func (t topic) advance(d destination, subject string, o observation, now reconci
 	if !s.unsettled && !(s.isAftermath && t.Open != nil) {
 		t.trackProblem(d, subject, s, now)
 	}
+	if s.isFailing {
+		t.delayRecovery(now)
+	}
 	return t
+}
+
+// delayRecovery keeps a queued recovery from being sent, until requests succeed or a new problem replaces it.
+func (t *topic) delayRecovery(now reconcile.Now) {
+	isQueued := len(t.Pending) > 0 && t.Pending[len(t.Pending)-1].Kind == kindRecovered
+	if isQueued && t.QuietUntil.Before(now.Log.Add(recoveryDelay)) {
+		t.QuietUntil = now.Log.Add(2 * recoveryDelay)
+	}
+}
+
+// noteOutages records the critical causes of a problem, and reports whether one is new: something else is down, or the
+// same is down again after another change.
+func (t *topic) noteOutages(s signal) (isNew bool) {
+	for _, outage := range s.outages {
+		what, cause := shortHash(outage), shortHash(outage+s.change)
+		continues := t.Open != nil && slices.Contains(t.Outages, what)
+		isNew = isNew || !continues && !slices.Contains(t.Outages, cause)
+		for _, key := range []string{what, cause} {
+			if !slices.Contains(t.Outages, key) {
+				t.Outages = append(slices.Clip(t.Outages), key)
+			}
+		}
+	}
+	t.Outages = t.Outages[max(0, len(t.Outages)-max(maxOutages, 2*len(s.outages))):]
+	return isNew
 }
 
 func (t *topic) trackProblem(d destination, subject string, s signal, now reconcile.Now) {
@@ -141,7 +176,11 @@ func (t *topic) trackProblem(d destination, subject string, s signal, now reconc
 		t.Open = nil
 	case !d.accepts(s.problem.notification), s.inherited && len(d.Stacks) == 0:
 		// An open problem that became less serious stays open until it recovers.
-	case t.Open == nil || t.Open.Fingerprint != s.problem.Fingerprint:
+	default:
+		isNewOutage := t.noteOutages(s)
+		if !isNewOutage && t.Open != nil && t.Open.Fingerprint == s.problem.Fingerprint {
+			return
+		}
 		open := *s.problem
 		open.notification, open.Time = open.sanitized(), now.Wall.UTC()
 		if t.Open != nil && t.Open.Recovery == open.Recovery { // the same outage has changed
@@ -149,6 +188,9 @@ func (t *topic) trackProblem(d destination, subject string, s signal, now reconc
 		}
 		t.Open = &open
 		t.enqueue(subject, open.notification, now)
+		if isNewOutage {
+			t.QuietUntil = time.Time{}
+		}
 	}
 }
 
