@@ -241,9 +241,13 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 	}
 	kept := deployment.StillNew(s.v, &s.next)
 	isWhollyRolledBack := rolledBack != nil && len(kept) == 0
+	others := routes.Blame.OtherSuspects
 	if isWhollyRolledBack || deployment.IsUnrestored(&s.next) {
-		return why.Restate("%s, even after the rollback, so the cause may be outside the stack", why.Message).
-			Advise("%s, and run `gitopsctl retry %s` once it answers", state.TraitsOf(why.ID).Next(s.name), s.name)
+		why = why.Restate("%s, even after the rollback, so the cause may be outside the stack", why.Message)
+		if len(others) > 0 {
+			return why.Advise("%s; run `gitopsctl retry %s` once it answers", answers.AdviseOnSuspects(s.v, others), s.name)
+		}
+		return why.Advise("%s, and run `gitopsctl retry %s` once it answers", state.TraitsOf(why.ID).Next(s.name), s.name)
 	}
 	if rolledBack != nil {
 		why.Message += " after a partial rollback (" + rolledBack.Reason.Message + "); still new: " + state.ListSome(kept)
@@ -253,9 +257,9 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 			why.Message += "; not rolled back, because " + obstacle
 		}
 	}
-	if others := routes.Blame.OtherSuspects; len(others) > 0 { // no command for one stack is known to help
+	if len(others) > 0 { // no command for one stack is known to help
 		why.Message += "; also changed at that time: " + state.ListSome(others)
-		return why.Advise("see `gitopsctl logs STACK` for each of these stacks, and correct or revert their changes")
+		return why.Advise("%s", answers.AdviseOnSuspects(s.v, append([]string{s.name}, others...)))
 	}
 	return why.Advise("%s", deployment.AdviseOnErrors(&s.next))
 }

@@ -264,7 +264,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 // checkPorts records whether clients can reach the service.
 func (s *serviceRun) checkPorts(svc *state.Service, target *manifest.Service, slots []rollout.Slot) {
 	r := answers.CheckPorts(answers.Service{
-		View: s.v, Now: s.now.Log, Key: s.key, Name: s.service,
+		View: s.v, Now: s.now.Log, Wall: s.now.Wall, Key: s.key, Name: s.service,
 		Planned: svc, Target: target, Slots: slots, DownSince: s.downSince,
 	})
 	svc.Down = r.Down

@@ -168,7 +168,8 @@ func (c *routeCheck) planned(name string) *state.Service {
 
 // hasJustUpdated reports whether an update has ended too recently for the proxies to report what the new tasks answer.
 func (c *routeCheck) hasJustUpdated() bool {
-	return c.Stack.Stable != nil && slices.ContainsFunc(c.Release.Names(), func(name string) bool {
+	takesOver := c.Stack.Ties != nil && len(c.Stack.Ties.Takes) > 0
+	return (c.Stack.Stable != nil || takesOver) && slices.ContainsFunc(c.Release.Names(), func(name string) bool {
 		e := c.View.Services.Ref(state.ServiceKey(c.Stack.Name, name))
 		if e == nil || e.Value.Started.Before(c.outcome.Started) || deployment.IsFailureHook(c.Release, name) {
 			return false
