@@ -104,6 +104,9 @@ func (s *stackRun) keepStack() bool {
 		st.Delay = ties.ExplainWait(s.tie.Pending, []string{s.name})
 	default:
 		why := s.ties.Explain(s.tie.Culprit, []string{s.name})
+		if st.Outcome.Kind == "" { // nothing continues its last deployment
+			deployment.Transition(&st.Outcome, deployment.Result{Kind: state.Stalled, Why: why}, s.now.Log)
+		}
 		if st.Waits == nil || !st.Waits.SameAs(why) {
 			st.Waits = &why
 			s.addStep(Step{Action: ActWait, Cause: CausePrune, Source: st.Source, Revision: st.Wanted.Revision, Reason: why})

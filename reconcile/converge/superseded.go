@@ -70,7 +70,7 @@ func isSuperseded(v *state.View, t state.Task, spec *manifest.Service) bool {
 
 // isReturning reports whether a task belongs to a service that has left Git, and serves again for a failed successor.
 func isReturning(v *state.View, stack *state.Stack, t state.Task) bool {
-	if stack.Ties == nil || stack.Stable == nil {
+	if stack.Ties == nil || stack.Ties.IsReleased || stack.Stable == nil {
 		return false
 	}
 	stable, _ := v.Releases.Get(stack.Stable.Release)
