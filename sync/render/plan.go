@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"path"
+	"reflect"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -41,7 +43,12 @@ func (l *Loader) planStacks() ([]Plan, error) {
 	var plans []Plan
 	covered := map[string]bool{}
 	for i, e := range l.settings.Stacks {
-		if e.HasLocation() {
+		if l.isObsolete(e) {
+			l.problems = append(l.problems, manifest.Problem{
+				Severity: manifest.Notice, Rule: stackPathRule, File: l.settings.Path, Line: l.settings.Line("stacks", i),
+				Message: fmt.Sprintf("path %q is not in the repository, so its entry has no effect; remove it", e.Path),
+			})
+		} else if e.HasLocation() {
 			plans = append(plans, l.planEntry(i, covered))
 		}
 	}
@@ -65,6 +72,21 @@ func (l *Loader) planStacks() ([]Plan, error) {
 	return plans, nil
 }
 
+// isObsolete reports whether an entry only repeats what discovery would find, and its directory is gone. With settings,
+// or where discovery does not look, a missing directory is an error: the stack must not be lost to a typo.
+func (l *Loader) isObsolete(e settings.Stack) bool {
+	hasOnlyPath := e.Path != "" && reflect.DeepEqual(e, settings.Stack{Path: e.Path})
+	if !hasOnlyPath || l.settings.Discover != nil && !*l.settings.Discover {
+		return false
+	}
+	for dir := path.Clean(e.Path); dir != "." && dir != "/"; dir = path.Dir(dir) {
+		if name := path.Base(dir); strings.HasPrefix(name, ".") || foreignDirs[name] || l.settings.Excludes(dir) {
+			return false
+		}
+	}
+	return l.tree.IsAbsent(path.Join(l.base, e.Path))
+}
+
 // planEntry plans an entry of gitops.yaml that has a path or files. It adds the entry's directories to covered.
 func (l *Loader) planEntry(index int, covered map[string]bool) Plan {
 	e := l.settings.Stacks[index]
@@ -76,7 +98,7 @@ func (l *Loader) planEntry(index int, covered map[string]bool) Plan {
 		p.Dir = dir
 	} else {
 		p.Problem = l.settingsError(p.Line, stackPathRule, fmt.Sprintf(
-			"path %q of stack %s is not a directory in the repository; correct it",
+			"path %q of stack %s is not a directory in the repository; correct it, or remove the entry",
 			e.Path, cmp.Or(e.Name, path.Base(e.Path))))
 	}
 	if e.Chart != nil { // the entry is all that the stack has in the repository

@@ -48,8 +48,8 @@ func oneLine(text string) string {
 
 func settingsText(entries []compose.ProposedStack, otherFormats string) string {
 	var b strings.Builder
-	b.WriteString(`# The stacks of this repository. A stack's name is part of its volume names, so
-# choose it before the first deployment.
+	b.WriteString(`# Each directory with a Compose file is a stack, and only those that need settings are listed.
+# A stack's name is part of its volume names, so choose it before the first deployment.
 
 # Fail a stack instead of deploying an empty value for an unset variable:
 # strictVariables: true
@@ -58,9 +58,10 @@ func settingsText(entries []compose.ProposedStack, otherFormats string) string {
 # Give a service that must never run twice deploy.update_config.order: stop-first.
 defaults:
   order: start-first
-
-stacks:
 `)
+	if len(entries) > 0 || otherFormats != "" {
+		b.WriteString("\nstacks:\n")
+	}
 	var excluded []string
 	for _, e := range entries {
 		indent := "  "

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"time"
@@ -105,10 +106,47 @@ func (r *Result) proposeAndSurvey(ctx context.Context, o compose.Options) ([]com
 		o.Settings = []byte(settingsText(entries, others.text()))
 		stacks, problems, err = compose.Survey(ctx, o)
 	}
+	if err != nil {
+		return nil, nil, err
+	}
+	listed, err := withoutDiscovered(ctx, o, entries, others.text(), stacks)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(listed) < len(entries) { // problems refer to the lines of gitops.yaml
+		o.Settings = []byte(settingsText(listed, others.text()))
+		stacks, problems, err = compose.Survey(ctx, o)
+	}
 	r.Files = append(r.Files, File{settingsFile, string(o.Settings)})
 	isEnabled := func(e compose.ProposedStack) bool { return e.Disabled == "" }
 	r.Disabled = others.countDisabled() + len(slices.DeleteFunc(entries, isEnabled))
 	return stacks, problems, err
+}
+
+// withoutDiscovered drops the entries that have no settings, if discovery finds the same stacks without them.
+func withoutDiscovered(
+	ctx context.Context, o compose.Options, entries []compose.ProposedStack, otherFormats string, want []compose.StackSurvey,
+) ([]compose.ProposedStack, error) {
+	entriesAt := map[string]int{}
+	for _, e := range entries {
+		entriesAt[e.Path]++
+	}
+	isPlain := func(e compose.ProposedStack) bool { // enabling a variant would hide its directory from discovery
+		return e.Name+e.Disabled == "" && len(e.Files)+len(e.EnvFiles)+len(e.Seeds) == 0 && entriesAt[e.Path] == 1
+	}
+	o.Settings = []byte(settingsText(slices.DeleteFunc(slices.Clone(entries), isPlain), otherFormats))
+	discovered, _, err := compose.Survey(ctx, o)
+	isFound := map[[2]string]bool{}
+	for i := range discovered {
+		isFound[[2]string{discovered[i].Name, discovered[i].Dir}] = true
+	}
+	isMissed := map[string]bool{} // by directory
+	for i := range want {
+		isMissed[want[i].Dir] = isMissed[want[i].Dir] || !isFound[[2]string{want[i].Name, want[i].Dir}]
+	}
+	return slices.DeleteFunc(slices.Clone(entries), func(e compose.ProposedStack) bool {
+		return isPlain(e) && !isMissed[path.Join(o.Path, e.Path)]
+	}), err
 }
 
 func notEvaluated(s *compose.StackSurvey) manifest.Problem {
