@@ -597,7 +597,7 @@ func TestSourceAddedAgainAsItIs(t *testing.T) {
 	r.status("shop", reconcile.Synced, "")
 }
 
-// A secret that a person changes reaches a stack that does not follow Git now, when its tasks start again.
+// All tasks of a stack that does not follow Git keep the same value of a secret, also those that start again.
 func TestSecretOfAStackThatIsPinned(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -627,7 +627,7 @@ func TestSecretOfAStackThatIsPinned(t *testing.T) {
 	gets("old")
 	r.put(state.Set("shop", state.Stack{Name: "shop", Pinned: &state.Reason{ID: "pinned"}, Applied: &state.Applied{Release: "r1"}}))
 	set("newest")
-	gets("newest")
+	gets("old")
 }
 
 // While a repository does not answer, the leader's loop goes on: a word of a person about a revision that waits asks the repository nothing again.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -53,7 +52,8 @@ func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, err
 				return err
 			}
 		}
-		return l.dropFormerValues(ctx, op, ref)
+		message += describeKeptValues(l.View(), name)
+		return nil
 	})
 	return api.Result{Index: n.View().Index, Message: message}, err
 }
@@ -95,36 +95,23 @@ func lastDeployedValue(v *state.View, name string) (value state.Secret, found bo
 	return value, found
 }
 
-// isFrozenByUser reports whether a user has pinned or suspended a stack, by a command or in Git.
-func isFrozenByUser(st state.Stack) bool {
-	isSuspension := func(why state.Reason) bool { return why.ID == reconcile.ReasonSuspended }
-	isSuspended := st.Suspended != nil || slices.ContainsFunc(st.Wanted.Reasons, isSuspension)
-	return (isSuspended || st.Pinned != nil) && !reconcile.WentBack(st)
-}
-
-// dropFormerValues deletes the old values that pinned or suspended stacks still refer to. Their
-// tasks get the new value at the next start, so the old one can be revoked.
-func (l *leader) dropFormerValues(ctx context.Context, op api.Operation, ref string) error {
-	v := l.View()
-	var item state.Item
-	for _, st := range v.Stacks.All() {
-		if !isFrozenByUser(st.Value) { // it needs the value that works until it has deployed another
-			continue
-		}
-		for _, s := range admission.AppliedSpec(v, st.Value).Secrets {
-			key := state.FormerSecret(s.Name, s.Ref)
-			isOutdated := s.Name == op.Secret.Name && s.Ref != ref
-			isListed := slices.ContainsFunc(item, func(c state.Change) bool { return c.Key == key })
-			if e, ok := v.Secrets.Get(key); ok && isOutdated && !isListed {
-				item = append(item, state.Delete[state.Secret](key, e.Version))
-			}
+// describeKeptValues names the pinned and suspended stacks that keep the previous value of a secret, as a suffix.
+func describeKeptValues(v *state.View, secret string) string {
+	var names []string
+	for name, e := range v.Stacks.All() {
+		isPending := slices.ContainsFunc(e.Value.Wanted.Problems, func(p manifest.Problem) bool {
+			return p.Rule == manifest.RuleSecretPending
+		})
+		if isPending && slices.ContainsFunc(v.AppliedRelease(&e.Value).Stack.Secrets, func(s manifest.Secret) bool {
+			return s.Name == secret
+		}) {
+			names = append(names, name)
 		}
 	}
-	if len(item) == 0 {
-		return nil
+	if len(names) == 0 {
+		return ""
 	}
-	_, err := l.propose(ctx, state.Command{Term: l.term, Actor: op.Actor, Items: []state.Item{item}})
-	return err
+	return "; the previous value stays in use until you unpin or resume " + state.ListSome(names)
 }
 
 func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result, error) {

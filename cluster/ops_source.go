@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -109,6 +110,10 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 		}
 	}
 	e, ok := v.Sources.Get(name)
+	held := heldStacks(v, op)
+	if len(held) > 0 && (len(e.Value.Waiting) == 0 || op.Stack != "") {
+		return l.approveHolds(ctx, op, e.Value, held)
+	}
 	if len(e.Value.Waiting) == 0 {
 		if st, _ := v.Stacks.Get(cmp.Or(op.Stack, op.Source)); st.Value.Waits != nil {
 			return l.approveStack(ctx, op, st)
@@ -141,6 +146,47 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 	}
 	res.Source, res.Revision = name, e.Value.Seen
 	return res, l.admission.Reaccept(ctx, name)
+}
+
+// heldStacks returns the stacks that an approval names and that a guard holds.
+func heldStacks(v *state.View, op api.Operation) (held []state.Entry[state.Stack]) {
+	for name, e := range v.Stacks.All() {
+		if isNamed := name == op.Stack || e.Value.Source == op.Source; isNamed && e.Value.Wanted.IsHeld() {
+			held = append(held, e)
+		}
+	}
+	return held
+}
+
+// approveHolds approves the reasons that some stacks show. A revision selects the stacks that are held for that commit.
+// If there are none and it is the newest one, whose plan shows every hold, it selects all.
+func (l *leader) approveHolds(
+	ctx context.Context, op api.Operation, src state.Source, held []state.Entry[state.Stack],
+) (api.Result, error) {
+	selected := slices.DeleteFunc(slices.Clone(held), func(e state.Entry[state.Stack]) bool {
+		return !strings.HasPrefix(e.Value.Wanted.Revision.Commit, op.Revision)
+	})
+	if len(selected) == 0 && strings.HasPrefix(src.Accepted.Commit, op.Revision) {
+		selected = held
+	}
+	if len(selected) == 0 {
+		return api.Result{}, api.Conflictf("the pending revision is %s, not %s; review its plan and approve that revision",
+			held[0].Value.Wanted.Revision, op.Revision)
+	}
+	var item state.Item
+	var names []string
+	for _, e := range selected {
+		e.Value.ApproveHold()
+		item = append(item, state.Put(e.Value.Name, e.Version, e.Value))
+		names = append(names, e.Value.Name)
+	}
+	message := fmt.Sprintf("approved %s of source %s for %s", src.Accepted, src.Name, state.ListSome(names))
+	res, err := l.commitRevision(ctx, op, src.Accepted, message, item)
+	if err != nil {
+		return res, err
+	}
+	res.Source, res.Revision = src.Name, src.Accepted
+	return res, l.admission.Reaccept(ctx, src.Name)
 }
 
 // approveStack releases a stack that waits for approval or a sync window.

@@ -60,7 +60,7 @@ func TestEmptyStartsCompareDirectories(t *testing.T) {
 		w := vipWorld(t, state.Format)
 		w.deployRouted("fleet", mountingStack(c.before))
 		w.deployRouted("fleet", mountingStack(c.after))
-		waiting := w.view().Sources.Ref("fleet").Value.Waiting
+		waiting := w.awaitedApprovals()
 		if got := len(waiting) > 0 && waiting[0].ID == reconcile.ReasonStartsEmpty; got != c.needsApproval {
 			t.Errorf("%+v: the source waits for %v", c, waiting)
 		}
@@ -75,7 +75,7 @@ func TestNameOfAClaimIsNotAPath(t *testing.T) {
 		c.ScratchVolumes, c.Image = true, image
 		w.deployRouted("fleet", stacks)
 	}
-	if waiting := w.view().Sources.Ref("fleet").Value.Waiting; len(waiting) > 0 || w.view().Volumes.Len() != 1 {
+	if waiting := w.awaitedApprovals(); len(waiting) > 0 || w.view().Volumes.Len() != 1 {
 		t.Errorf("with %d volumes, a new image waits for %v", w.view().Volumes.Len(), waiting)
 	}
 }

@@ -22,7 +22,7 @@ func newPlanWorld(t *testing.T) *world {
 
 func (w *world) readRevision(source, text string) reconcile.Intake {
 	w.t.Helper()
-	in, err := scenario.Intake(source, fmt.Sprint("c", w.entry), text)
+	in, err := scenario.Intake(source, fmt.Sprintf("c%df", w.entry), text)
 	if err != nil {
 		w.t.Fatal(err)
 	}

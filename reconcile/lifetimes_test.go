@@ -133,7 +133,7 @@ func TestAdviceForAClaimInAnotherStack(t *testing.T) {
 	}
 	in.Bundle.Stacks[0].Services[0].Kind = "Deployment"
 	w.propose(reconcile.Accept(w.view(), in))
-	waiting := fmt.Sprint(w.view().Sources.Ref("fleet").Value.Waiting)
+	waiting := fmt.Sprint(w.awaitedApprovals())
 	if !strings.Contains(waiting, "set `namespace: shop` in the metadata of the claim and its workload") {
 		t.Errorf("the revision waits with %s", waiting)
 	}

@@ -260,9 +260,9 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		w.accept(in)
 	case "approve":
-		e, _ := w.view().Sources.Get(w.from)
-		e.Value.Approved = e.Value.Seen.Commit
-		w.put(state.Put(w.from, e.Version, e.Value))
+		if item, _ := scenario.Approve(w.view(), w.from); len(item) > 0 {
+			w.put(item...)
+		}
 	case "approve-stack":
 		e, _ := w.view().Stacks.Get(arg(0))
 		e.Value.Approved = e.Value.Wanted.Approval()

@@ -112,7 +112,7 @@ func TestAReadOnlyMountWhoseFilesLeftGitWaits(t *testing.T) {
 			stacks[0].Services[0].Main().Mounts[0].ReadOnly = true
 			w.deployRouted("fleet", stacks)
 		}
-		waiting := w.view().Sources.Ref("fleet").Value.Waiting
+		waiting := w.awaitedApprovals()
 		if got := len(waiting) > 0 && waiting[0].ID == reconcile.ReasonSourceMissing; got != waits {
 			t.Errorf("%s: the source waits for %v", after, waiting)
 		}

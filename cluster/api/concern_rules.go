@@ -51,6 +51,14 @@ func nodeConcerns(n NodeInfo, e Evidence) []Concern {
 	return []Concern{c}
 }
 
+// revisionWaits returns why the whole revision waits. The holds of single stacks are concerns of those stacks.
+func (s SourceStatus) revisionWaits() []state.Reason {
+	if len(s.Waiting) > 0 && s.Waiting[0].Is(state.ClassHold) {
+		return nil
+	}
+	return s.Waiting
+}
+
 func sourceConcerns(s SourceStatus) (out []Concern) {
 	add := func(severity Severity, why state.Reason) {
 		c := newConcern(ConcernSource, "source "+s.Name, severity, why)
@@ -61,7 +69,7 @@ func sourceConcerns(s SourceStatus) (out []Concern) {
 	if s.Trouble != nil {
 		add(SeverityError, *s.Trouble)
 	}
-	for _, why := range s.Waiting {
+	for _, why := range s.revisionWaits() {
 		add(SeverityError, why)
 	}
 	for _, p := range s.Problems {
@@ -99,7 +107,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		out = append(out, c)
 	}
 	for _, p := range s.Problems {
-		if p.Rule == manifest.RuleExposed || p.Rule == manifest.RuleClosed {
+		if p.Rule == manifest.RuleExposed || p.Rule == manifest.RuleClosed || p.Rule == manifest.RuleSecretPending {
 			c := newConcern(ConcernFeature, s.Name, SeverityWarning, state.Reason{ID: p.Rule, Message: p.Message})
 			c.Stack, c.Message = s.Name, s.Name+": "+p.Message
 			out = append(out, c)
@@ -116,7 +124,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 	}
 	var ofSource []state.Reason
 	if i := slices.IndexFunc(sources, func(o SourceStatus) bool { return o.Name == s.Source }); i >= 0 {
-		ofSource = slices.Clip(sources[i].Waiting)
+		ofSource = slices.Clip(sources[i].revisionWaits())
 		if sources[i].Trouble != nil {
 			ofSource = append(ofSource, *sources[i].Trouble)
 		}
@@ -146,7 +154,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		}
 		isOutcome := s.Outcome.Reason.ID != "" && why.Repeats(s.Outcome.Reason)
 		switch {
-		case isRejected && (i == 0 || why.ID == s.Reasons[0].ID || slices.Contains(ofSource, why)):
+		case isRejected && (i == 0 || why.ID == s.Reasons[0].ID || why.Is(state.ClassHold) || slices.Contains(ofSource, why)):
 			add(ConcernDeployment, SeverityError, why)
 		case why.ID == reconcile.ReasonRollingBack:
 			add(ConcernRollback, SeverityError, why)

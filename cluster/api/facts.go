@@ -151,12 +151,19 @@ func names[T state.Object](t state.Table[T]) []string {
 
 func sourcesOf(v *state.View) []SourceStatus {
 	stacks := map[string]int{}
+	holds := map[string][]state.Reason{}
 	for _, s := range v.Stacks.All() {
 		stacks[s.Value.Source]++
+		if s.Value.Wanted.IsHeld() {
+			holds[s.Value.Source] = append(holds[s.Value.Source], s.Value.Wanted.Reasons...)
+		}
 	}
 	out := []SourceStatus{}
 	for name, e := range v.Sources.All() {
 		s := e.Value
+		if len(s.Waiting) == 0 {
+			s.Waiting = holds[name]
+		}
 		st := SourceStatus{Name: name, URL: manifest.MaskText(s.URL), Branch: s.Branch, Tag: s.Tag, Path: s.Path,
 			Interval: s.Interval, Verify: s.Verify, Auth: s.Auth != "",
 			Seen: s.Seen, Accepted: s.Accepted, Waiting: s.Waiting, Trouble: s.Trouble, Problems: s.Problems, Stacks: stacks[name], Policy: s.Policy, PolicyHash: s.PolicyHash}

@@ -199,7 +199,7 @@ func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 		// These may repeat why an earlier revision failed.
 		isStanding := step.Action == reconcile.ActWait || strings.HasPrefix(step.Reason.ID, "build.") ||
 			step.Reason.ID == rollout.ReasonAway
-		if isStanding && step.Stack != "" {
+		if isStanding && step.Stack != "" && !step.Reason.Is(state.ClassHold) {
 			plan.Steps[i].Reason = step.Reason.Restate("%s", publicReason(step.Reason))
 		}
 	}

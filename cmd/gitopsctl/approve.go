@@ -16,8 +16,9 @@ func (c *cli) approveCmd() *cobra.Command {
 		Use:   "approve SOURCE|STACK|--restore",
 		Short: "Approve a revision that is waiting",
 		Long: `Approve the waiting revision of a source or stack. A revision waits if it is the first of its
-source, exceeds a prune or change budget, rewinds the branch, or would hide existing data. A
-stack also waits if it requires approval or is outside its sync window.
+source, exceeds a prune or change budget, or rewinds the branch. A stack waits alone if its change
+puts data or clients at risk, if it requires approval, or outside its sync window. Approving a stack
+also releases those that wait for the same reason; approving a source releases all that are at risk.
 
 Review the revision with plan first. An approval covers one commit: the one given
 with --revision, or else the one that is waiting now.

@@ -55,6 +55,7 @@ const (
 	ClassStep                             // a rollout has begun and waits for `gitopsctl promote`
 	ClassNodeDown                         // the node runs nothing, as far as the cluster knows
 	ClassFails                            // a deployed stack does not work, even if nothing is completely down
+	ClassHold                             // an approval that only the stacks concerned wait for
 )
 
 const seeLogs = "see `gitopsctl logs SUBJECT`"
@@ -67,14 +68,16 @@ var reasonTraits = map[string]Traits{
 	"source.unsigned":       {FaultChange, ByCommit, 0, ""},
 	"prune.budget":          {NoFault, ByApproval, ClassPublic, ""},
 	"change.budget":         {NoFault, ByApproval, ClassPublic, ""},
-	"stack.renamed":         {NoFault, ByApproval, 0, ""},
+	"stack.renamed":         {NoFault, ByApproval, ClassHold, ""},
 	"stack.approval":        {NoFault, ByApproval, ClassPublic, ""},
-	"data.generated-values": {NoFault, ByApproval, 0, ""},
-	"data.hidden":           {NoFault, ByApproval, 0, ""},
+	"data.generated-values": {NoFault, ByApproval, ClassHold, ""},
+	"data.hidden":           {NoFault, ByApproval, ClassHold, ""},
 	"data.image-moved":      {NoFault, ByApproval, ClassData, ""},
-	"data.second-writer":    {NoFault, ByApproval, 0, ""},
-	"data.source-missing":   {NoFault, ByApproval, 0, ""},
-	"data.starts-empty":     {NoFault, ByApproval, 0, ""},
+	"data.second-writer":    {NoFault, ByApproval, ClassHold, ""},
+	"data.source-missing":   {NoFault, ByApproval, ClassHold, ""},
+	"data.starts-empty":     {NoFault, ByApproval, ClassHold, ""},
+	"network.deserted":      {NoFault, ByApproval, ClassHold, ""},
+	"port.takeover":         {NoFault, ByApproval, ClassHold, ""},
 
 	// Stacks.
 	"revision":              {NoFault, ByItself, ClassPublic, ""},
@@ -83,6 +86,7 @@ var reasonTraits = map[string]Traits{
 	"volume.owned":          {FaultChange, ByCommit, 0, ""},
 	"volume.plugin-options": {FaultChange, ByCommit, 0, ""},
 	"route.conflict":        {FaultChange, ByCommit, 0, ""},
+	"route.backend-lost":    {FaultChange, ByCommit, ClassPublic, ""},
 	"route.port":            {FaultChange, ByCommit, 0, ""},
 	"prune.waiting":         {FaultChange, ByCommit, 0, ""},
 	"stack.tied":            {FaultChange, ByCommit, 0, ""},

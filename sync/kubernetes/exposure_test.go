@@ -172,3 +172,20 @@ func TestMessagesAndSmallRules(t *testing.T) {
 		}
 	}
 }
+
+// Admission recognizes a route that has lost its backend by this subject.
+func TestRouteWithoutBackendNamesItself(t *testing.T) {
+	for _, rule := range []string{ingress("a", "", "", "a.test"), httpRoute("a", "", toWeb)} {
+		served := load(t, manifests(t, "", web+rule)).Stacks[0].Services[0].Routes[0]
+		for _, mistake := range [][2]string{{"selector: {app: web}", "selector: {app: wbe}"}, {"port: 80", "port: 81"}} {
+			b := load(t, manifests(t, "", strings.Replace(web, mistake[0], mistake[1], 1)+rule))
+			subjects := ""
+			for _, p := range b.Problems {
+				subjects += p.Subject
+			}
+			if subjects != manifest.RouteSubject(served.Host, served.Path) {
+				t.Errorf("with %s, the subjects are %q:\n%s", mistake[1], subjects, problemsOf(b))
+			}
+		}
+	}
+}

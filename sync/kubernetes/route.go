@@ -23,8 +23,7 @@ func (c *converter) addRoute(r route, exposures []exposure, at, name node, port 
 	s := c.services[at.obj.ref("", name.str())]
 	switch {
 	case s == nil || len(s.backends) == 0:
-		name.add(manifest.Warn, RuleMissing, "is %q, which is no Service with pods in this stack, so there is no route",
-			name.str())
+		warnOfNoBackend(r, name, "is %q, which is no Service with pods in this stack", name.str())
 		return
 	case len(s.backends) > 1:
 		name.refuse("is a Service of several workloads, but a route leads to one; narrow its selector")
@@ -39,7 +38,7 @@ func (c *converter) addRoute(r route, exposures []exposure, at, name node, port 
 		return p.Protocol == "tcp" && (p.Name == port || strconv.Itoa(int(p.Port)) == port || port == "")
 	})
 	if i < 0 {
-		name.add(manifest.Warn, RuleMissing, "is a Service without the TCP port %s, so there is no route", port)
+		warnOfNoBackend(r, name, "is a Service without the TCP port %s", port)
 		return
 	}
 	r["port"] = int(front.Ports[i].Target)
@@ -72,6 +71,18 @@ func (c *converter) addRoute(r route, exposures []exposure, at, name node, port 
 	w.routes[id], r["allowFrom"] = servedRoute{r, allowed}, allowed.texts()
 	if allowed.isAll {
 		delete(r, "allowFrom")
+	}
+}
+
+// warnOfNoBackend reports a route that leads nowhere. Its subject lets admission refuse to close a route that serves.
+func warnOfNoBackend(r route, at node, format string, args ...any) {
+	report := at.obj.report
+	count := len(report.Problems)
+	at.add(manifest.Warn, RuleMissing, format+", so there is no route", args...)
+	if len(report.Problems) > count {
+		host, _ := r["host"].(string)
+		path, _ := r["path"].(string)
+		report.Problems[count].Subject = manifest.RouteSubject(host, path)
 	}
 }
 

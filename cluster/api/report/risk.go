@@ -12,14 +12,41 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// maxRisks limits the warnings at the top of a plan.
-const maxRisks = 20
+// Limits of the warnings at the top of a plan. No other risk displaces a loss.
+const (
+	maxLosses = 100
+	maxRisks  = 20
+)
+
+const deletionPrefix = "Deletes volume "
 
 // risk is something in a plan that needs a decision before it is merged.
 type risk struct{ text, next string }
 
-// risks lists the data that a plan deletes, what will fail, what starts without its data and what stays down.
-func risks(p api.Preview) []risk {
+// risks lists the warnings at the top of a plan.
+func risks(p api.Preview) []risk { return append(losses(p), otherRisks(p)...) }
+
+// losses lists what clients lose.
+func losses(p api.Preview) (all []risk) {
+	for _, s := range p.Steps {
+		if s.Reason.ID == reconcile.ReasonPortTakeover {
+			cause, _ := api.SplitReason(s.Reason)
+			all = append(all, risk{text: "Clients: " + cause})
+		}
+		for _, warning := range s.Warnings {
+			if warning.ID == reconcile.ReasonLoss {
+				all = append(all, risk{text: "Clients: " + warning.Message})
+			}
+		}
+	}
+	if more := len(all) - maxLosses; more > 0 {
+		all = append(all[:maxLosses], risk{fmt.Sprintf("Clients: %d more losses", more), "run `gitopsctl plan -o json` for all"})
+	}
+	return all
+}
+
+// otherRisks lists the data that a plan deletes, what will fail, what starts without its data and what stays down.
+func otherRisks(p api.Preview) []risk {
 	var deleted, failing, empty, down []risk
 	add := func(list *[]risk, text string) { *list = append(*list, risk{text: text}) }
 	for _, text := range missingImages(p) {
@@ -35,7 +62,7 @@ func risks(p api.Preview) []risk {
 	for _, s := range p.Steps {
 		switch {
 		case s.Action == reconcile.ActRemove && s.Volume != "":
-			add(&deleted, "Deletes volume "+s.Volume+" and its data")
+			add(&deleted, deletionPrefix+s.Volume+" and its data")
 		case s.Action == reconcile.ActRemove && s.Service == "":
 			removed[s.Stack] = true
 			add(&down, "Removes stack "+s.Stack)
@@ -96,7 +123,7 @@ func lacksFile(p api.Preview, problem manifest.Problem) bool {
 
 // otherProblems returns the problems of a plan that are not among its risks.
 func otherProblems(p api.Preview) []manifest.Problem {
-	if len(risks(p)) > maxRisks { // not all are shown
+	if len(otherRisks(p)) > maxRisks { // not all are shown
 		return p.Problems
 	}
 	return slices.DeleteFunc(slices.Clone(p.Problems), func(q manifest.Problem) bool { return lacksValue(p, q) || lacksFile(p, q) })
@@ -133,7 +160,8 @@ func Headline(p api.Preview) string {
 	if len(all) == 0 {
 		return Verdict(p)
 	}
-	return fmt.Sprintf("Warning: %.200s. %s", CleanLine(all[0].text), Verdict(p))
+	worst := max(0, slices.IndexFunc(all, func(r risk) bool { return strings.HasPrefix(r.text, deletionPrefix) }))
+	return fmt.Sprintf("Warning: %.200s. %s", CleanLine(all[worst].text), Verdict(p))
 }
 
 // WithoutRisk reduces a [Headline] to its [Verdict].
@@ -144,6 +172,6 @@ func WithoutRisk(headline string) string {
 // otherWarnings returns the warnings of a step that are not among the risks.
 func otherWarnings(s reconcile.Step) []state.Reason {
 	return slices.DeleteFunc(slices.Clone(s.Warnings), func(w state.Reason) bool {
-		return w.ID == reconcile.ReasonDowntime || w.ID == api.ReasonImageMissing
+		return w.ID == reconcile.ReasonDowntime || w.ID == reconcile.ReasonLoss || w.ID == api.ReasonImageMissing
 	})
 }

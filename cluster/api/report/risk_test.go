@@ -111,3 +111,26 @@ func TestFileThatIsNotInGitIsARiskOnce(t *testing.T) {
 		t.Errorf("a new mount: %s", got)
 	}
 }
+
+func TestLossesOpenAPlanAndDisplaceNoOtherRisk(t *testing.T) {
+	steps := []reconcile.Step{{Action: reconcile.ActRemove, Volume: "pages"}}
+	for i := range 30 {
+		name := strings.Repeat("x", i+1)
+		steps = append(steps, reconcile.Step{
+			Action: reconcile.ActRemove, Stack: "shop", Service: name,
+			Warnings: []state.Reason{{ID: reconcile.ReasonLoss, Message: name + " closes port 80/tcp"}},
+		})
+	}
+	var terminal, comment strings.Builder
+	Text{Out: &terminal}.Plan(planOf(steps...))
+	Markdown(&comment, planOf(steps...))
+	for _, text := range []string{terminal.String(), comment.String()} {
+		opening, _, isListed := strings.Cut(text, "Deletes volume pages")
+		if !isListed || strings.Count(opening, "closes port") != 30 || strings.Count(text, "closes port") != 30 {
+			t.Errorf("got\n%s", text)
+		}
+	}
+	if got := Headline(planOf(steps...)); !strings.Contains(got, "Deletes volume pages") {
+		t.Errorf("the headline is %q", got)
+	}
+}

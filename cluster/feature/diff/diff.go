@@ -68,9 +68,9 @@ func (c *comparison) compareStack(ctx context.Context, name string) (out []api.D
 	isRunning := stack.Applied != nil && stack.Applied.Release == stack.Wanted.Release &&
 		stack.Outcome.Kind == state.Deployed && !stack.Removing
 	switch wanted := c.v.Releases.Ref(stack.Wanted.Release); {
-	case status.Sync == reconcile.Failed || stack.Wanted.Decision == state.DecisionBlocked:
+	case status.Sync == reconcile.Failed || stack.Wanted.Decision == state.DecisionBlocked && !stack.Wanted.IsHeld():
 		isRunning = false // there is no release to compare with
-	case len(src.Value.Waiting) > 0 || wanted == nil && !stack.Removing && !stack.Wanted.Removal():
+	case len(src.Value.Waiting) > 0, stack.Wanted.IsHeld(), wanted == nil && !stack.Removing && !stack.Wanted.Removal():
 		p := c.planOf(ctx, src.Value)
 		out = c.fromPlan(p.Steps, name)
 		if p.err != nil {

@@ -85,6 +85,7 @@ func newAcceptance(v *state.View, in *revision, input reconcile.Intake) *accepta
 	if e.Value.Accepted != input.Bundle.Revision || len(e.Value.Waiting) > 0 || e.Value.Trouble != nil {
 		return nil
 	}
+	input.MountedFiles = nil // it holds the texts that were read
 	return &acceptance{revision: in, input: input, stacks: v.Stacks}
 }
 

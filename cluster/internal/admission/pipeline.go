@@ -211,8 +211,9 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 		Platforms: in.platforms,
 		Format:    p.View().Readable(p.cfg.ID),
 
-		CarriedOver: true,
-		Compared:    true,
+		MountedFiles: p.blobOpener(in.loaded).Texts(),
+		CarriedOver:  true,
+		Compared:     true,
 	}
 	if input.Reviews, err = p.reviewPlan(ctx, p.View(), input, in.images); err != nil {
 		return err

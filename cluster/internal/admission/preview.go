@@ -106,6 +106,8 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 		Now:       rv.Now().Log,
 		Platforms: in.platforms,
 		Format:    rv.View().Readable(rv.cfg.ID),
+
+		MountedFiles: rv.blobOpener(in.loaded).Texts(),
 	}
 	if input.Reviews, err = rv.reviewPlan(ctx, v, input, in.images); err != nil {
 		return api.Preview{}, err
@@ -187,10 +189,9 @@ func withSource(v *state.View, name string) (*state.View, error) {
 	return fork.View(), err
 }
 
-// addFileDiffs adds the text of changed files to the steps, as far as this node or the revision has it.
-// planned is the loaded bundle as it would be deployed.
-func (rv *Reviewer) addFileDiffs(v *state.View, steps []reconcile.Step, loaded *Loaded, planned *manifest.Bundle) {
-	open := func(digest string) (io.ReadCloser, error) {
+// blobOpener opens the files of a revision, and those that this node has stored.
+func (rv *Reviewer) blobOpener(loaded *Loaded) filediff.Opener {
+	return func(digest string) (io.ReadCloser, error) {
 		switch ref, isNew := loaded.Bundle.Blobs[digest]; {
 		case ref.Data != nil:
 			return io.NopCloser(bytes.NewReader(ref.Data)), nil
@@ -199,6 +200,12 @@ func (rv *Reviewer) addFileDiffs(v *state.View, steps []reconcile.Step, loaded *
 		}
 		return rv.cfg.Blobs.Open(digest)
 	}
+}
+
+// addFileDiffs adds the text of changed files to the steps, as far as this node or the revision has it.
+// planned is the loaded bundle as it would be deployed.
+func (rv *Reviewer) addFileDiffs(v *state.View, steps []reconcile.Step, loaded *Loaded, planned *manifest.Bundle) {
+	open := rv.blobOpener(loaded)
 	addWrittenWarnings(v, steps, planned, open)
 	for _, s := range steps {
 		if len(s.Fields) == 0 {

@@ -124,8 +124,17 @@ func (vt *Vault) ValueRef(ctx context.Context, stack, name string, value []byte)
 // Its memory must not be stored yet, because the next rendering would take it for the truth.
 func awaitsApproval(v *state.View, source, stack string, b *manifest.Bundle) bool {
 	e, _ := v.Sources.Get(source)
-	return e.Value.Approved != b.Revision.Commit && slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool {
+	held, _ := v.Stacks.Get(stack)
+	isApproved := e.Value.Approved == b.Revision.Commit && !held.Value.Wanted.IsHeld() || isApprovedAsShown(&held.Value)
+	return !isApproved && slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool {
 		return p.Stack == stack && p.Rule == manifest.RuleGeneratedLost
+	})
+}
+
+// isApprovedAsShown reports whether a user has approved a stack that was held for its generated values.
+func isApprovedAsShown(s *state.Stack) bool {
+	return s.IsHoldApproved() && slices.ContainsFunc(s.Wanted.Reasons, func(why state.Reason) bool {
+		return why.ID == manifest.RuleGeneratedLost
 	})
 }
 

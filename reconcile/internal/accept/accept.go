@@ -1,8 +1,9 @@
 // Package accept decides what a rendered and reviewed revision does to the stacks of its source. It only stores
 // releases and marks stacks; package reconcile then changes the tasks.
 //
-// [Revision] lists the steps. guards.go has what holds a whole revision for approval, stack.go what blocks or delays one
-// stack, and removal.go what happens to the stacks that the revision lacks.
+// [Revision] lists the steps. guards.go has what holds a whole revision for approval, hold.go what holds only the stacks
+// concerned, stack.go what blocks or delays one stack, and removal.go what happens to the stacks that the revision
+// lacks.
 package accept
 
 import (
@@ -96,7 +97,7 @@ func Revision(v *state.View, in Intake) plan.Plan {
 	next := src.Value
 	next.Seen = in.Bundle.Revision
 	next.Problems = a.sourceProblems()
-	next.Waiting = a.approvalReasons()
+	next.Waiting, a.holds = a.approvals()
 	next.Trouble = nil
 	switch broken := a.revisionError(); {
 	case len(next.Waiting) > 0:
@@ -131,15 +132,20 @@ type acceptance struct {
 	in       Intake
 	src      state.Source
 	revision *change.Revision
-	gone     []string // see prunableStacks
+	gone     []string            // see prunableStacks
+	holds    map[string][]hold   // by stack
+	heirs    map[string][]string // by stack, the others that take over data from it; see checkCopiedWriters
 	plan     plan.Plan
 	origins  []state.Item           // see storeRouteOrigins
 	ties     map[string]*state.Ties // those that no stack has got yet
 
 	// These are built on first use.
-	owners  map[string]volumeOwner // by volume name
-	claims  *routes.Claims
-	located *data.Locator
+	owners   map[string]volumeOwner // by volume name
+	changed  []*manifest.Stack
+	renames  []hold
+	unbacked map[string][]manifest.Problem // by stack; see checkLostBackends
+	claims   *routes.Claims
+	located  *data.Locator
 }
 
 func newAcceptance(v *state.View, in Intake, src state.Source) *acceptance {

@@ -1,12 +1,8 @@
 package accept
 
 import (
-	"slices"
-
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -15,38 +11,39 @@ import (
 // ReasonStartsEmpty is given when a revision would start a service without the data that it had.
 const ReasonStartsEmpty = "data.starts-empty"
 
-// checkEmptyStarts reports whether the revision needs approval because a service would start empty.
-func (a *acceptance) checkEmptyStarts() (state.Reason, bool) {
-	if _, isPreview := state.ParentSource(a.in.Source); isPreview { // its data is disposable
-		return state.Reason{}, false
-	}
-	var found []string
-	_, isRenamed := a.checkRename()
-	for i := range a.in.Bundle.Stacks {
-		next := &a.in.Bundle.Stacks[i]
-		if a.in.Unchanged[next.Name] || a.in.Reviews[next.Name].Deny || a.checkStackOwner(next.Name).ID != "" {
-			continue
+// checkEmptyStarts holds each stack in which a service would start empty, with the stack that has the service now.
+func (a *acceptance) checkEmptyStarts() []hold {
+	var deleted []string
+	hasDeleted := false
+	const format = "the revision would start a service without its data: %s"
+	return a.holdEach(ReasonStartsEmpty, format, func(next *manifest.Stack, found *findings) {
+		for _, start := range a.emptyStarts(next) {
+			if a.isHeldAsRename(start.From, next.Name) { // that has a reason of its own
+				continue
+			}
+			if !hasDeleted {
+				deleted, _ = a.lostVolumes(a.gone)
+				hasDeleted = true
+			}
+			found.add(start.Describe(deleted), start.From)
 		}
-		starts := slices.DeleteFunc(a.emptyStarts(next), func(start data.EmptyStart) bool {
-			return isRenamed && len(a.gone) == 1 && start.From == a.gone[0] // that has a reason of its own
-		})
-		if len(starts) == 0 || a.wasAccepted(next) {
-			continue
-		}
-		deleted, _ := a.lostVolumes(a.gone)
-		for _, start := range starts {
-			found = append(found, start.Describe(deleted))
-		}
-	}
-	return plan.Reasonf(ReasonStartsEmpty, "the revision would start a service without its data: %s", state.ListSome(found)),
-		len(found) > 0
+	})
 }
 
-// wasAccepted reports whether a suspended or gated stack already waits with this release, which was approved then.
-func (a *acceptance) wasAccepted(next *manifest.Stack) bool {
-	e, _ := a.v.Stacks.Get(next.Name)
-	w := e.Value.Wanted
-	return !e.Value.Removing && w.Decision == state.DecisionAccepted && w.Release == manifest.Hash(releaseOf(next))
+// ReasonGeneratedLost is given when a chart would use existing data with other generated values.
+const ReasonGeneratedLost = manifest.RuleGeneratedLost
+
+// checkGeneratedValues holds each stack in which rendering has found such a chart.
+func (a *acceptance) checkGeneratedValues() []hold {
+	messages := map[string][]string{} // by stack
+	for _, p := range a.in.Bundle.Problems {
+		if p.Rule == manifest.RuleGeneratedLost {
+			messages[p.Stack] = append(messages[p.Stack], "in stack "+p.Stack+", "+p.Message)
+		}
+	}
+	return a.holdEach(ReasonGeneratedLost, "%s", func(next *manifest.Stack, found *findings) {
+		found.texts = messages[next.Name]
+	})
 }
 
 // emptyStarts compares the mounts of a stack's next version with the data of its applied one.

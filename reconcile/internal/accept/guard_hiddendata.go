@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -12,29 +11,14 @@ import (
 // ReasonDataHidden is given when a revision would mount repository content in place of live data.
 const ReasonDataHidden = "data.hidden"
 
-// checkHiddenData reports whether the revision hides data that a deployed service uses.
-func (a *acceptance) checkHiddenData() (state.Reason, bool) {
-	var hidden []string
-	for i := range a.in.Bundle.Stacks {
-		next := &a.in.Bundle.Stacks[i]
-		if a.in.Unchanged[next.Name] || a.in.Reviews[next.Name].Deny {
-			continue
+// checkHiddenData holds each stack in which the revision hides data that a deployed service uses.
+func (a *acceptance) checkHiddenData() []hold {
+	const format = "repository files would hide the existing data at %s: remove the files from Git to keep using the data"
+	return a.holdEach(ReasonDataHidden, format, func(next *manifest.Stack, found *findings) {
+		if e := a.v.Stacks.Ref(next.Name); e != nil && e.Value.Source == a.in.Source && e.Value.Applied != nil {
+			found.texts = a.hiddenMounts(e.Value.Applied.Release, next)
 		}
-		e := a.v.Stacks.Ref(next.Name)
-		if e == nil || e.Value.Source != a.in.Source || e.Value.Applied == nil {
-			continue
-		}
-		mounts := a.hiddenMounts(e.Value.Applied.Release, next)
-		if len(mounts) == 0 {
-			continue
-		}
-		// A suspended or gated stack is not held again for a release that was approved before.
-		if w := e.Value.Wanted; w.Decision != state.DecisionAccepted || w.Release != manifest.Hash(releaseOf(next)) {
-			hidden = append(hidden, mounts...)
-		}
-	}
-	return plan.Reasonf(ReasonDataHidden, "repository files would hide the existing data at %s: "+
-		"remove the files from Git to keep using the data", state.ListSome(hidden)), len(hidden) > 0
+	})
 }
 
 // hiddenMounts describes the content mounts of next that replace data of the applied release.

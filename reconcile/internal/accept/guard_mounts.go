@@ -4,12 +4,11 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file holds a revision that gives data a second writer, a replica no data, or a read-only mount no files.
+// This file holds a stack that gives data a second writer, a replica no data, or a read-only mount no files.
 
 // Reasons why a change to the mounts of a deployed service needs approval.
 const (
@@ -17,54 +16,52 @@ const (
 	ReasonSourceMissing = "data.source-missing"
 )
 
-// findInUpdates collects the container paths that find returns for the deployed services of the revision.
-func (a *acceptance) findInUpdates(find func(old, next data.User) []string) (found []string) {
-	if _, isPreview := state.ParentSource(a.in.Source); isPreview {
-		return nil
-	}
-	for i := range a.in.Bundle.Stacks {
-		next := &a.in.Bundle.Stacks[i]
-		if a.in.Unchanged[next.Name] || a.in.Reviews[next.Name].Deny || a.checkStackOwner(next.Name).ID != "" {
-			continue
-		}
+// holdUpdates is holdEach for the container paths that find returns for a service and its predecessor.
+func (a *acceptance) holdUpdates(id, format string, find func(old, next data.User) []string) []hold {
+	return a.holdEach(id, format, func(next *manifest.Stack, found *findings) {
 		for k := range next.Services {
 			spec := &next.Services[k]
 			user := data.User{Stack: next.Name, Declarations: next, Spec: spec}
 			for _, old := range a.revision.Predecessors(user) {
 				for _, target := range find(old, user) {
-					if !a.wasAccepted(next) {
-						found = append(found, target+" in "+state.ServiceKey(next.Name, spec.Name))
-					}
+					found.add(target+" in "+state.ServiceKey(next.Name, spec.Name), old.Stack)
 				}
 			}
 		}
-	}
-	return found
+	})
 }
 
-// checkSecondWriters reports whether the revision adds replicas on the data of a single one.
-func (a *acceptance) checkSecondWriters() (state.Reason, bool) {
-	found := a.findInUpdates(func(old, next data.User) (paths []string) {
-		if !getsSecondReplica(old.Spec, next.Spec) {
+const shareDataAdvice = "set `x-gitops: {shareData: true}` if the program supports that"
+
+// checkSecondReplicas holds each stack that adds replicas on the data of a single one.
+func (a *acceptance) checkSecondReplicas() []hold {
+	const format = "several replicas would write to the data at %s, which corrupts a database: " + shareDataAdvice
+	return a.holdUpdates(ReasonSecondWriter, format, func(old, next data.User) (paths []string) {
+		isScaled := data.MaxReplicas(next.Spec) > 1 && !next.Spec.IsGlobal()
+		if !isScaled && !next.Spec.IsGlobal() || !a.mayGetSecondReplica(old, next.Spec) {
 			return nil
 		}
 		had := data.Stored(a.v, old.Declarations, old.Spec, nil)
 		for _, m := range data.Mounts(next.Declarations, next.Spec, nil) {
-			if m.Kind.Has(manifest.GuardApproval) && !m.IsPerSlot() && slices.ContainsFunc(had, m.Overlaps) {
+			hasSeveralWriters := isScaled || m.Remote // each node has its own local data
+			if hasSeveralWriters && isCommonData(m) && slices.ContainsFunc(had, m.Overlaps) {
 				paths = append(paths, m.Target)
 			}
 		}
 		return paths
 	})
-	return plan.Reasonf(ReasonSecondWriter, "several replicas would write to the data at %s, which corrupts a database: "+
-		"set `x-gitops: {shareData: true}` if the program supports that", state.ListSome(found)), len(found) > 0
 }
 
-// checkEmptyReplicas reports whether the revision adds replicas with their own, empty volumes beside a single one that has
+// isCommonData reports whether a mount is guarded data that all of its tasks share.
+func isCommonData(m data.Mount) bool { return m.Kind.Has(manifest.GuardApproval) && !m.IsPerSlot() }
+
+// checkEmptyReplicas holds each stack that adds replicas with their own, empty volumes beside a single one that has
 // data. They share its name, so clients would get that data only some of the time.
-func (a *acceptance) checkEmptyReplicas() (state.Reason, bool) {
-	found := a.findInUpdates(func(old, next data.User) (names []string) {
-		if !getsSecondReplica(old.Spec, next.Spec) || next.Spec.Stateful {
+func (a *acceptance) checkEmptyReplicas() []hold {
+	const format = "new replicas would answer without the data of the first, because each gets its own copy of the volume %s"
+	return a.holdUpdates(ReasonStartsEmpty, format, func(old, next data.User) (names []string) {
+		isScaled := data.MaxReplicas(next.Spec) > 1 && !next.Spec.IsGlobal()
+		if !isScaled || next.Spec.Stateful || !a.mayGetSecondReplica(old, next.Spec) {
 			return nil
 		}
 		for _, e := range a.v.Volumes.All() {
@@ -76,20 +73,32 @@ func (a *acceptance) checkEmptyReplicas() (state.Reason, bool) {
 		}
 		return names
 	})
-	return plan.Reasonf(ReasonStartsEmpty, "new replicas would answer without the data of the first, because each gets its own "+
-		"copy of the volume %s", state.ListSome(found)), len(found) > 0
 }
 
-// getsSecondReplica reports whether a single replica becomes several, and does not set shareData.
-func getsSecondReplica(old, next *manifest.Service) bool {
-	wasSingle := !old.IsGlobal() && data.MaxReplicas(old) == 1
-	isScaled := !next.IsGlobal() && data.MaxReplicas(next) > 1
-	return wasSingle && isScaled && !next.ShareData && !next.Job()
+// mayGetSecondReplica reports whether nothing shows that a service works with several replicas: it does not set
+// shareData, and did not have them when it last ran.
+func (a *acceptance) mayGetSecondReplica(old data.User, next *manifest.Service) bool {
+	if next.ShareData || next.Job() || old.Spec.IsGlobal() {
+		return false
+	}
+	replicas := data.MaxReplicas(old.Spec)
+	for _, o := range a.v.Stacks.Ref(old.Stack).Value.History {
+		if replicas > 0 {
+			break
+		}
+		release, _ := a.v.Releases.Get(o.Release)
+		if spec := a.v.FindSpec(release.Value.Services[old.Spec.Name]); spec != nil && o.Kind == state.Deployed {
+			replicas = data.MaxReplicas(spec)
+		}
+	}
+	return replicas <= 1
 }
 
-// checkMissingSources reports whether a read-only mount of repository files would become an empty directory.
-func (a *acceptance) checkMissingSources() (state.Reason, bool) {
-	found := a.findInUpdates(func(old, next data.User) (paths []string) {
+// checkMissingSources holds each stack in which a read-only mount of repository files would become an empty directory.
+func (a *acceptance) checkMissingSources() []hold {
+	const format = "a read-only mount would be empty, because the commit has no files at %s: " +
+		"correct the mount's path, or restore the files"
+	return a.holdUpdates(ReasonSourceMissing, format, func(old, next data.User) (paths []string) {
 		for container, m := range data.LocalMounts(next.Declarations, next.Spec) {
 			c := old.Spec.Container(container)
 			if container == next.Spec.Main().Name {
@@ -105,8 +114,6 @@ func (a *acceptance) checkMissingSources() (state.Reason, bool) {
 		}
 		return paths
 	})
-	return plan.Reasonf(ReasonSourceMissing, "a read-only mount would be empty, because the commit has no files at %s: "+
-		"correct the mount's path, or restore the files", state.ListSome(found)), len(found) > 0
 }
 
 // hasWriter reports whether a service of the stack can fill a read-only mount.

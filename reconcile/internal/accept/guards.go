@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -25,34 +24,54 @@ const ifIntended = "if this is intended, run `%s`"
 var guards = []guard{
 	{(*acceptance).checkRewind, ifIntended + ", otherwise push the newer commit again"},
 	{(*acceptance).checkUnknownHistory, "review `gitopsctl plan`, then run `%s`"},
-	{(*acceptance).checkRename, ifIntended},
-	{(*acceptance).checkHiddenData, ifIntended},
-	{(*acceptance).checkEmptyStarts, ifIntended},
-	{(*acceptance).checkSecondWriters, ifIntended},
-	{(*acceptance).checkEmptyReplicas, ifIntended},
-	{(*acceptance).checkMissingSources, ifIntended},
-	{(*acceptance).checkGeneratedValues, "to continue, run `%s`"},
 	{(*acceptance).checkPruneBudget, ifIntended},
 	{(*acceptance).checkChangeBudget, "review `gitopsctl plan`, then run `%s`"},
 }
 
-// WaitsOf lists why [Revision] would hold a whole revision of a source. The bundle must be carried over.
-func WaitsOf(v *state.View, in Intake, src state.Source) []state.Reason {
-	return newAcceptance(v, in, src).approvalReasons()
+// WaitsOf returns a step for each approval that [Revision] would wait for. The bundle must be carried over.
+func WaitsOf(v *state.View, in Intake, src state.Source) []plan.Step {
+	a := newAcceptance(v, in, src)
+	reasons, holds := a.approvals()
+	for _, why := range reasons {
+		a.addStep(plan.ActWait, plan.CauseRevision, "", why)
+	}
+	for _, stack := range state.Keys(holds) {
+		for _, h := range holds[stack] {
+			a.addStep(plan.ActWait, plan.CauseRevision, stack, adviseApproval(h.why, stack, in.Bundle.Revision))
+		}
+	}
+	return a.plan.Steps
 }
 
-// approvalReasons lists why the whole revision is held. An approval covers one commit.
-func (a *acceptance) approvalReasons() (reasons []state.Reason) {
+// approvals returns why the whole revision waits, and the holds of its stacks. A revision that waits lists its new holds
+// among its own reasons, so that one approval is enough.
+func (a *acceptance) approvals() (reasons []state.Reason, byStack map[string][]hold) {
+	reasons = a.revisionReasons()
+	holds := a.findHolds()
+	if len(reasons) == 0 {
+		return nil, holdsByStack(holds)
+	}
+	var shown []hold
+	listed := 0
+	for _, h := range holds {
+		if a.isShown(h) {
+			shown = append(shown, h)
+		} else if listed++; listed <= maxListedHolds {
+			reasons = append(reasons, adviseApproval(h.why, a.in.Source, a.in.Bundle.Revision))
+		}
+	}
+	return reasons, holdsByStack(shown)
+}
+
+// revisionReasons lists why the whole revision is held. An approval covers one commit.
+func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 	if a.in.Unsigned != nil {
 		return []state.Reason{*a.in.Unsigned}
 	}
 	if a.isApproved() {
 		return nil
 	}
-	approve := "gitopsctl approve " + a.in.Source
-	if rev := a.in.Bundle.Revision; rev.Commit != "" { // a plan of uncommitted files has no commit
-		approve += " --revision " + plan.ShortCommit(rev)
-	}
+	approve := approveCommand(a.in.Source, a.in.Bundle.Revision)
 	if a.src.Accepted.Commit == "" && !a.src.Yes {
 		reasons = append(reasons, state.Reason{
 			ID:      ReasonFirst,
@@ -118,56 +137,6 @@ func (a *acceptance) checkChangeBudget() (state.Reason, bool) {
 		changed, services, budget), changed*100 > services*budget
 }
 
-// checkRename reports whether a removed stack appears to be renamed and would leave its data behind.
-func (a *acceptance) checkRename() (state.Reason, bool) {
-	for _, name := range a.gone {
-		old := &a.v.Stacks.Ref(name).Value
-		for _, newName := range a.revision.NewNames(old) {
-			for _, vol := range a.v.Volumes.All() {
-				if vol.Value.Stack != name || !a.isLostByRename(vol.Value, old, newName) {
-					continue
-				}
-				fate := "stays under the old name"
-				if a.prunesVolumes(*old) {
-					fate = "would be deleted with the old stack"
-				}
-				return plan.Reasonf(ReasonRenamed,
-					"stack %s appears to be renamed to %s; its data (including %s) %s, "+
-						"and %s would start empty: keep the old name with `name: %s`",
-					name, newName, vol.Value.Name, fate, newName, name), true
-			}
-		}
-	}
-	return state.Reason{}, false
-}
-
-// isLostByRename reports whether a stack under its new name would lack the data of one of its volumes.
-func (a *acceptance) isLostByRename(vol state.Volume, old *state.Stack, name string) bool {
-	next := a.revision.Rendered(name)
-	follows := vol.Kind == manifest.MountVolume && next != nil &&
-		slices.ContainsFunc(next.Volumes, func(v manifest.Volume) bool { return v.Name == vol.Name })
-	if follows || vol.Kind == manifest.MountBind || vol.Unwritten {
-		return false
-	}
-	if a.prunesVolumes(*old) {
-		return true
-	}
-	renamed := vol
-	if rest, isDerived := strings.CutPrefix(vol.Name, vol.Stack); isDerived {
-		renamed.Stack = name
-		renamed.Name = name + rest
-		other := a.v.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, renamed.Name))
-		if other != nil && other.Value.Removing == nil && !other.Value.Unwritten { // a rename is reverted
-			return false
-		}
-	}
-	if old.Removing || next == nil { // its use is unknown
-		return true
-	}
-	return len(data.StackServicesUsing(a.v, old, vol)) > 0 ||
-		slices.ContainsFunc(next.Services, func(s manifest.Service) bool { return data.UsesVolume(name, &s, renamed) })
-}
-
 // checkPruneBudget reports whether the revision removes all of the source's stacks, services or
 // volumes, or more of them than the budget allows.
 func (a *acceptance) checkPruneBudget() (state.Reason, bool) {
@@ -220,18 +189,4 @@ func (a *acceptance) checkPruneBudget() (state.Reason, bool) {
 			len(data), of, strings.Join(data, ", "), limit(len(data), of)), true
 	}
 	return state.Reason{}, false
-}
-
-// ReasonGeneratedLost is given when a chart would use existing data with other generated values.
-const ReasonGeneratedLost = manifest.RuleGeneratedLost
-
-// checkGeneratedValues reports whether the revision needs approval because rendering has found such a chart.
-func (a *acceptance) checkGeneratedValues() (state.Reason, bool) {
-	var found []string
-	for _, p := range a.in.Bundle.Problems {
-		if p.Rule == manifest.RuleGeneratedLost && a.revision.Rendered(p.Stack) != nil && a.checkStackOwner(p.Stack).ID == "" {
-			found = append(found, "in stack "+p.Stack+", "+p.Message)
-		}
-	}
-	return plan.Reasonf(manifest.RuleGeneratedLost, "%s", state.ListSome(found)), len(found) > 0
 }

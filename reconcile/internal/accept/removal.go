@@ -101,10 +101,16 @@ func (a *acceptance) prune() {
 		e := a.v.Stacks.Ref(name)
 		next := e.Value
 		next.Successors = nil
+		endApproval(&next)
 		var step plan.Step
-		if _, prunable := slices.BinarySearch(a.gone, name); prunable {
+		switch _, prunable := slices.BinarySearch(a.gone, name); {
+		case len(a.holds[name]) > 0:
+			a.markHeld(&next)
+			a.tie(&e.Value, &next)
+			a.reportHolds(&e.Value, &next, plan.CausePrune)
+		case prunable:
 			step = a.markRemoved(&next)
-		} else {
+		default:
 			step = a.markRetained(&next, a.successors(e.Value))
 		}
 		if a.v.Format >= state.DataSafetyFormat {
@@ -128,10 +134,27 @@ func isSameRemoval(old, next state.Wanted) bool {
 	return (old.Removal() && next.Removal()) || sameWanted(old, next)
 }
 
+// markHeld keeps an unlisted stack until a user approves what becomes of its services.
+func (a *acceptance) markHeld(s *state.Stack) {
+	s.Wanted = state.Wanted{Revision: a.in.Bundle.Revision, Decision: state.DecisionAccepted}
+	a.applyHolds(s.Name, &s.Wanted)
+	if a.v.Format < state.DataSafetyFormat {
+		return
+	}
+	for _, h := range a.holds[s.Name] { // the removal must also wait if one of them breaks
+		for _, name := range h.stacks {
+			if other, _ := a.v.Stacks.Get(name); other.Value.Applied == nil && !slices.Contains(s.Successors, name) {
+				s.Successors = append(s.Successors, name)
+			}
+		}
+	}
+}
+
 // markRetained keeps an unlisted stack, because pruning is off or it may have been renamed.
 func (a *acceptance) markRetained(s *state.Stack, successors []string) plan.Step {
 	if a.isPruneOff(*s) {
-		if pending := s.Wanted.Removal() || change.AwaitsSuccessor(s.Wanted); pending && s.Applied != nil {
+		isPending := s.Wanted.Removal() || s.Wanted.IsHeld() || change.AwaitsSuccessor(s.Wanted)
+		if isPending && s.Applied != nil {
 			s.Wanted = state.Wanted{
 				Revision: s.Applied.Revision,
 				Release:  s.Applied.Release,
@@ -183,7 +206,9 @@ func (a *acceptance) markRemoved(s *state.Stack) plan.Step {
 		s.Ties.IsReady = true
 		return plan.Step{Action: plan.ActRemove, Reason: why} // Decide does that after those stacks
 	}
-	s.Wanted = old.Wanted
+	if !old.Wanted.IsHeld() {
+		s.Wanted = old.Wanted
+	}
 	s.Ties = nil
 	s.Removing, s.WithVolumes = true, a.prunesVolumes(*s)
 	return plan.Step{Action: plan.ActRemove, Reason: why}
@@ -205,8 +230,11 @@ func (a *acceptance) isGated(s state.Stack) bool {
 }
 
 func (a *acceptance) isPruneOff(s state.Stack) bool {
-	if off := a.in.Bundle.Settings.PruneOff; off || s.Applied == nil {
-		return off
+	if s.Applied == nil { // a new stack that was only held leaves nothing to keep
+		return a.in.Bundle.Settings.PruneOff && !s.Wanted.IsHeld()
+	}
+	if a.in.Bundle.Settings.PruneOff {
+		return true
 	}
 	r, _ := a.v.Releases.Get(s.Applied.Release)
 	return r.Value.Stack.PruneOff

@@ -52,6 +52,9 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	next := a.listedStack(*old, f)
 	release := a.evaluate(old, &next.Wanted, spec, problems)
 	frozen, isGated := a.findDelay(old, &next, spec)
+	if frozen != nil && !deployment.WentBack(next) {
+		next.Wanted.Problems = append(next.Wanted.Problems, a.pendingSecrets(old)...)
+	}
 	if frozen == nil && next.Wanted.Decision == state.DecisionAccepted {
 		next.AsRendered = compat.IsAsRendered(a.v, old, next.Wanted.Release, spec, problems)
 	}
@@ -74,6 +77,8 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	switch {
 	case next.Wanted.Decision == state.DecisionFailed:
 		a.addStep(plan.ActFail, plan.CauseRevision, f.Name, next.Wanted.Reasons[0])
+	case next.Wanted.IsHeld():
+		a.reportHolds(old, &next, plan.CauseRevision)
 	case next.Wanted.Decision == state.DecisionBlocked:
 		a.addStep(plan.ActBlock, plan.CauseRevision, f.Name, next.Wanted.Reasons[0])
 	case frozen != nil:
@@ -94,6 +99,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 
 // listedStack returns the record of a stack that the revision contains.
 func (a *acceptance) listedStack(s state.Stack, f manifest.FoundStack) state.Stack {
+	endApproval(&s)
 	s.Name = f.Name
 	s.Source = a.in.Source
 	s.Dir = f.Dir
@@ -124,18 +130,24 @@ func (a *acceptance) evaluate(
 	a.recordPlatforms(release, spec)
 	review := a.in.Reviews[spec.Name]
 	review.applyTo(w)
-	blocker := cmp.Or(
-		a.checkFormat(spec),
-		a.checkVolumeOwners(spec),
-		a.checkPluginOptions(spec),
-		a.checkFailedValue(old, spec, *w),
-	)
-	if blocker != nil && !review.Deny {
+	if blocker := a.findBlocker(old, spec, *w); blocker != nil && !review.Deny {
 		w.Decision = state.DecisionBlocked
 		w.Reasons = []state.Reason{*blocker}
 	}
 	a.claimRoutes(spec, w)
+	a.applyHolds(spec.Name, w)
 	return release
+}
+
+// findBlocker returns why a stack cannot be deployed even with an approval, or nil.
+func (a *acceptance) findBlocker(old *state.Stack, spec *manifest.Stack, w state.Wanted) *state.Reason {
+	return cmp.Or(
+		a.checkFormat(spec),
+		a.checkVolumeOwners(spec),
+		a.checkPluginOptions(spec),
+		a.checkFailedValue(old, spec, w),
+		a.checkLostBackends(old, spec),
+	)
 }
 
 // findDelay ends the pins and waits of next that the revision makes obsolete. It returns why the stack does not follow

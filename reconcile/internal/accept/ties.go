@@ -51,6 +51,13 @@ func (a *acceptance) tie(old, next *state.Stack) {
 
 // tieOtherStacks adds ties to the stacks that the revision leaves as they are.
 func (a *acceptance) tieOtherStacks() {
+	for i := 0; len(a.ties) > 0 && i < len(a.plan.Items); i++ { // a plan can write each stack only once
+		for _, c := range a.plan.Items[i] {
+			if c.Table == "stacks" {
+				delete(a.ties, c.Key)
+			}
+		}
+	}
 	for _, name := range state.Keys(a.ties) {
 		e := a.v.Stacks.Ref(name)
 		if e == nil || e.Value.Source != a.in.Source {

@@ -146,6 +146,25 @@ func changedSecrets(before, after *manifest.Stack) []secretUse {
 	return slices.DeleteFunc(secretUses(after), func(use secretUse) bool { return known[[2]string{use.secret, use.ref}] })
 }
 
+// pendingSecrets warns of each stored secret whose new value a pinned or suspended stack does not get.
+func (a *acceptance) pendingSecrets(old *state.Stack) (warnings []manifest.Problem) {
+	applied := a.v.AppliedRelease(old)
+	if applied == nil {
+		return nil
+	}
+	for _, used := range applied.Stack.Secrets {
+		current, _ := a.v.Secrets.Get(used.Name)
+		isKept := a.v.Secrets.Has(state.FormerSecret(used.Name, used.Ref))
+		if used.External && isKept && current.Value.Ref != used.Ref {
+			warnings = append(warnings, manifest.Problem{
+				Severity: manifest.Warn, Rule: manifest.RuleSecretPending, Stack: old.Name,
+				Message: "its tasks keep the previous value of secret " + used.Name + " while it is pinned or suspended",
+			})
+		}
+	}
+	return limitProblems(warnings)
+}
+
 // variableEdits returns when the variables that apply to a stack last changed.
 func variableEdits(v *state.View, s *state.Stack) map[string]time.Time {
 	all := map[string]time.Time{}

@@ -69,6 +69,34 @@ func (a *acceptance) dropsVolume(vol state.Volume, next *manifest.Stack, rel sta
 	return slices.ContainsFunc(change.Dropped(&rel, next), usedIt) && !slices.ContainsFunc(next.Services, usesIt)
 }
 
+// findDonors returns, by changed stack, the other stacks that give up a named volume which it declares.
+func (a *acceptance) findDonors() map[string][]string {
+	declaredBy := map[string][]string{} // by volume name
+	for _, next := range a.changedStacks() {
+		for _, vol := range next.Volumes {
+			declaredBy[vol.Name] = append(declaredBy[vol.Name], next.Name)
+		}
+	}
+	donors := map[string][]string{}
+	for _, e := range a.v.Volumes.All() {
+		vol := e.Value
+		owner := a.v.Stacks.Ref(vol.Stack)
+		if vol.Kind != manifest.MountVolume || owner == nil || owner.Value.Source != a.in.Source || owner.Value.Applied == nil {
+			continue
+		}
+		for _, heir := range declaredBy[vol.Name] {
+			_, givesUp := slices.BinarySearch(a.gone, vol.Stack)
+			if next := a.revision.Rendered(vol.Stack); next != nil {
+				givesUp = a.dropsVolume(vol, next, *a.v.AppliedRelease(&owner.Value))
+			}
+			if givesUp && !a.keepsAppliedRelease(vol.Stack) {
+				donors[heir] = append(donors[heir], vol.Stack)
+			}
+		}
+	}
+	return donors
+}
+
 // volumeOwner is the stack that a named volume belongs to. own is false if every stack declares it
 // as external.
 type volumeOwner struct {

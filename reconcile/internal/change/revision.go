@@ -22,6 +22,7 @@ type Revision struct {
 	rendered     map[string]*manifest.Stack
 	unlisted     []string
 	predecessors map[string][]data.User // by the key of a new service
+	deployed     []data.User
 }
 
 // Rendered returns a stack of the revision, or nil if it is missing or does not render.
@@ -59,6 +60,47 @@ func (r *Revision) UnlistedStacks() []string {
 		}
 	}
 	return r.unlisted
+}
+
+// DeployedServices lists the services of the applied releases of all sources, without stacks that are being removed.
+func (r *Revision) DeployedServices() []data.User {
+	if r.deployed != nil {
+		return r.deployed
+	}
+	r.deployed = []data.User{}
+	for name, e := range r.View.Stacks.All() {
+		applied := r.applied(name)
+		if applied == nil || e.Value.Removing {
+			continue
+		}
+		for _, service := range applied.Names() {
+			if spec := r.View.FindSpec(applied.Services[service]); spec != nil {
+				r.deployed = append(r.deployed, data.User{Stack: name, Declarations: &applied.Stack, Spec: spec})
+			}
+		}
+	}
+	return r.deployed
+}
+
+// ServicesInGit lists the services of the revision, and the deployed ones of other sources and of stacks that do not
+// render.
+func (r *Revision) ServicesInGit() (all []data.User) {
+	for _, user := range r.DeployedServices() {
+		stack := &r.View.Stacks.Ref(user.Stack).Value
+		_, isUnlisted := slices.BinarySearch(r.UnlistedStacks(), user.Stack)
+		isOfOtherSource := stack.Source != r.Source && !stack.Unlisted
+		isBroken := stack.Source == r.Source && !isUnlisted && r.Rendered(user.Stack) == nil
+		if isOfOtherSource || isBroken {
+			all = append(all, user)
+		}
+	}
+	for i := range r.Bundle.Stacks {
+		stack := &r.Bundle.Stacks[i]
+		for k := range stack.Services {
+			all = append(all, data.User{Stack: stack.Name, Declarations: stack, Spec: &stack.Services[k]})
+		}
+	}
+	return all
 }
 
 // DropsServices reports whether the revision removes a service from a stack that it keeps.
@@ -105,8 +147,9 @@ func (r *Revision) Predecessors(next data.User) []data.User {
 	}
 	if r.predecessors == nil {
 		r.predecessors = map[string][]data.User{}
+		added := r.addedServices()
 		for _, old := range r.removedServices() {
-			for _, key := range r.likeliestSuccessors(old) {
+			for _, key := range r.likeliestSuccessors(old, added[repositoryOf(old.Spec)]) {
 				r.predecessors[key] = append(r.predecessors[key], old)
 			}
 		}
@@ -130,7 +173,8 @@ func (r *Revision) removedServices() (removed []data.User) {
 			continue
 		}
 		applied, next := r.applied(name), r.Rendered(name)
-		hasLeftEarlier := next == nil && (e.Value.Unlisted || e.Value.Removing) && !IsKept(&e.Value)
+		awaitsSuccessor := e.Value.Wanted.IsHeld() || AwaitsSuccessor(e.Value.Wanted) || IsKept(&e.Value)
+		hasLeftEarlier := next == nil && (e.Value.Unlisted && !awaitsSuccessor || e.Value.Removing)
 		if applied == nil || hasLeftEarlier {
 			continue
 		}
@@ -143,33 +187,66 @@ func (r *Revision) removedServices() (removed []data.User) {
 	return removed
 }
 
-// likeliestSuccessors returns the keys of the new services that have a removed one's image, whatever its tag, and
-// resemble it most.
-func (r *Revision) likeliestSuccessors(old data.User) (keys []string) {
-	var best []int
-	needsSameName := r.isBroken(old.Stack)
+// addedServices returns the services of the revision that their stacks do not have yet, by image repository.
+func (r *Revision) addedServices() map[string][]data.User {
+	added := map[string][]data.User{}
 	for i := range r.Bundle.Stacks {
 		stack := &r.Bundle.Stacks[i]
 		applied := r.applied(stack.Name)
 		for k := range stack.Services {
-			spec := &stack.Services[k]
-			l := link{old, data.User{Stack: stack.Name, Spec: spec}}
-			isNew := applied == nil || applied.Services[spec.Name] == ""
-			hasWrongName := needsSameName && !l.passesName()
-			if !isNew || hasWrongName || !l.keepsRepository() {
-				continue
-			}
-			score := l.resemblance()
-			if slices.Compare(score, best) > 0 {
-				best = score
-				keys = nil
-			}
-			if slices.Equal(score, best) {
-				keys = append(keys, state.ServiceKey(stack.Name, spec.Name))
+			if spec := &stack.Services[k]; applied == nil || applied.Services[spec.Name] == "" {
+				added[repositoryOf(spec)] = append(added[repositoryOf(spec)], data.User{Stack: stack.Name, Spec: spec})
 			}
 		}
 	}
+	return added
+}
+
+// likeliestSuccessors returns the keys of those new services with a removed one's image that resemble it most.
+func (r *Revision) likeliestSuccessors(old data.User, added []data.User) (keys []string) {
+	var best []int
+	needsSameName := len(added) > 0 && r.isBroken(old.Stack)
+	isDataImage := r.hasImageVolumes(old)
+	for _, next := range added {
+		l := link{old, next}
+		score := l.resemblance()
+		if needsSameName && !l.passesName() || !isDataImage && !hasMoreThanImage(l, score) {
+			continue
+		}
+		if slices.Compare(score, best) > 0 {
+			best = score
+			keys = nil
+		}
+		if slices.Equal(score, best) {
+			keys = append(keys, state.ServiceKey(next.Stack, next.Spec.Name))
+		}
+	}
 	return keys
+}
+
+// hasMoreThanImage reports whether two services have more in common than what may be a base image: the name, the path of
+// a mount, their clients, or the stack and the command.
+func hasMoreThanImage(l link, resemblance []int) bool {
+	if resemblance[0]+resemblance[1] > 0 || l.passesEntrance() || l.passesFrontend() {
+		return true
+	}
+	return l.from.Stack == l.to.Stack && ProgramOf(l.from.Spec.Main()) == ProgramOf(l.to.Spec.Main())
+}
+
+// hasImageVolumes reports whether the image of a service declares where its data is, which no base image does.
+func (r *Revision) hasImageVolumes(user data.User) bool {
+	for id := range r.View.TasksOf(state.ServiceKey(user.Stack, user.Spec.Name)) {
+		if report := r.View.Reports.Ref(id); report != nil && len(report.Value.Volumes) > 0 {
+			return true
+		}
+	}
+	prefix := data.Key(manifest.MountAnonymous, data.SlotVolumes(user.Stack, user.Spec.Main().Name, 1))
+	for node := range r.View.Nodes.All() { // it may be scaled to 0
+		for range r.View.Volumes.Below(node + "/" + prefix) {
+			return true
+		}
+	}
+	return false
 }
 
 // isBroken reports whether the revision has the files of a stack, but cannot render them.
@@ -182,7 +259,9 @@ func (r *Revision) isBroken(name string) bool {
 // look like it.
 func (r *Revision) NewNames(old *state.Stack) (names []string) {
 	for _, f := range r.Bundle.Found {
-		isNew := !r.View.Stacks.Has(f.Name) || slices.Contains(old.Successors, f.Name)
+		e := r.View.Stacks.Ref(f.Name)
+		isAboutToStart := e != nil && e.Value.Source == r.Source && e.Value.Applied == nil && r.Rendered(f.Name) != nil
+		isNew := e == nil || isAboutToStart || slices.Contains(old.Successors, f.Name)
 		if isNew && (f.Dir == old.Dir || r.looksLike(old, r.Rendered(f.Name))) {
 			names = append(names, f.Name)
 		}

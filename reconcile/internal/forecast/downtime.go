@@ -2,7 +2,6 @@ package forecast
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -15,12 +14,11 @@ import (
 
 // jointDowntime returns the warning of a step that takes over from a removed service, or that only works once another
 // service is updated too. Its cause names that other service.
-func jointDowntime(r *change.Revision, step plan.Step, stack *manifest.Stack, steps []plan.Step) []state.Reason {
+func jointDowntime(r *change.Revision, edits editCache, step plan.Step, stack *manifest.Stack, steps []plan.Step) []state.Reason {
 	next := stack.Service(step.Service)
 	if next == nil || next.Job() || !step.Changes() || step.Volume != "" {
 		return nil
 	}
-	neighbors := neighborsOf(r, stack)
 	for i := range steps {
 		var why state.Reason
 		switch other := &steps[i]; {
@@ -28,8 +26,8 @@ func jointDowntime(r *change.Revision, step plan.Step, stack *manifest.Stack, st
 		case other.Action == plan.ActRemove:
 			why = takeoverDowntime(r, stack, next, other)
 		case other.Stack == step.Stack && other.Service == step.Service:
-		case step.Action == plan.ActReplace && neighbors[other.Stack] != nil:
-			why = couplingDowntime(r.View, &step, other, next, neighbors[other.Stack].Service(other.Service))
+		case step.Action == plan.ActReplace && r.Rendered(other.Stack) != nil:
+			why = couplingDowntime(r.View, edits, &step, other, next, r.Rendered(other.Stack).Service(other.Service))
 		}
 		if why.ID != "" {
 			why.Cause.Service = steps[i].Service
@@ -39,18 +37,15 @@ func jointDowntime(r *change.Revision, step plan.Step, stack *manifest.Stack, st
 	return nil
 }
 
-// neighborsOf returns a stack and those of the revision that share a network with it, by name.
-func neighborsOf(r *change.Revision, stack *manifest.Stack) map[string]*manifest.Stack {
-	isShared := func(n manifest.Network) bool {
-		return slices.ContainsFunc(stack.Networks, func(own manifest.Network) bool { return own.Name == n.Name })
+// editCache has the summary of each service's changes, because every pair of them is compared.
+type editCache map[[2]string]change.Edit
+
+func (c editCache) of(s *plan.Step, r *state.Report) change.Edit {
+	key := [2]string{s.Stack, s.Service}
+	if _, isKnown := c[key]; !isKnown {
+		c[key] = change.EditOf(s.Fields, cmp.Or(r.Sockets, &state.Sockets{}).Open)
 	}
-	all := map[string]*manifest.Stack{stack.Name: stack}
-	for i := range r.Bundle.Stacks {
-		if other := &r.Bundle.Stacks[i]; other.Name != stack.Name && slices.ContainsFunc(other.Networks, isShared) {
-			all[other.Name] = other
-		}
-	}
-	return all
+	return c[key]
 }
 
 // servingTask returns a ready task of a service with its report, or nil.
@@ -78,24 +73,24 @@ func takeoverDowntime(r *change.Revision, stack *manifest.Stack, next *manifest.
 }
 
 // couplingDowntime returns a warning if the new tasks of a step and the old tasks of another cannot reach each other.
-func couplingDowntime(v *state.View, step, other *plan.Step, next, nextPeer *manifest.Service) state.Reason {
+func couplingDowntime(v *state.View, edits editCache, step, other *plan.Step, next, nextPeer *manifest.Service) state.Reason {
+	if nextPeer == nil || nextPeer.Job() || !other.Changes() || !change.SharesNetwork(next, nextPeer) {
+		return state.Reason{}
+	}
 	task, report := servingTask(v, step.Stack, step.Service)
 	peerTask, peerReport := servingTask(v, other.Stack, other.Service)
-	if task == nil || peerTask == nil || nextPeer == nil || nextPeer.Job() || !other.Changes() {
+	if task == nil || peerTask == nil {
 		return state.Reason{}
 	}
 	oldPeer := v.ServiceSpec(peerTask.Spec)
-	if !change.SharesNetwork(v.ServiceSpec(task.Spec), oldPeer) || !change.SharesNetwork(next, nextPeer) {
+	if !change.SharesNetwork(v.ServiceSpec(task.Spec), oldPeer) {
 		return state.Reason{}
 	}
 	if !change.SharesNetwork(next, oldPeer) {
 		return plan.Reasonf(ReasonDowntime, "%s changes networks, and is cut off from %s until both are updated",
 			task.Key(), peerTask.Key())
 	}
-	editOf := func(s *plan.Step, r *state.Report) change.Edit {
-		return change.EditOf(s.Fields, cmp.Or(r.Sockets, &state.Sockets{}).Open)
-	}
-	if port := change.MovedContainerPort(editOf(step, report), editOf(other, peerReport)); port != "" {
+	if port := change.MovedContainerPort(edits.of(step, report), edits.of(other, peerReport)); port != "" {
 		return plan.Reasonf(ReasonDowntime, "%s appears to move from port %s, so requests from %s can fail until both are updated",
 			task.Key(), port, peerTask.Key())
 	}

@@ -23,7 +23,8 @@ import (
 const ReasonDowntime = "plan.downtime"
 
 // ForUsers is [Preview] for users. It adds the changes that a suspension or a pin holds back, the approval or
-// sync window that each stack would wait for, warnings about downtime, and the ports of new services.
+// sync window that each stack would wait for, warnings about downtime and what clients lose, and the ports of new
+// services.
 func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) (plan.Plan, error) {
 	p, err := Preview(v, in, now, simulate)
 	if err != nil {
@@ -40,6 +41,7 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 	})
 	var steps []plan.Step
 	checked := map[string]bool{}
+	edits := editCache{}
 	for _, s := range p.Steps {
 		spec := revision.Rendered(s.Stack)
 		if s.Changes() && !checked[s.Stack] && (spec != nil || !approvesRemovals) {
@@ -56,13 +58,14 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 			s.Warnings = append(s.Warnings, why)
 		}
 		if spec != nil {
-			s.Warnings = append(s.Warnings, jointDowntime(revision, s, spec, p.Steps)...)
+			s.Warnings = append(s.Warnings, jointDowntime(revision, edits, s, spec, p.Steps)...)
 		}
 		if spec != nil && s.Action == plan.ActCreate && spec.Service(s.Service) != nil {
 			s.Reason.Message += describePorts(spec.Service(s.Service).Ports)
 		}
 		steps = append(steps, s)
 	}
+	addLosses(steps, revision, in.MountedFiles)
 	p.Steps = steps
 	return p, nil
 }
@@ -122,8 +125,8 @@ func withHeldChanges(steps []plan.Step, v *state.View, in accept.Intake, now pla
 	for _, name := range state.Keys(held) {
 		isOwn := func(s plan.Step) bool { return s.Stack == name }
 		own := slices.DeleteFunc(slices.Clone(resumed.Steps), func(s plan.Step) bool { return !isOwn(s) })
-		if slices.ContainsFunc(own, plan.Step.Changes) {
-			wait := stepLike(own[0], plan.ActWait, own[0].Cause, held[name])
+		if at := slices.IndexFunc(own, plan.Step.Changes); at >= 0 {
+			wait := stepLike(own[at], plan.ActWait, own[at].Cause, held[name])
 			steps = slices.Concat(slices.DeleteFunc(steps, isOwn), []plan.Step{wait}, own)
 		}
 	}

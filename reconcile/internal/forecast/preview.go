@@ -26,11 +26,7 @@ func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) 
 	}
 	in.Bundle = accept.CarryOver(v, in.Bundle, in.Format)
 	fork := state.Fork(v)
-	var out plan.Plan
-	whole := plan.Step{Source: in.Source, Revision: in.Bundle.Revision}
-	for _, why := range accept.WaitsOf(v, in, src.Value) {
-		out.Steps = append(out.Steps, stepLike(whole, plan.ActWait, plan.CauseRevision, why))
-	}
+	out := plan.Plan{Steps: accept.WaitsOf(v, in, src.Value)}
 	if in.Unsigned != nil { // it cannot be approved and was not rendered
 		return out, nil
 	}

@@ -38,6 +38,13 @@ function describeSource({ source, reason }: Reported, { sources }: Overview): Pa
   return { operation };
 }
 
+/** Offers the approval of a held stack, whose reasons its source lists. */
+function describeHold({ kind, source, stack, reason }: Reported, { sources }: Overview): Partial<Concern> {
+  const { waiting } = sources.find(({ name }) => name === source) ?? {};
+  const isHeld = waiting?.some(({ id, message }) => id === reason && message.includes(`gitopsctl approve ${stack} `));
+  return kind === "deployment" && isHeld ? { operation: { kind: "approve", stack } } : {};
+}
+
 function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Concern> {
   const { kind, subject, reason, severity, task, stack = "" } = concern;
   const tab = (label: string, name: string) => ({ label, href: href("stacks", stack, name) });
@@ -75,7 +82,7 @@ export function display(concern: Reported, overview: Overview, isOnStackPage = f
       ? { link: { label: "See nodes", href: href("nodes") } }
       : kind === "source"
         ? describeSource(concern, overview)
-        : describeStack(concern, isOnStackPage);
+        : { ...describeStack(concern, isOnStackPage), ...describeHold(concern, overview) };
   return {
     ...own,
     tone: toneOfConcern(concern),

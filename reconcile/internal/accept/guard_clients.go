@@ -1,0 +1,198 @@
+package accept
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file guards the ways in which clients reach a deployed service.
+
+// Reasons why a change that takes clients from a service waits.
+const (
+	ReasonPortTakeover    = "port.takeover"
+	ReasonDesertedNetwork = "network.deserted"
+	ReasonBackendLost     = "route.backend-lost"
+)
+
+type hostPort struct {
+	number   uint16
+	protocol string
+}
+
+// publisher is a service with one of its fixed host ports.
+type publisher struct {
+	data.User
+	port manifest.Port
+}
+
+func (p publisher) overlaps(other publisher) bool {
+	const all = "0.0.0.0"
+	own, others := cmp.Or(p.port.HostIP, all), cmp.Or(other.port.HostIP, all)
+	return own == all || others == all || own == others
+}
+
+func indexPublishers(users []data.User) map[hostPort][]publisher {
+	index := map[hostPort][]publisher{}
+	for _, user := range users {
+		for _, p := range user.Spec.Ports {
+			if key := (hostPort{p.Published, p.Proto()}); p.Published != 0 && !user.Spec.Job() && hasTasks(user.Spec) {
+				index[key] = append(index[key], publisher{user, p})
+			}
+		}
+	}
+	return index
+}
+
+func servicesOf(stack *manifest.Stack) (all []data.User) {
+	for i := range stack.Services {
+		all = append(all, data.User{Stack: stack.Name, Declarations: stack, Spec: &stack.Services[i]})
+	}
+	return all
+}
+
+// checkTakenPorts holds each stack that begins to publish a port which another stack has, and keeps in Git.
+func (a *acceptance) checkTakenPorts() []hold {
+	const format = "the revision would take clients from a stack that still publishes the port: %s"
+	var deployed, kept map[hostPort][]publisher
+	return a.holdEach(ReasonPortTakeover, format, func(next *manifest.Stack, found *findings) {
+		for _, user := range servicesOf(next) {
+			own := indexPublishers([]data.User{user})
+			if len(own) > 0 && deployed == nil {
+				deployed = indexPublishers(a.revision.DeployedServices())
+				kept = indexPublishers(a.revision.ServicesInGit())
+			}
+			for _, p := range user.Spec.Ports {
+				key := hostPort{p.Published, p.Proto()}
+				if own[key] == nil {
+					continue
+				}
+				if holder := a.findPortHolder(publisher{user, p}, deployed[key], kept[key]); holder != "" {
+					found.add(fmt.Sprintf("%s takes %d/%s from %s",
+						state.ServiceKey(next.Name, user.Spec.Name), key.number, key.protocol, holder), "")
+				}
+			}
+		}
+	})
+}
+
+// findPortHolder returns the service of another stack that would lose clients to a new publisher, or "".
+func (a *acceptance) findPortHolder(next publisher, deployed, kept []publisher) string {
+	isNotNew := slices.ContainsFunc(deployed, func(old publisher) bool { return old.Stack == next.Stack && old.overlaps(next) })
+	if isNotNew {
+		return ""
+	}
+	for _, old := range deployed {
+		staysInGit := slices.ContainsFunc(kept, func(p publisher) bool { return p.Stack == old.Stack && p.overlaps(next) })
+		isOnOtherNodes := old.port.Mode == manifest.PortModeHost && !a.canShareNode(next.Spec, old.Spec)
+		if old.overlaps(next) && staysInGit && !isOnOtherNodes {
+			return state.ServiceKey(old.Stack, old.Spec.Name)
+		}
+	}
+	return ""
+}
+
+// members has the stacks on each network.
+type members map[string]map[string]bool
+
+func indexMembers(users []data.User) members {
+	index := members{}
+	for _, user := range users {
+		for _, at := range user.Spec.Networks {
+			if index[at.Network] == nil {
+				index[at.Network] = map[string]bool{}
+			}
+			index[at.Network][user.Stack] = true
+		}
+	}
+	return index
+}
+
+func (m members) hasOtherStack(network, stack string) bool {
+	return len(m[network]) > 1 || len(m[network]) == 1 && !m[network][stack]
+}
+
+// checkDesertedNetworks holds each stack whose service leaves a shared network for an external one that nobody else
+// uses, as after a typo in its name.
+func (a *acceptance) checkDesertedNetworks() []hold {
+	const format = "the revision would move a service from a shared network to an external one that nobody else uses: %s"
+	var before, after members
+	return a.holdEach(ReasonDesertedNetwork, format, func(next *manifest.Stack, found *findings) {
+		for _, user := range servicesOf(next) {
+			for _, old := range a.revision.Predecessors(user) {
+				left := networksNotIn(old.Spec, user.Spec)
+				joined := networksNotIn(user.Spec, old.Spec)
+				if len(left) == 0 || len(joined) == 0 {
+					continue
+				}
+				if before == nil {
+					before = indexMembers(a.revision.DeployedServices())
+					after = indexMembers(a.revision.ServicesInGit())
+				}
+				to := slices.IndexFunc(joined, func(network string) bool {
+					return isExternal(next, network) && len(before[network]) == 0 && !after.hasOtherStack(network, next.Name)
+				})
+				if to < 0 {
+					continue
+				}
+				from := slices.IndexFunc(left, func(network string) bool {
+					leavesOthersBehind := isExternal(old.Declarations, network) && len(after[network]) > 0
+					return before.hasOtherStack(network, old.Stack) || leavesOthersBehind
+				})
+				if from >= 0 {
+					key := state.ServiceKey(next.Name, user.Spec.Name)
+					found.add(fmt.Sprintf("%s leaves %s for %s", key, left[from], joined[to]), old.Stack)
+				}
+			}
+		}
+	})
+}
+
+// networksNotIn returns the networks of a service that the other one lacks.
+func networksNotIn(spec, other *manifest.Service) (names []string) {
+	for _, at := range spec.Networks {
+		if !slices.ContainsFunc(other.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network }) {
+			names = append(names, at.Network)
+		}
+	}
+	return names
+}
+
+func isExternal(stack *manifest.Stack, network string) bool {
+	return slices.ContainsFunc(stack.Networks, func(n manifest.Network) bool { return n.Name == network && n.External })
+}
+
+// checkLostBackends returns a reason if a stack still declares a route that it serves, but no longer has its backend.
+func (a *acceptance) checkLostBackends(old *state.Stack, next *manifest.Stack) *state.Reason {
+	if a.unbacked == nil {
+		a.unbacked = map[string][]manifest.Problem{}
+		for _, p := range a.in.Bundle.Problems {
+			if strings.HasPrefix(p.Subject, manifest.SubjectRoute) {
+				a.unbacked[p.Stack] = append(a.unbacked[p.Stack], p)
+			}
+		}
+	}
+	if old.Applied == nil || len(a.unbacked[next.Name]) == 0 {
+		return nil
+	}
+	applied, _ := a.v.Rendered(old.Applied.Release)
+	for _, p := range a.unbacked[next.Name] {
+		servesRoute := func(user data.User) bool {
+			return slices.ContainsFunc(user.Spec.Routes, func(r manifest.Route) bool {
+				return manifest.RouteSubject(r.Host, r.Path) == p.Subject
+			})
+		}
+		if slices.ContainsFunc(servicesOf(&applied), servesRoute) && !slices.ContainsFunc(a.revision.ServicesInGit(), servesRoute) {
+			why := plan.Reasonf(ReasonBackendLost, "%s:%d: %s would close: %s",
+				p.File, p.Line, strings.TrimPrefix(p.Subject, manifest.SubjectRoute), truncateProblem(p).Message)
+			return new(why.Advise("correct the Service, or remove the rule"))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,222 @@
+package change
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file finds what clients lose when services change.
+
+// Update is a deployed service with its next spec, which is nil if it is removed. For a new service, Old is nil.
+type Update struct {
+	Stack, Service string
+	Old, Next      *manifest.Service
+}
+
+// maxMentions limits the callers that one loss names.
+const maxMentions = 3
+
+// lossFinder knows the cluster after all updates.
+type lossFinder struct {
+	*Revision
+	files   MountedFiles
+	holders map[Holding]string         // a stack that has it
+	stacks  map[string]map[string]bool // by network
+	own     []data.User                // the services of the source
+	callers map[string][]data.User     // own, by each word of their settings; built on first use
+}
+
+// Losses is the filter of the plan's first lines. By the key of an updated service, it describes the names that leave a
+// network where they may be called, and the ports and routes that close or go to another stack.
+func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[string][]string {
+	var f *lossFinder
+	losses := map[string][]string{}
+	for _, key := range state.Keys(updates) {
+		dropped := updates[key].droppedHoldings()
+		if len(dropped) == 0 {
+			continue
+		}
+		if f == nil {
+			f = r.newLossFinder(updates, files)
+		}
+		losses[key] = append(f.describeEntrances(updates[key], dropped), f.describeNames(updates[key], dropped)...)
+	}
+	return losses
+}
+
+func (u Update) droppedHoldings() (dropped []Holding) {
+	if u.Old == nil {
+		return nil
+	}
+	isSkipped := map[Holding]bool{}
+	if u.Next != nil {
+		for _, h := range Holdings(u.Next) {
+			isSkipped[h] = true
+		}
+	}
+	for _, h := range Holdings(u.Old) {
+		isNameOfPod := h.Kind == KindName && u.Old.IsPod() // its clients use Services
+		if !isSkipped[h] && !isNameOfPod {
+			dropped = append(dropped, h)
+		}
+		isSkipped[h] = true
+	}
+	return dropped
+}
+
+func (r *Revision) newLossFinder(updates map[string]Update, files MountedFiles) *lossFinder {
+	f := &lossFinder{Revision: r, files: files, holders: map[Holding]string{}, stacks: map[string]map[string]bool{}}
+	for _, user := range r.DeployedServices() {
+		if _, isUpdated := updates[state.ServiceKey(user.Stack, user.Spec.Name)]; !isUpdated {
+			f.add(user, r.View.Stacks.Ref(user.Stack).Value.Source == r.Source)
+		}
+	}
+	for _, key := range state.Keys(updates) {
+		if u := updates[key]; u.Next != nil {
+			f.add(data.User{Stack: u.Stack, Spec: u.Next}, true)
+		}
+	}
+	return f
+}
+
+func (f *lossFinder) add(user data.User, isOwn bool) {
+	for _, h := range Holdings(user.Spec) {
+		f.holders[h] = user.Stack
+	}
+	for _, at := range user.Spec.Networks {
+		if f.stacks[at.Network] == nil {
+			f.stacks[at.Network] = map[string]bool{}
+		}
+		f.stacks[at.Network][user.Stack] = true
+	}
+	if isOwn { // the plan must reveal no settings of another source
+		f.own = append(f.own, user)
+	}
+}
+
+// describeEntrances describes the ports and routes that leave the stack, grouped by their fate.
+func (f *lossFinder) describeEntrances(u Update, dropped []Holding) (texts []string) {
+	byFate := map[string][]string{}
+	for _, h := range dropped {
+		holder, label := f.holders[h], ""
+		switch h.Kind {
+		case KindPort:
+			protocol, address, _ := strings.Cut(h.Value, "/")
+			label = "port " + address + "/" + protocol
+			if holder == "" { // it may open on all addresses
+				holder = f.holders[Holding{Kind: KindPort, Value: protocol + "/" + address[strings.LastIndexByte(address, ':')+1:]}]
+			}
+		case KindRoute:
+			hostAndPath, _, _ := strings.Cut(h.Value, " ")
+			label = "route " + hostAndPath
+		default:
+			continue
+		}
+		if holder != u.Stack {
+			byFate[holder] = append(byFate[holder], label)
+		}
+	}
+	for _, holder := range state.Keys(byFate) {
+		key, list := state.ServiceKey(u.Stack, u.Service), state.ListSome(byFate[holder])
+		if holder == "" {
+			texts = append(texts, fmt.Sprintf("%s closes %s", key, list))
+		} else {
+			texts = append(texts, fmt.Sprintf("%s gives %s to stack %s", key, list, holder))
+		}
+	}
+	return texts
+}
+
+// describeNames describes each name that nobody takes over, if another stack is on its network or a service mentions it.
+func (f *lossFinder) describeNames(u Update, dropped []Holding) (texts []string) {
+	for _, h := range dropped {
+		if h.Network == "" || f.holders[h] != "" {
+			continue
+		}
+		stacks := f.stacks[h.Network]
+		isShared := len(stacks) > 1 || len(stacks) == 1 && !stacks[u.Stack]
+		text := fmt.Sprintf("the name %s of %s leaves network %s", h.Value, state.ServiceKey(u.Stack, u.Service), h.Network)
+		if mentions := f.findMentions(u, h); len(mentions) > 0 {
+			texts = append(texts, text+", but "+strings.Join(mentions, ", and "))
+		} else if isShared {
+			texts = append(texts, text)
+		}
+	}
+	return texts
+}
+
+// findMentions says where the other services on a name's network mention it.
+func (f *lossFinder) findMentions(u Update, name Holding) (mentions []string) {
+	if f.callers == nil {
+		f.indexCallers()
+	}
+	firstLabel, _, _ := strings.Cut(name.Value, ".")
+	for _, caller := range f.callers[firstLabel] {
+		isSelf := caller.Stack == u.Stack && caller.Spec.Name == u.Service
+		if isSelf || !isAttached(caller.Spec, name.Network) || f.findsElsewhere(caller.Spec, name) {
+			continue
+		}
+		where := Mention(caller.Spec, name, f.files)
+		if where == "" {
+			continue
+		}
+		if len(mentions) == maxMentions {
+			return append(mentions, "so do others")
+		}
+		mentions = append(mentions, fmt.Sprintf("%s mentions it in its %s", state.ServiceKey(caller.Stack, caller.Spec.Name), where))
+	}
+	return mentions
+}
+
+// findsElsewhere reports whether a caller still resolves a name on another of its networks.
+func (f *lossFinder) findsElsewhere(caller *manifest.Service, name Holding) bool {
+	return slices.ContainsFunc(caller.Networks, func(at manifest.Attachment) bool {
+		return f.holders[Holding{name.Kind, at.Network, name.Value}] != ""
+	})
+}
+
+// indexCallers reads the settings of each service once, so that the cost does not grow with the number of lost names.
+func (f *lossFinder) indexCallers() {
+	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '_' && r != '-' }
+	f.callers = map[string][]data.User{}
+	for _, user := range f.own {
+		for _, text := range settingsOf(user.Spec, f.files) {
+			for word := range strings.FieldsFuncSeq(text, isSeparator) {
+				if known := f.callers[word]; len(known) == 0 || known[len(known)-1] != user {
+					f.callers[word] = append(known, user)
+				}
+			}
+		}
+	}
+}
+
+// settingsOf returns the texts that [Mention] searches.
+func settingsOf(spec *manifest.Service, files MountedFiles) (texts []string) {
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		for _, key := range state.Keys(c.Env) {
+			texts = append(texts, c.Env[key])
+		}
+		for _, words := range []*[]string{c.Entrypoint, c.Command} {
+			if words != nil {
+				texts = append(texts, *words...)
+			}
+		}
+		for _, m := range c.Mounts {
+			if m.Digest == "" || files == nil {
+				continue
+			}
+			byPath := files(m)
+			for _, path := range state.Keys(byPath) {
+				texts = append(texts, byPath[path])
+			}
+		}
+	}
+	return texts
+}

@@ -1,0 +1,30 @@
+package change
+
+import (
+	"path"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// ProgramOf identifies what a container runs: its image without the tag, and the words of its command that name a
+// program or its task. Options and numbers do not count, so a copy on another port is the same program.
+func ProgramOf(c *manifest.Container) string {
+	repository := repositoryOf(&manifest.Service{Containers: []manifest.Container{{Image: c.Image}}})
+	var words []string
+	for _, command := range []*[]string{c.Entrypoint, c.Command} {
+		if command == nil {
+			continue
+		}
+		for word := range strings.FieldsSeq(strings.Join(*command, " ")) {
+			if isSetting := strings.HasPrefix(word, "-") || strings.ContainsAny(word, "=0123456789"); !isSetting {
+				words = append(words, word)
+			}
+		}
+	}
+	// The default command of an image is named after it, as with postgres, redis-server and mysqld.
+	if len(words) == 1 && strings.HasPrefix(path.Base(words[0]), path.Base(repository)) {
+		words = nil
+	}
+	return repository + " " + strings.Join(words, " ")
+}

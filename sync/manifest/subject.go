@@ -1,0 +1,14 @@
+package manifest
+
+import "strings"
+
+// SubjectRoute starts the [Problem.Subject] of a route that is declared, but has no backend.
+const SubjectRoute = "route:"
+
+// RouteSubject returns the [Problem.Subject] of such a route.
+func RouteSubject(host, path string) string {
+	return SubjectRoute + strings.ToLower(host) + strings.TrimSuffix(path, "/")
+}
+
+// RuleSecretPending is the warning that a pinned or suspended stack keeps the previous value of a secret.
+const RuleSecretPending = "secret-pending"
