@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,11 +27,52 @@ import (
 // release is in the Raft log. It uses real Git, Compose, policy and storage, and alternates between
 // a repository of 10 stacks and one of 1,000.
 func BenchmarkAdmission(b *testing.B) {
-	small, large := newFleet(b, 10), newFleet(b, 1000)
+	small, large := newFleet(b, 10, fleetStack), newFleet(b, 1000, fleetStack)
 	for version := 1; b.Loop(); version++ {
 		few, many := small.change(b, version), large.change(b, version)
 		fmt.Printf("\nfigure admission: %g\npeer admission: %g\n", many.Seconds()*1000, few.Seconds()*1000)
 	}
+}
+
+// BenchmarkWidePlan measures the plan of a pushed commit that changes 100 of 1,000 stacks on one shared network. It
+// renames 25 of them and a service in 25 more, and gives the others a new image.
+func BenchmarkWidePlan(b *testing.B) {
+	f := newFleet(b, 1000, networkedStack)
+	for version := 1; b.Loop(); version++ {
+		files := repo.Files{}
+		for i := range 1000 {
+			text := networkedStack(i, 0)[fmt.Sprintf("stack%d/compose.yaml", i)]
+			switch dir := fmt.Sprint("stack", i); {
+			case i >= 100:
+				files[dir+"/compose.yaml"] = text
+			case i%4 == 0:
+				files[fmt.Sprintf("renamed%d-%d/compose.yaml", i, version)] = text
+			case i%4 == 1:
+				oldName, newName := fmt.Sprintf("  s%d-0:", i), fmt.Sprintf("  r%d-%d:", i, version)
+				files[dir+"/compose.yaml"] = strings.Replace(text, oldName, newName, 1)
+			default:
+				maps.Copy(files, networkedStack(i, version))
+			}
+		}
+		f.repo.Apply(repo.Change{Replace: true, Files: files})
+		began := time.Now()
+		plan, err := f.node.PlanRevision(b.Context(), "fleet", repo.Main)
+		took := time.Since(began)
+		if err != nil || plan.Denied() || plan.Summary.Remove != 25*6+25 {
+			b.Fatalf("the plan has %+v: %v", plan.Summary, err)
+		}
+		fmt.Printf("\nfigure wide-plan: %g\n", took.Seconds())
+	}
+}
+
+// networkedStack is a stack whose services each call one of the next stack.
+func networkedStack(i, version int) repo.Files {
+	text := "networks: {default: {external: true, name: shared}}\nservices:\n"
+	for s := range 5 {
+		text += fmt.Sprintf("  s%d-%d: {image: 'app:%d', pull_policy: never, environment: {PEER: 's%d-%d:80'}, scale: 0}\n",
+			i, s, version, i+1, s)
+	}
+	return repo.Files{fmt.Sprintf("stack%d/compose.yaml", i): text}
 }
 
 type fleet struct {
@@ -54,7 +96,7 @@ func (blockedNetwork) Prepare(ctx context.Context) (network.Neighbours, error) {
 	return network.Neighbours{}, ctx.Err()
 }
 
-func newFleet(b *testing.B, stacks int) *fleet {
+func newFleet(b *testing.B, stacks int, filesOf func(i, version int) repo.Files) *fleet {
 	check := func(err error) {
 		b.Helper()
 		if err != nil {
@@ -63,7 +105,7 @@ func newFleet(b *testing.B, stacks int) *fleet {
 	}
 	f, files := &fleet{repo: repo.New(b, b.TempDir())}, repo.Files{}
 	for i := range stacks {
-		maps.Copy(files, fleetStack(i, 0))
+		maps.Copy(files, filesOf(i, 0))
 	}
 	f.repo.Commit("first", files)
 	src, err := Open(Config{Dir: b.TempDir(), Log: slog.New(slog.DiscardHandler)})
