@@ -32,6 +32,7 @@ func (l *leader) leaderControllers() []control.Controller {
 		control.OnLeader("admission", l.admission.Run),
 		control.OnLeader("file-retention", l.admission.RunFileRetention),
 		control.OnLeader("late-images", l.restore.After(l.admission.RetryLateImages(l.Operate))),
+		control.OnLeader("one-off-tasks", l.restore.After(runOneOffCleanup)),
 		control.OnLeader("measurement", l.restore.After(l.meter.RunLeader)),
 		control.OnLeader("restore", l.restore.Run),
 	}

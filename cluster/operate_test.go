@@ -466,7 +466,7 @@ func TestPinnedAndSuspended(t *testing.T) {
 	}
 }
 
-// A second rollback that names no revision would go to the release that the first one left: it is refused. The first one may be sent again.
+// A second rollback that names no revision would go to the release that the first one left: it changes nothing. The first one may be sent again.
 func TestRollbackOfARollback(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
@@ -490,14 +490,14 @@ func TestRollbackOfARollback(t *testing.T) {
 		t.Fatal(err)
 	}
 	deployed("c1")
-	if _, err := back("2", ""); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "pinned to main@sha1:c1") || !strings.Contains(err.Error(), "gitopsctl history shop") {
-		t.Errorf("a second rollback: %v", err)
+	if res, err := back("2", ""); err != nil || !strings.HasSuffix(res.Message, "pinned to main@sha1:c1000000") {
+		t.Errorf("a second rollback: %+v, %v", res, err)
 	}
 	again := api.Operation{Kind: api.OpRollback, ID: "1", Actor: "ann", Stack: "shop"}
 	if res, err := back("1", ""); err != nil || !res.Again {
 		t.Errorf("the first one, sent again: %+v, %v", res, err)
 	}
-	if res, err := r.operateInLoop(t.Context(), again, (*leader).setTracking); err != nil || !res.Again {
+	if res, err := r.rollBack(t.Context(), again); err != nil || !res.Again {
 		t.Errorf("the first one, sent again before it was done: %+v, %v", res, err)
 	}
 	if _, err := back("3", "c2"); err != nil {
@@ -517,7 +517,7 @@ func TestPromoteAndAbort(t *testing.T) {
 	}
 	r.until("shop is there", func(v *state.View) bool { _, ok := v.Services.Get("shop/web"); return ok })
 	for _, kind := range []api.OperationKind{api.OpPromote, api.OpAbort, api.OpRetry} {
-		if err := say(kind, "web"); api.KindOf(err) != api.Conflict {
+		if err := say(kind, "web"); kind == api.OpRetry && err != nil || kind != api.OpRetry && api.KindOf(err) != api.Conflict {
 			t.Errorf("%s without a rollout: %v", kind, err)
 		}
 		if err := say(kind, "wbe"); api.KindOf(err) != api.NotFound {

@@ -9,21 +9,19 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// controlRollout promotes, pauses, aborts or retries the rollouts of a service or stack.
+// controlRollout promotes, pauses or aborts the rollouts of a service or stack.
 func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Result, error) {
 	v, now := l.View(), l.Now().Log
-	st, ok := v.Stacks.Get(op.Stack)
-	if !ok {
+	if !v.Stacks.Has(op.Stack) {
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
-	}
-	if op.Kind == api.OpRetry && reconcile.WentBack(st.Value) { // the whole stack was rolled back
-		return l.setTracking(ctx, op)
 	}
 	var items []state.Item
 	var known, changed []string
@@ -51,9 +49,6 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 			item = state.Item{state.Put(key, e.Version, next)}
 		case op.Kind == api.OpPromote && rollout.Promote(&next, &target.Value.Service, op.Full, now):
 			item = state.Item{state.Put(key, e.Version, next)}
-		case op.Kind == api.OpRetry && next.Bad != "":
-			rollout.Retry(&next)
-			item = state.Item{state.Put(key, e.Version, next)}
 		}
 		if len(item) == 0 {
 			continue
@@ -72,9 +67,6 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 	switch {
 	case op.Service != "" && !slices.Contains(known, op.Service):
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
-	case len(items) == 0 && op.Kind == api.OpRetry:
-		return api.Result{}, api.Conflictf(
-			"%s has no rolled-back update to retry; run `gitopsctl restart %s` to replace its tasks", what, what)
 	case len(items) == 0 && op.Kind == api.OpPromote:
 		return api.Result{}, api.Conflictf("%s has no rollout step to promote; see `gitopsctl status %s`", what,
 			op.Stack)
@@ -92,17 +84,56 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 		api.OpPromote: "promoted the rollout of %s",
 		api.OpPause:   "paused the rollout of %s",
 		api.OpAbort:   "aborted the rollout of %s; rolling back",
-		api.OpRetry:   "retrying the rollout of %s",
 	}[op.Kind]
-	if op.Kind == api.OpRetry { // reset the outcome
-		next := st.Value
-		reconcile.Follow(&next, *next.Applied, now)
-		items[0] = append(items[0], state.Put(op.Stack, st.Version, next))
-		rev = next.Applied.Revision
+	return l.commitRevision(ctx, op, rev, fmt.Sprintf(message, op.Stack+"/"+strings.Join(changed, ", ")), items...)
+}
+
+// retry tries again whatever has failed in a stack or service.
+func (l *leader) retry(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := l.View()
+	st, ok := v.Stacks.Get(op.Stack)
+	if !ok {
+		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
-	res, err := l.commitRevision(ctx, op, rev, fmt.Sprintf(message, op.Stack+"/"+strings.Join(changed, ", ")), items...)
-	if err == nil && op.Kind == api.OpRetry && st.Value.Outcome.Trigger.IsValue() { // a commit may have waited for this
+	known := serviceNames(v, &st.Value)
+	if op.Service != "" && !slices.Contains(known, op.Service) && !reconcile.WentBack(st.Value) {
+		return api.Result{}, api.NotFoundf("service", op.Service, known)
+	}
+	r, err := reconcile.Retry(v, reconcile.RetryRequest{
+		Stack: op.Stack, Service: op.Service, ID: originalID(op), Why: requestedBy(op),
+	}, l.Now().Log)
+	if err != nil {
+		return api.Result{}, api.Conflictf("%v", err)
+	}
+	var items []policy.Item
+	for _, name := range r.Jobs {
+		items = append(items, policy.Item{Action: policy.ActionStart, Stack: op.Stack, Service: name, Cause: policy.CausePerson})
+	}
+	for _, name := range r.Restarted {
+		items = append(items, policy.Item{Action: policy.ActionReplace, Stack: op.Stack, Service: name, Cause: policy.CausePerson})
+	}
+	if len(items) > 0 {
+		if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), items); err != nil {
+			return api.Result{}, err
+		}
+	}
+	res, err := l.commitRevision(ctx, op, r.Revision, r.Message, r.Changes)
+	res.Source = st.Value.Source
+	res.Revision = r.Revision
+	if err == nil && r.FollowsGit {
 		err = l.admission.Reaccept(ctx, st.Value.Source)
+		res.Index = l.View().Index
 	}
 	return res, err
+}
+
+// serviceNames lists the services that a stack runs or is about to run.
+func serviceNames(v *state.View, stack *state.Stack) (names []string) {
+	if release := v.AppliedRelease(stack); release != nil {
+		names = release.Names()
+	}
+	for key := range v.Services.Below(stack.Name + "/") {
+		names = append(names, strings.TrimPrefix(key, stack.Name+"/"))
+	}
+	return slices.Compact(slices.Sorted(slices.Values(names)))
 }

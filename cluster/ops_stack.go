@@ -1,9 +1,7 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -11,11 +9,12 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// setTracking changes whether a stack follows Git: it suspends, resumes, rolls back or unpins.
+// setTracking changes whether a stack follows Git: it suspends, resumes or unpins.
 func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result, error) {
 	v := l.View()
 	e, ok := v.Stacks.Get(op.Stack)
@@ -28,7 +27,6 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		reason = "by " + op.Actor
 	}
 	var message string
-	var item state.Item
 	switch op.Kind {
 	case api.OpSuspend:
 		next.Suspended = new(state.Reason{ID: reconcile.ReasonSuspended, Message: "suspended: " + reason}.
@@ -40,35 +38,11 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 				"%s was not suspended with gitopsctl; if Git sets suspend, change it there", op.Stack)
 		}
 		next.Suspended = nil
-	case api.OpUnpin, api.OpRetry:
+	case api.OpUnpin:
 		if next.Pinned == nil {
 			return api.Result{}, api.Conflictf("%s is not pinned", op.Stack)
 		}
 		next.Pinned = nil
-	case api.OpRollback:
-		isRolledBack := next.Pinned != nil && next.Pinned.ID == reconcile.ReasonPinned && next.Applied != nil
-		if isRolledBack && op.Revision == "" {
-			// The default target would be the revision that was just rolled back.
-			if res, done := l.previousResult(op); done { // a concurrent duplicate of this request
-				return res, nil
-			}
-			return api.Result{}, api.Conflictf("%s is already rolled back and pinned to %s; "+
-				"choose a revision with `gitopsctl rollback %s REVISION` (see `gitopsctl history %s`)",
-				op.Stack, next.Applied.Revision, op.Stack, op.Stack)
-		}
-		to, err := l.rollbackTarget(ctx, e.Value, op.Revision)
-		if err != nil {
-			return api.Result{}, err
-		}
-		undone := ""
-		if next.Applied != nil {
-			undone = reconcile.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
-		}
-		pin := fmt.Sprintf("rolled back to %s: %s", to.Revision, reason)
-		item = reconcile.RollBackStack(v, &next, to, pin, l.Now().Log)
-		next.Pinned = new(next.Pinned.Advise("run `gitopsctl unpin %s` to sync from Git again", op.Stack))
-		message = fmt.Sprintf("rolling back %s to %s; it stays pinned until you unpin it%s", op.Stack, to.Revision,
-			undone)
 	}
 	if message == "" { // resume or unpin
 		message = op.Stack + " syncs from Git again"
@@ -82,49 +56,16 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 	if next.Applied != nil {
 		rev = next.Applied.Revision
 	}
-	res, err := l.commitRevision(ctx, op, rev, message, append(item, state.Put(op.Stack, e.Version, next)))
+	res, err := l.commitRevision(ctx, op, rev, message+describeReason(op), state.Item{state.Put(op.Stack, e.Version, next)})
 	if err != nil {
 		return res, err
 	}
 	res.Revision = rev
 	res.Source = next.Source
-	if op.Kind != api.OpSuspend && op.Kind != api.OpRollback {
+	if op.Kind != api.OpSuspend {
 		return res, l.admission.Reaccept(ctx, next.Source)
 	}
 	return res, nil
-}
-
-// rollbackTarget finds the release to roll back to and checks it against the current policy.
-func (n *Node) rollbackTarget(ctx context.Context, s state.Stack, revision string) (state.Applied, error) {
-	v := n.View()
-	o, found := reconcile.RollbackTarget(v, s, revision)
-	if !found {
-		if revision == "" {
-			return state.Applied{}, api.Conflictf("%s has no earlier deployed revision to roll back to", s.Name)
-		}
-		return state.Applied{}, api.Conflictf(
-			"revision %s is not in the recent history of %s; see `gitopsctl history %s`", revision, s.Name, s.Name)
-	}
-	to := state.Applied{Revision: o.Revision, Release: o.Release}
-	spec, ok := reconcile.Rendered(v, to.Release)
-	if !ok {
-		return to, api.Conflictf("the release of %s is no longer stored; revert to it in Git instead", to.Revision)
-	}
-	why, err := n.reviewer.DenialOf(ctx, spec, to.Revision.String())
-	if err != nil {
-		return to, err
-	}
-	if why != nil {
-		return to, api.Deniedf(why.ID, "%s", why.Message)
-	}
-	if err := n.reviewer.CheckRollback(s.Source, &spec); err != nil {
-		return to, err
-	}
-	steps, err := reconcile.Back(v, s.Name, to, n.now())
-	if err != nil {
-		return to, err
-	}
-	return to, n.reviewer.CheckOperation(ctx, spec, admission.PolicyItems(steps, s.Name))
 }
 
 // restartServices replaces the tasks of a service or stack according to the update policy. Jobs are
@@ -140,7 +81,8 @@ func (l *leader) restartServices(
 	var items []state.Item
 	var asked []policy.Item
 	var known []string
-	jobs, delays := 0, ""
+	var jobs, startsFresh []string
+	delay := ""
 	for key, e := range v.Services.Below(op.Stack + "/") {
 		name := key[len(op.Stack)+1:]
 		known = append(known, name)
@@ -150,19 +92,19 @@ func (l *leader) restartServices(
 		next := e.Value
 		target, _ := v.Specs.Get(next.Target)
 		if target.Value.Service.Job() {
-			jobs++
+			jobs = append(jobs, key)
 			continue
 		}
 		next.Restart++
 		if spec := &target.Value.Service; op.Fresh {
 			next.Fresh = next.Restart
 		} else if spec.ContainerFiles == manifest.KeepFiles && (spec.Update.StartFirst || spec.BlueGreen != nil) {
-			delays += "; a task of " + name + " that starts beside the old one does not get its container's files"
+			startsFresh = append(startsFresh, name)
 		}
 		next.Step, next.Started, next.Failed = state.StepUpdating, l.Now().Log, nil
 		items = append(items, state.Item{state.Put(key, e.Version, next)})
-		if why := reconcile.RestartDelay(v, st.Value, next); why.ID != "" {
-			delays += "; " + name + " does not restart yet: " + why.Message
+		if why := reconcile.RestartDelay(v, st.Value, next); why.ID != "" && delay == "" {
+			delay = describeDelay(op.Stack, name, why)
 		}
 		asked = append(asked, policy.Item{
 			Action:  policy.ActionReplace,
@@ -172,9 +114,8 @@ func (l *leader) restartServices(
 		})
 	}
 	switch {
-	case len(items) == 0 && jobs > 0:
-		return api.Result{}, api.Conflictf("jobs cannot be restarted; start a run with `gitopsctl job run %s/%s`",
-			op.Stack, cmp.Or(op.Service, "SERVICE"))
+	case len(items) == 0 && len(jobs) > 0:
+		return api.Result{}, api.Conflictf("jobs cannot be restarted; start a run with `gitopsctl job run %s`", jobs[0])
 	case len(items) == 0:
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
 	}
@@ -190,18 +131,47 @@ func (l *leader) restartServices(
 	if st.Value.Applied != nil {
 		rev = st.Value.Applied.Revision
 	}
-	return l.commitRevision(ctx, op, rev, "restarting "+what+" according to its update policy"+delays, items...)
+	message := "restarting " + what + " according to its update policy"
+	if delay != "" {
+		message = delay
+	} else if len(startsFresh) > 0 {
+		message += "; " + state.ListSome(startsFresh) + " will not keep files that were written outside mounts"
+	}
+	return l.commitRevision(ctx, op, rev, message, items...)
+}
+
+// describeDelay says why a requested restart has not begun.
+func describeDelay(stack, service string, why state.Reason) string {
+	message := "the restart of " + state.ServiceKey(stack, service) + " waits: " + why.Message
+	if why.ID == converge.ReasonDependedOn {
+		message += "; run `gitopsctl retry " + stack + "`"
+	}
+	return message
+}
+
+// describeReason returns the reason that the user gave, as the suffix of a message.
+func describeReason(op api.Operation) string {
+	if op.Reason == "" {
+		return ""
+	}
+	return " (" + op.Reason + ")"
+}
+
+// originalID returns the request ID as the client sent it, and as it looks for it.
+func originalID(op api.Operation) string { return strings.TrimRight(op.ID, "+") }
+
+func requestedBy(op api.Operation) state.Reason {
+	why := state.Reason{ID: ReasonByPerson, Message: "requested by " + op.Actor}
+	if op.Reason != "" {
+		why.Message += ": " + op.Reason
+	}
+	return why
 }
 
 // runJob starts a run of a job.
 func (l *leader) runJob(ctx context.Context, op api.Operation) (api.Result, error) {
 	v := l.View()
-	why := state.Reason{ID: ReasonByPerson, Message: "requested by " + op.Actor}
-	if op.Reason != "" {
-		why.Message += ": " + op.Reason
-	}
-	request := strings.TrimRight(op.ID, "+") // the client looks for its original ID
-	item, message, err := reconcile.RunJob(v, op.Stack, op.Service, request, why, l.Now().Log)
+	item, message, err := reconcile.RunJob(v, op.Stack, op.Service, originalID(op), requestedBy(op), l.Now().Log)
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}

@@ -62,6 +62,11 @@ func (n *Node) Drift(ctx context.Context, stack string) ([]api.TaskDrift, error)
 
 // Exec runs a command in a task's container. See [api.Live].
 func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecStreams) (int, error) {
+	if req.Run {
+		if err := n.awaitOneOff(ctx, req.Task); err != nil {
+			return 0, err
+		}
+	}
 	if remote, err := n.peers.ForTask(ctx, n.View(), req.Task); err != nil {
 		return 0, err
 	} else if remote != nil {
@@ -99,10 +104,16 @@ func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecSt
 			}
 		}
 	}()
-	code, err := n.worker.Exec(ctx, c.ID, worker.ExecRequest{
+	command := worker.ExecRequest{
 		Command: req.Command, Env: req.Env, User: req.User, WorkingDir: req.WorkingDir, TTY: req.TTY,
 		Stdin: streams.Stdin, Stdout: streams.Stdout, Stderr: streams.Stderr, Resize: out, ByOperator: true,
-	})
+	}
+	var code int
+	if req.Run {
+		code, err = n.worker.ExecOneOff(ctx, c, req.Entrypoint, command)
+	} else {
+		code, err = n.worker.Exec(ctx, c.ID, command)
+	}
 	if errors.Is(err, worker.ErrPermanent) {
 		return code, api.Invalidf("%v", err)
 	}

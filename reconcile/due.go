@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -97,7 +98,7 @@ func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 	for _, key := range keys {
 		kind, name, _ := strings.Cut(key, "/")
 		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) ||
-			kind == string(StandbyCovers) {
+			kind == string(StandbyCovers) || volumes.IsSnapshotRecord(kind) {
 			stack, _, _ := strings.Cut(name, "/")
 			stacks = append(stacks, stack)
 		}

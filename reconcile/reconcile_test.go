@@ -48,6 +48,7 @@ import (
 //	clock D                               the wall clock of who leads is ahead by that, or behind by -D
 //	load STACK/SERVICE N|TROUBLE [for=D]  the service is measured now, and every 15 seconds for that long, and what follows settles
 //	run STACK/SERVICE                     a person's word: a run of a job, now
+//	one-off STACK/SERVICE ID [end|command=(WORD,…)]    `gitopsctl run` begins, ends, or checks a command against `server --port`
 //	preview ID                            a revision as a dry run
 //	back STACK                            the revision before as a dry run
 //	users KEY                             who uses a volume
@@ -320,12 +321,11 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		w.put(item...)
 	case "retry":
-		stack, _, _ := strings.Cut(arg(0), "/")
-		e, _ := w.view().Services.Get(arg(0))
-		st, _ := w.view().Stacks.Get(stack)
-		rollout.Retry(&e.Value)
-		reconcile.Follow(&st.Value, *st.Value.Applied, w.now)
-		w.put(state.Put(arg(0), e.Version, e.Value), state.Put(stack, st.Version, st.Value))
+		stack, service, _ := strings.Cut(arg(0), "/")
+		r, err := reconcile.Retry(w.view(), reconcile.RetryRequest{Stack: stack, Service: service, ID: "op/1"}, w.now)
+		w.word(r.Changes, r.Message, err)
+	case "one-off":
+		w.oneOff(d)
 	case "run":
 		stack, service, _ := strings.Cut(arg(0), "/")
 		item, message, err := reconcile.RunJob(w.view(), stack, service, "op/1", state.Reason{ID: "person", Message: "by ann"}, w.now)

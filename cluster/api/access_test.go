@@ -175,10 +175,10 @@ func TestEveryOperationHasItsRole(t *testing.T) {
 		if o.kind == OpSync || o.kind == OpApprove {
 			op.Source = ""
 		}
-		if o.kind == OpJobRun {
+		if o.kind == OpJobRun || o.kind == OpRun {
 			op.Service = "web"
 		}
-		if o.kind == OpExec {
+		if o.kind == OpExec || o.kind == OpRunEnd {
 			op.Service, op.Task = "web", "shop/web.1.1"
 		}
 		ask := func(role Role, stacks ...string) error {

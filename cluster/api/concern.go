@@ -67,8 +67,10 @@ type Concern struct {
 	// These say the same as Message and Action, in parts for people.
 	Title string `json:"title,omitempty"` // a headline that quotes no program
 	Cause string `json:"cause,omitempty"`
-	Hint  string `json:"hint,omitempty"` // something else that may be the cause
-	Next  string `json:"next,omitempty"`
+	// Findings lists the causes of a stack that is blocked for several. Cause then counts them.
+	Findings []string `json:"findings,omitempty"`
+	Hint     string   `json:"hint,omitempty"` // something else that may be the cause
+	Next     string   `json:"next,omitempty"`
 	// CausedBy is the subject of the concern that this one only follows from, which lists it under Affects.
 	CausedBy string   `json:"causedBy,omitempty"`
 	Affects  []string `json:"affects,omitempty"`

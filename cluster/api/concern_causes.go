@@ -199,10 +199,11 @@ func Causes(all []Concern) []Concern {
 	for i := range out {
 		if c := &out[i]; c.Kind == ConcernNode && len(c.Affects) > 0 {
 			stack, _, _ := strings.Cut(c.Affects[0], "/")
+			advice := "`gitopsctl status " + stack + "` has more options"
 			if slices.ContainsFunc(c.Affects, func(s string) bool { return !strings.HasPrefix(s+"/", stack+"/") }) {
-				stack = "STACK"
+				advice = "the status of each stack has more options, such as `gitopsctl status " + stack + "`"
 			}
-			c.Next = joinAdvice(c.Next, "`gitopsctl status "+stack+"` has more options")
+			c.Next = joinAdvice(c.Next, advice)
 		}
 	}
 	sortConcerns(out)

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -136,7 +137,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		c.awaitsStack = converge.OfStack(why)
 		c.isDependent = c.awaitsStack
 		if why.ID == rollout.ReasonPolicy {
-			c.Action = state.TraitsOf(why.ID).Next(s.Name)
+			c.Action = adviseOnDenial(why)
 		}
 		if kind == ConcernRollback {
 			c.Hint = describeStillNew(s.Name, state.ListSome(s.StillNew))
@@ -187,6 +188,61 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		}
 	}
 	addHints(out, s.Problems)
+	if s.Outcome.Kind == state.Stalled {
+		adviseRetry(out, s.Name)
+	}
+	if isRejected {
+		return mergeFindings(out)
+	}
+	return out
+}
+
+// deniedRule matches the end of a policy finding.
+var deniedRule = regexp.MustCompile(`\[([\w./-]+)\]$`)
+
+// adviseOnDenial names the rule of a policy finding.
+func adviseOnDenial(why state.Reason) string {
+	rule := why.ID
+	if match := deniedRule.FindStringSubmatch(why.Message); match != nil {
+		rule = match[1]
+	}
+	return "run `gitopsctl explain " + rule + "` for the fix or an exemption"
+}
+
+// adviseRetry adds the way out of a stalled deployment to the services whose tasks have failed, unless they have one.
+func adviseRetry(concerns []Concern, stack string) {
+	for i := range concerns {
+		c := &concerns[i]
+		if c.Kind == ConcernService && hasTaskFailed(c.Reason) && !c.isDependent && c.Next == "" && c.advice == "" {
+			c.Next = adviseOnStall(stack)
+		}
+	}
+}
+
+// mergeFindings replaces the concerns that keep a stack's revision from being deployed with one that lists them.
+func mergeFindings(all []Concern) (out []Concern) {
+	at := -1
+	for _, c := range all {
+		isFinding := c.Kind == ConcernDeployment && c.Severity == SeverityError && !c.Inherited
+		if !isFinding || at < 0 {
+			if isFinding {
+				at = len(out)
+			}
+			out = append(out, c)
+			continue
+		}
+		first := &out[at]
+		if first.Findings == nil {
+			described := first.Described()
+			first.Findings = []string{described.Cause}
+			first.Next = described.Next
+		}
+		c = c.Described()
+		first.Findings = append(first.Findings, clip(c.Cause, maxConcernMessage))
+		first.Cause = state.Count(len(first.Findings), "finding")
+		first.Next = joinAdvice(first.Next, c.Next)
+		first.Message += "; " + strings.TrimPrefix(c.Message, c.Subject+": ")
+	}
 	return out
 }
 

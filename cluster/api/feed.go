@@ -285,7 +285,7 @@ func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 	if !ok {
 		return c.noTask(v, req.Task)
 	}
-	if len(req.Command) == 0 {
+	if len(req.Command) == 0 && !req.Run {
 		return Invalidf("exec needs a command")
 	}
 	ctx, cancel := s.untilClosing(r)

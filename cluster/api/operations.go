@@ -41,6 +41,8 @@ var operations = []operation{
 	{OpRefresh, RoleOperator, stackScope, validators{requireStack}},
 	{OpJobRun, RoleOperator, stackScope, validators{requireService}},
 	{OpExec, RoleOperator, stackScope, validators{requireTask}},
+	{OpRun, RoleOperator, stackScope, validators{requireService}},
+	{OpRunEnd, RoleOperator, stackScope, validators{requireTask}},
 	{OpSourceAdd, RoleAdmin, clusterScope, validators{validateSourceAdd}},
 	{OpSourceRemove, RoleAdmin, clusterScope, validators{requireSource}},
 	{OpSecretSet, RoleAdmin, clusterScope, validators{requireSecret}},
@@ -135,8 +137,9 @@ func requireService(op Operation) error {
 }
 
 func requireTask(op Operation) error {
-	return op.require(op.Stack != "" && state.IsTaskOf(op.Task, state.ServiceKey(op.Stack, op.Service)),
-		"a task of its stack and service")
+	isOfService := state.IsTaskOf(op.Task, state.ServiceKey(op.Stack, op.Service))
+	isOneOff := state.IsTaskID(op.Task) && strings.HasPrefix(op.Task, op.Stack+"/run-") // see reconcile.OneOffID
+	return op.require(op.Stack != "" && (isOfService || isOneOff), "a task of its stack and service")
 }
 
 func requireSecret(op Operation) error {

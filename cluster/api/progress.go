@@ -60,6 +60,19 @@ func (p *Progress) endWith(o state.Outcome) {
 		p.To = o.To
 		p.Next = reconcile.NextStep(p.Stack, o)
 	}
+	if o.Kind == state.Stalled && hasTaskFailed(o.Reason.ID) {
+		p.Next = adviseOnStall(p.Stack)
+	}
+}
+
+// hasTaskFailed reports whether a reason is about a task whose program has failed.
+func hasTaskFailed(reason string) bool {
+	return state.TraitsOf(reason).Is(state.ClassCrash) || reason == converge.ReasonAttempts || reason == rollout.ReasonDeadline
+}
+
+// adviseOnStall returns the next step for a deployment that has stalled, because a task has failed.
+func adviseOnStall(stack string) string {
+	return "push a fix, or run `gitopsctl retry " + stack + "` if the commit is right"
 }
 
 // Explained returns the cause of an ending and the next step, as a concern without a title.
@@ -161,7 +174,8 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 	if len(st.Reasons) > 0 {
 		p.Reason = st.Reasons[0]
 	}
-	atTarget := s.Applied != nil && s.Applied.Release == s.Wanted.Release
+	isRollingBack := isPinned(&s) && s.Outcome.Kind == "" // it is Pinned once that has ended
+	atTarget := s.Applied != nil && (s.Applied.Release == s.Wanted.Release || isRollingBack)
 	switch {
 	case s.Removing:
 		return p

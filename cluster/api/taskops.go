@@ -27,6 +27,8 @@ var (
 		"List the processes of a task")
 	// CopyFiles transfers a tar archive from or to a running container.
 	CopyFiles = newSession[CopyRequest]("POST /v1/copy", RoleOperator, stackScope, "Copy files from or to a task")
+	// Attach connects to the standard input and the output of a container's own process.
+	Attach = newSession[TaskAccess]("POST /v1/attach", RoleOperator, stackScope, "Attach to the console of a task")
 	// ForwardPort carries one TCP connection to a task.
 	ForwardPort = newSession[ForwardRequest]("POST /v1/port-forward", RoleOperator, stackScope,
 		"Connect to a TCP port of a task")

@@ -34,9 +34,11 @@ const (
 	OpPromote         OperationKind = "promote"           // Stack, Service (empty = all), Full: end the step that a canary is in, or all
 	OpPause           OperationKind = "pause"             // Stack, Service (empty = all), Reason: replace no other task, until it is promoted
 	OpAbort           OperationKind = "abort"             // Stack, Service (empty = all), Reason: end a rollout, back to the stable revision
-	OpRetry           OperationKind = "retry"             // Stack, Service (empty = all): try again what was rolled back
+	OpRetry           OperationKind = "retry"             // Stack, Service (empty = all): try again whatever has failed
 	OpJobRun          OperationKind = "job.run"           // Stack, Service, Reason: a job runs now. The tasks of the run have the operation's ID as their Request
 	OpExec            OperationKind = "exec"              // Stack, Service, Task: a person runs a command in it. It is only told, by the daemon that the person asks
+	OpRun             OperationKind = "run"               // Stack, Service: create the one-off task that reconcile.OneOffID names, for an ExecRequest with Run
+	OpRunEnd          OperationKind = "run.end"           // Stack, Task: remove that task
 	OpSourceAdd       OperationKind = "source.add"        // SourceSpec; a source of that name is replaced
 	OpSourceRemove    OperationKind = "source.remove"     // Source: its stacks are pruned
 	OpSecretSet       OperationKind = "secret.set"        // Secret
@@ -429,6 +431,10 @@ type ExecRequest struct {
 	Stdin      bool     `json:"stdin,omitempty"`
 	TTY        bool     `json:"tty,omitempty"`
 	Size       Size     `json:"size,omitzero"` // of the terminal at the start
+	// Run waits for a one-off task, runs Command after the entrypoint, and ends the task. Command may then be empty.
+	Run bool `json:"run,omitempty"`
+	// Entrypoint replaces that of the service, with Run.
+	Entrypoint *string `json:"entrypoint,omitempty"`
 }
 
 // Size is a terminal's.

@@ -89,6 +89,26 @@ func (st Status) VerdictOf(stack string) Verdict {
 	return decide(olderProgress(st.Stacks[i]), &st.Stacks[i], st.Concerns)
 }
 
+// AppliedProgress returns how far a stack is with its applied release, even if it is pinned or a newer one is held.
+func (st Status) AppliedProgress(stack string) Progress {
+	p := st.VerdictOf(stack).Progress
+	i := slices.IndexFunc(st.Stacks, func(s reconcile.StackStatus) bool { return s.Name == stack })
+	if i < 0 {
+		return p
+	}
+	s := &st.Stacks[i]
+	p.Revision = s.Outcome.Revision
+	if p.Reason.ID == reconcile.ReasonPinned {
+		p.Reason = state.Reason{}
+	}
+	if !p.IsHeld() || p.Reason.ID == ReasonStopped {
+		return p
+	}
+	p.Reason = state.Reason{}
+	p.endWith(s.Outcome)
+	return p
+}
+
 func olderProgress(s reconcile.StackStatus) Progress {
 	p := Progress{Stack: s.Name, Revision: s.Revision}
 	if len(s.Reasons) > 0 {

@@ -99,19 +99,7 @@ type process struct {
 
 func mergeProcess(c *worker.ContainerSpec, img *worker.ImageConfig) (process, error) {
 	var p process
-	entrypoint, command := img.Entrypoint, img.Cmd
-	if c.Spec.Entrypoint != nil {
-		entrypoint = *c.Spec.Entrypoint
-		if len(entrypoint) > 0 {
-			command = nil
-		}
-	}
-	if c.Spec.Command != nil && len(*c.Spec.Command) > 0 {
-		command = *c.Spec.Command
-	}
-	if len(entrypoint) == 1 && entrypoint[0] == "" { // Docker's way to clear the entrypoint
-		entrypoint = nil
-	}
+	entrypoint, command := img.ProcessOf(&c.Spec)
 	p.args = slices.Concat(entrypoint, command)
 	if len(p.args) == 0 {
 		return p, permanent("image %s has no default command: set `command:`", c.Image)

@@ -1,5 +1,5 @@
 // Package taskops implements the commands that act on running services without a commit: stop and
-// start, the process list, file copies and port forwarding.
+// start, the process list, file copies, consoles and port forwarding.
 //
 // A request about a task is forwarded to the task's node. Nothing is executed in the container, so
 // the commands work with any image.
@@ -34,6 +34,7 @@ func New(host feature.Host) feature.Feature {
 		Routes: []api.Route{
 			api.ListProcesses.Handle(h.listProcesses),
 			api.CopyFiles.Handle(h.copyFiles),
+			api.Attach.Handle(h.attach),
 			api.ForwardPort.Handle(h.forwardPort),
 		},
 	}

@@ -71,6 +71,7 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 			return out
 		}
 		addNomadEnv(&own) // after the templates, whose output an upgrade must not change
+		j.idleIfOneOff(&own)
 		mounts, err := j.resolveMounts(ctx, c, img)
 		if err == nil {
 			err = createAllocDirs(c, mounts)

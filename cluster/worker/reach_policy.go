@@ -31,6 +31,7 @@ func (w *Worker) applyPolicy(ctx context.Context, view *state.View, all []endpoi
 		return
 	}
 	var p network.Policy
+	all = withOneOffs(view, all)
 	if slices.ContainsFunc(all, hasNetworkPolicy) {
 		p = compilePolicy(w.cfg.Node, routableAttachments(view, w.cfg.Node, all, peers))
 	} else if w.reach.policy == nil && w.isBehind {
@@ -44,6 +45,18 @@ func (w *Worker) applyPolicy(ctx context.Context, view *state.View, all []endpoi
 		}
 		w.warnOnChange(&w.reach.policyErr, "network policy", err)
 	}
+}
+
+// withOneOffs adds the one-off tasks, to which the rules of their services apply.
+func withOneOffs(view *state.View, all []endpoints.Service) []endpoints.Service {
+	all = slices.Clip(all)
+	for id, e := range view.Tasks.All() {
+		if e.Value.Why.ID == converge.ReasonOneOff {
+			task := endpoints.Task{Task: &view.Tasks.Ref(id).Value, Manifest: view.ServiceSpec(e.Value.Spec)}
+			all = append(all, endpoints.Service{Tasks: []endpoints.Task{task}})
+		}
+	}
+	return all
 }
 
 // reportUnenforced records one event for each stack with a guarded task on this node.

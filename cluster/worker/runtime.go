@@ -105,6 +105,24 @@ type ImageConfig struct {
 	Ports      []string         // such as 80/tcp, sorted
 }
 
+// ProcessOf merges the entrypoint and command of the image and of a container by Docker's rules.
+func (img *ImageConfig) ProcessOf(c *manifest.Container) (entrypoint, command []string) {
+	entrypoint, command = img.Entrypoint, img.Cmd
+	if c.Entrypoint != nil {
+		entrypoint = *c.Entrypoint
+		if len(entrypoint) > 0 {
+			command = nil
+		}
+	}
+	if c.Command != nil && len(*c.Command) > 0 {
+		command = *c.Command
+	}
+	if len(entrypoint) == 1 && entrypoint[0] == "" { // Docker's way to clear the entrypoint
+		entrypoint = nil
+	}
+	return entrypoint, command
+}
+
 // ContainerSpec is everything needed to create a container. Its paths are fully resolved host paths.
 type ContainerSpec struct {
 	ID     string            // unique on the node

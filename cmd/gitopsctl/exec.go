@@ -39,26 +39,36 @@ Exit codes: that of the command, or 125 if it could not be run.`,
 			"  gitopsctl exec -i shop/db -- psql -U postgres < dump.sql",
 		Args:              cobra.MinimumNArgs(2),
 		ValidArgsFunction: c.complete(oneOf(taskNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if strings.HasPrefix(args[1], "-") && args[1] != "--" { // flags after TASK; no command begins like that
-				if err := cmd.Flags().Parse(args[1:]); err != nil {
-					return exitCode{exitExec, err}
-				}
-				args = append(args[:1], cmd.Flags().Args()...)
-			}
-			o.task, o.req.Command = args[0], args[1:]
-			if len(o.req.Command) > 0 && o.req.Command[0] == "--" { // flags end at TASK, so what only separates is left to us
-				o.req.Command = o.req.Command[1:]
-			}
-			if len(o.req.Command) == 0 {
-				return exitCode{exitExec, errors.New("exec needs a command")}
-			}
-			code, err := c.exec(cmd.Context(), o)
-			if err != nil && cmd.Context().Err() == nil {
+	}
+	o.bind(cmd, func(ctx context.Context) (int, error) {
+		if len(o.req.Command) == 0 {
+			return 0, errors.New("exec needs a command")
+		}
+		return c.exec(ctx, o)
+	})
+	cmd.Flags().StringVarP(&o.req.Container, "container", "c", "",
+		"run in the container with this `name` (default: the main container)")
+	return cmd
+}
+
+// bind gives a command the arguments, flags and exit codes that exec and run share.
+func (o *execOptions) bind(cmd *cobra.Command, run func(context.Context) (int, error)) {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 1 && strings.HasPrefix(args[1], "-") && args[1] != "--" { // flags after the target
+			if err := cmd.Flags().Parse(args[1:]); err != nil {
 				return exitCode{exitExec, err}
 			}
-			return errors.Join(err, exit(code))
-		},
+			args = append(args[:1], cmd.Flags().Args()...)
+		}
+		o.task, o.req.Command = args[0], args[1:]
+		if len(o.req.Command) > 0 && o.req.Command[0] == "--" { // flags end at the target, so the separator is left
+			o.req.Command = o.req.Command[1:]
+		}
+		code, err := run(cmd.Context())
+		if err != nil && cmd.Context().Err() == nil {
+			return exitCode{exitExec, err}
+		}
+		return errors.Join(err, exit(code))
 	}
 	f := cmd.Flags()
 	f.SetInterspersed(false)
@@ -67,14 +77,13 @@ Exit codes: that of the command, or 125 if it could not be run.`,
 	f.StringVarP(&o.req.User, "user", "u", "", "run as this `user` or UID (default: the container's user)")
 	f.StringVar(&o.req.WorkingDir, "workdir", "", "run in this `directory`")
 	f.StringArrayVarP(&o.req.Env, "env", "e", nil, "set an environment variable, as `KEY=VALUE` (repeatable)")
-	f.StringVarP(&o.req.Container, "container", "c", "",
-		"run in the container with this `name` (default: the main container)")
-	return cmd
 }
+
+var errNoTerminal = errors.New("standard input is not a terminal: omit -t")
 
 func (c *cli) exec(ctx context.Context, o execOptions) (int, error) {
 	if o.req.TTY && !c.inTTY {
-		return 0, errors.New("standard input is not a terminal: omit -t")
+		return 0, errNoTerminal
 	}
 	limited, cancel := c.limit(ctx, readLimit)
 	task, container, err := c.findContainer(limited, o.task, o.req.Container)
@@ -82,8 +91,14 @@ func (c *cli) exec(ctx context.Context, o execOptions) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	o.req.Task, o.req.Container, o.req.Actor = task.ID, container, c.actor()
-	ctx, cancel = c.limit(ctx, 0)
+	o.req.Task, o.req.Container = task.ID, container
+	return c.runSession(ctx, o)
+}
+
+// runSession connects the standard streams to a command, and returns its exit code.
+func (c *cli) runSession(ctx context.Context, o execOptions) (int, error) {
+	o.req.Actor = c.actor()
+	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
 	streams := api.ClientStreams{Stdout: direct{c}, Stderr: c.err}
 	if o.stdin || o.req.TTY { // a raw terminal that passes nothing on could not even be left by Ctrl-C
@@ -132,7 +147,7 @@ func (d direct) Write(p []byte) (int, error) {
 func (c *cli) rawTerminal(ctx context.Context, req *api.ExecRequest) (restore func(), sizes <-chan api.Size, err error) {
 	file, ok := c.in.(*os.File)
 	if !ok {
-		return nil, nil, errors.New("standard input is not a terminal: omit -t")
+		return nil, nil, errNoTerminal
 	}
 	fd := int(file.Fd())
 	before, err := term.MakeRaw(fd)

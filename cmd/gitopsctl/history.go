@@ -19,8 +19,8 @@ func (c *cli) historyCmd() *cobra.Command {
 		Short: "Show the revision history of a stack",
 		Long: `Show the outcome of each revision of a stack, newest first. You can pass any of them to
 rollback. If the newest revision of the source is not being deployed, it comes first, with the
-reason. A new secret, variable or image has a row of its own. The newest failure includes the log
-tail of the failed task while its node still has it; -o json also has those of earlier ones.
+reason. A new secret, variable or image has a row of its own. If the newest one failed, the log
+tail of the failed task follows; -o json also has those of earlier failures.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl history shop",
@@ -67,8 +67,8 @@ Exit codes: 0 success, 2 error.`,
 			if h.Pinned != nil && h.Pinned.ID != reconcile.ReasonRolledBack && (h.Held == nil || h.Held.Reason != *h.Pinned) && !c.structured() && c.output != "name" {
 				fmt.Fprintf(c.out, "\nPinned: %s\n", reason(*h.Pinned))
 			}
-			if newest := slices.IndexFunc(h.Outcomes, failed); newest >= 0 && !c.structured() {
-				task := h.Outcomes[newest].Reason.Task(h.Stack) // an older log would seem to explain this failure
+			if len(h.Outcomes) > 0 && failed(h.Outcomes[0]) && !c.structured() {
+				task := h.Outcomes[0].Reason.Task(h.Stack) // an older log would seem to explain this failure
 				c.writeLastWords(slices.DeleteFunc(words, func(w lastWords) bool { return w.Task != task }))
 			}
 			return nil

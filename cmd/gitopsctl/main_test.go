@@ -99,17 +99,27 @@ var inProcess = strings.Fields(`abort access approve audit diff events get histo
 
 func execute(ts *testscript.TestScript, program string, args []string) int {
 	if program == "gitopsctl" && len(args) > 0 && slices.Contains(inProcess, args[0]) {
+		var out, errs strings.Builder
+		defer func() { checkNextSteps(ts, out.String()+errs.String()) }()
 		return run(context.Background(), args, environment{
-			in: strings.NewReader(""), out: ts.Stdout(), err: ts.Stderr(),
+			in: strings.NewReader(""), out: io.MultiWriter(ts.Stdout(), &out), err: io.MultiWriter(ts.Stderr(), &errs),
 			getenv: ts.Getenv, now: func() time.Time { return scriptNow },
 		})
 	}
 	err := ts.Exec(program, args...)
+	checkNextSteps(ts, ts.ReadFile("stdout")+ts.ReadFile("stderr"))
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return exit.ExitCode()
 	}
 	ts.Check(err)
 	return 0
+}
+
+// checkNextSteps fails a script whose output has a next step that cannot be pasted.
+func checkNextSteps(ts *testscript.TestScript, output string) {
+	if problems, _ := checkAdvice(strings.Join(nextStep.FindAllString(output, -1), "\n")); len(problems) > 0 {
+		ts.Fatalf("%v", problems)
+	}
 }
 
 func startWorld(ts *testscript.TestScript, _ bool, args []string) {

@@ -8,19 +8,19 @@ import (
 
 func (c *cli) rollbackCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpRollback}
-	var withData, yes bool
+	var withData, yes, wait bool
 	cmd := &cobra.Command{
 		Use:   "rollback STACK [REVISION]",
 		Short: "Roll a stack back and pin it",
-		Long: `Roll a stack back to a revision in its history, by default the last Deployed one, following the
-rollback policy of its services. The stack ignores new commits until you run unpin. To roll back
-further, specify a revision. A revision that the current policy denies is not started.
+		Long: `Roll a stack back to the last Deployed revision, or to any earlier commit of its source, following
+the rollback policy of its services. The stack ignores new commits until you run unpin. To roll back
+further, specify a commit. A revision that the current policy denies is not started.
 
 With --with-data, also restore the snapshots that beforeUpdate took when the stack left that
 revision. The command states which writes this discards, and stops the stack for the swap.
 
-Exit codes: 0 success, 2 error.`,
-		Example: "  gitopsctl rollback shop\n" +
+` + waitExitCodes,
+		Example: "  gitopsctl rollback shop --wait\n" +
 			"  gitopsctl rollback shop 2f6c1a9 --reason 'checkout is broken'",
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
@@ -33,12 +33,16 @@ Exit codes: 0 success, 2 error.`,
 				op.Revision = args[1]
 			}
 			if withData {
-				return c.rollBackWithData(cmd.Context(), op, yes)
+				if err := c.rollBackWithData(cmd.Context(), op, yes); err != nil || !wait {
+					return err
+				}
+				return c.waitForDeployment(cmd.Context(), op.Stack, api.Result{})
 			}
-			return c.operate(cmd.Context(), op)
+			return c.deploy(cmd.Context(), op, wait)
 		},
 	}
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait for the outcome")
 	cmd.Flags().BoolVar(&withData, "with-data", false, "also restore the data from before the update")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt of --with-data")
 	return cmd

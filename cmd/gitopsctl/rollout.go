@@ -112,7 +112,11 @@ func (c *cli) rolloutStatus(ctx context.Context, stack, service string) error {
 // noteVerdict prints what the rollouts of a stack do not show, and returns the exit code for it. If a service is
 // named, the failures of others do not count.
 func (c *cli) noteVerdict(v api.Verdict, service string) int {
-	if v.IsHeld() || v.Reason.ID == reconcile.ReasonPinned {
+	if v.Reason.ID == reconcile.ReasonPinned {
+		c.note("%s is pinned: %s", v.Stack, reason(v.Reason))
+		return exitStuck
+	}
+	if v.IsHeld() {
 		c.note("%s is not deploying %s: %s", v.Stack, revision(v.Revision), reason(v.Reason))
 		return exitStuck
 	}
@@ -256,12 +260,4 @@ is not retried until Git changes or you run retry. To undo a completed rollout, 
 		"  gitopsctl abort shop/web")
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	return cmd
-}
-
-func (c *cli) retryCmd() *cobra.Command {
-	return c.stackOperation(&api.Operation{Kind: api.OpRetry}, "retry STACK[/SERVICE]",
-		"Retry a revision that was rolled back",
-		`Roll out a failed revision again after fixing a cause outside Git. Failed revisions are not
-retried automatically.`,
-		"  gitopsctl retry shop/web")
 }

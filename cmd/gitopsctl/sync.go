@@ -43,7 +43,8 @@ func (c *cli) syncCmd() *cobra.Command {
 
 With --wait, print warnings and wait for the outcome, and until new routes have a certificate and
 accept connections. A terminal shows live progress for each service, including image pulls. With
-several stacks, the highest exit code applies.
+several stacks, the highest exit code applies. If the commit changes a stack, the earlier failures
+of other stacks are shown but do not count. A superseded commit gets the outcome of its successor.
 
 Exit codes without --wait: 0 fetched and evaluated, 2 error.
 
@@ -179,20 +180,12 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 // await follows the stacks to their ends and chooses the exit code.
 func (c *cli) await(ctx context.Context, sources []string, stack string, results []api.Result) error {
 	ends := []api.Progress{}
+	var earlier []string
 	printed := progressLog{}
 	stopProgress := c.startProgress(ctx, sources, stack)
 	defer stopProgress()
 	for i, s := range sources {
-		var found []api.Progress
-		err := c.patient(ctx, func() (err error) {
-			found, err = c.daemon().WatchProgress(ctx, s, stack, results[i].Index, func(p api.Progress) error {
-				if what := printed.next(p); what != "" && (p.End != "" || p.IsWatched || !c.hasLiveProgress()) {
-					c.noteWrapped(p.Stack + ": " + what)
-				}
-				return nil
-			})
-			return err
-		})
+		found, err := c.watchEnds(ctx, s, stack, results[i].Index, printed)
 		if err != nil {
 			return fmt.Errorf("wait for %s: %w", s, err)
 		}
@@ -202,6 +195,7 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 			if err != nil {
 				return err
 			}
+			earlier = append(earlier, earlierFailures(st, results[i])...)
 			more := held(st, s)
 			if len(found) > 0 { // each stack said it
 				more = slices.DeleteFunc(more, func(p api.Progress) bool { return p.Stack == "" })
@@ -210,6 +204,55 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 		}
 	}
 	stopProgress()
+	return c.reportEnds(ctx, ends, earlier)
+}
+
+// watchEnds waits for the stacks of a source, or for one. It follows a superseded change to the end of its successor.
+func (c *cli) watchEnds(ctx context.Context, source, stack string, after uint64, printed progressLog) ([]api.Progress, error) {
+	var ends []api.Progress
+	err := c.patient(ctx, func() (err error) {
+		ends, err = c.daemon().WatchProgress(ctx, source, stack, after, func(p api.Progress) error {
+			if what := printed.next(p); what != "" && (p.End != "" || p.IsWatched || !c.hasLiveProgress()) {
+				c.noteWrapped(p.Stack + ": " + what)
+			}
+			return nil
+		})
+		return err
+	})
+	for i := 0; i < len(ends) && err == nil; i++ {
+		if ends[i].End != api.EndSuperseded {
+			continue
+		}
+		c.noteWrapped(ends[i].Stack + ": " + api.ShortCommits(ends[i].Reason.Message) + "; waiting for that change")
+		var newer []api.Progress
+		if newer, err = c.watchEnds(ctx, source, ends[i].Stack, after, printed); len(newer) == 1 {
+			ends[i] = newer[0]
+		}
+	}
+	return ends, err
+}
+
+// earlierFailures returns the stacks whose deployment had failed before a commit began to change other stacks. It
+// returns none for a commit that changes no stack, which may have been meant as the fix.
+func earlierFailures(st api.Status, synced api.Result) (stacks []string) {
+	var began time.Time
+	for _, s := range st.Stacks {
+		isChanged := s.Source == synced.Source && s.Outcome.Revision == synced.Revision
+		if isChanged && (began.IsZero() || s.Outcome.Started.Before(began)) {
+			began = s.Outcome.Started
+		}
+	}
+	for _, s := range st.Stacks {
+		hasFailedBefore := failed(s.Outcome) && s.Outcome.Revision != synced.Revision && s.Outcome.Ended.Before(began)
+		if s.Source == synced.Source && hasFailedBefore && !st.VerdictOf(s.Name).IsHeld() {
+			stacks = append(stacks, s.Name)
+		}
+	}
+	return stacks
+}
+
+// reportEnds prints how the stacks have ended, and returns the exit code. It ignores the endings of earlier stacks.
+func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier []string) error {
 	down, err := c.confirmDeployed(ctx, ends)
 	if err != nil {
 		return err
@@ -220,7 +263,9 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 	}
 	t := &table{columns: []string{"STACK", "TARGET", "OUTCOME", "TASKS"}}
 	for _, p := range ends {
-		code = max(code, endCode(p.End))
+		if !slices.Contains(earlier, p.Stack) {
+			code = max(code, endCode(p.End))
+		}
 		outcome := word(string(p.End))
 		if p.To.Commit != "" && p.Change == "" {
 			outcome.text += " to " + revision(p.To)

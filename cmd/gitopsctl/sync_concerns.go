@@ -117,7 +117,6 @@ var endings = map[api.Ending]struct {
 	api.EndFailed:     {api.SeverityError, "cannot be deployed"},
 	api.EndSuspended:  {api.SeverityWarning, "is suspended"},
 	api.EndPinned:     {api.SeverityWarning, "is pinned"},
-	api.EndSuperseded: {api.SeverityWarning, "has moved on to a newer change"},
 }
 
 // endConcerns explains the rollouts that did not end well. Stacks that end for the same reason share a concern.

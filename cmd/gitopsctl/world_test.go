@@ -33,7 +33,7 @@ var scriptNow = time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 //	refuse KIND TEXT   the answer to every operation
 //	hang               no operation returns
 //	age TIME           how long ago it heard of a leader
-//	== sync            what follows is what a sync changes before it returns
+//	== sync            what follows is what a sync, retry or rollback changes before it returns
 //	== later           what follows happens after that, or after job run, whose id is $REQUEST; it may be there several times
 //	== restarted       what follows happened when the daemon is back
 type world struct {
@@ -283,6 +283,11 @@ func (w *world) Operate(ctx context.Context, op api.Operation) (api.Result, erro
 			}
 		}
 		w.mu.Unlock()
+	case api.OpRun:
+		var err error
+		if item, err = reconcile.BeginOneOff(v, op.Stack, op.Service, op.ID, reconcile.Now{Log: scriptNow}); err != nil {
+			return res, api.Conflictf("%v", err)
+		}
 	case api.OpSuspend:
 		put(func(s *state.Stack) { s.Suspended = &why })
 	case api.OpResume:
@@ -291,6 +296,14 @@ func (w *world) Operate(ctx context.Context, op api.Operation) (api.Result, erro
 		put(func(s *state.Stack) { s.Pinned = nil })
 	case api.OpRollback:
 		put(func(s *state.Stack) { s.Pinned = &why })
+		fallthrough
+	case api.OpRetry:
+		if len(w.onSync) > 0 {
+			item = slices.Concat(w.onSync...)
+			w.mu.Lock()
+			w.done["sync"] = res
+			w.mu.Unlock()
+		}
 	case api.OpSecretSet:
 		item = append(item, state.Set(op.Secret.Name, state.Secret{Name: op.Secret.Name, Ref: fmt.Sprint(len(op.Secret.Value)), Keys: map[string][]byte{"n1": {1}}}))
 	case api.OpRegistryLogin:

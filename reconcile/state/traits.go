@@ -100,8 +100,7 @@ var reasonTraits = map[string]Traits{
 	"build.running":         {NoFault, ByItself, 0, ""},
 	"build.failed":          {FaultChange, ByCommit, 0, ""},
 	"build.unavailable":     {FaultCluster, ByOperator, 0, ""},
-	"policy.denied": {FaultChange, ByCommit, ClassPublic | ClassResumes,
-		"run `gitopsctl explain RULE` for the fix or an exemption"},
+	"policy.denied":         {FaultChange, ByCommit, ClassPublic | ClassResumes, ""},
 
 	// Rollouts.
 	"rollout.promote":          {NoFault, ByApproval, ClassStep, ""},

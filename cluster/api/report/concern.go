@@ -58,7 +58,15 @@ func Details(c api.Concern) (out []Detail) {
 	if c.Cause == c.Title {
 		c.Cause = ""
 	}
-	for _, d := range []Detail{{"cause", c.Cause}, {"affects", state.ListSome(c.Affects)}, {"hint", c.Hint}, {"next", c.Next}} {
+	all := []Detail{{"cause", c.Cause}}
+	if len(c.Findings) > 0 {
+		all = nil
+	}
+	for _, finding := range c.Findings {
+		all = append(all, Detail{"cause", finding})
+	}
+	all = append(all, Detail{"affects", state.ListSome(c.Affects)}, Detail{"hint", c.Hint}, Detail{"next", c.Next})
+	for _, d := range all {
 		if d.Text != "" {
 			out = append(out, d)
 		}

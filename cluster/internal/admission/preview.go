@@ -127,8 +127,10 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 		out.Problems = append(slices.Concat(out.Problems, unsetSecretWarnings(v, st)), networkChangeWarnings(v, st)...)
 		out.Charts = append(out.Charts, chartChanges(v, b.Source, st)...)
 		out.Findings = append(out.Findings, input.Reviews[st.Name].Findings...)
-		if _, known := v.Stacks.Get(st.Name); known && !changesStack(plan, st.Name) {
-			out.Problems = append(out.Problems, outOfSyncWarnings(v, st.Name, b.Source)...)
+		if e, known := v.Stacks.Get(st.Name); known && !changesStack(plan, st.Name) {
+			if release, _, _ := reconcile.StoreRelease(v, st, nil); release == e.Value.Wanted.Release { // a revert differs
+				out.Problems = append(out.Problems, outOfSyncWarnings(v, st.Name, b.Source)...)
+			}
 			continue
 		}
 		out.Problems = append(out.Problems, standbyWarnings(v, st)...)

@@ -73,6 +73,9 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 		none := api.NotFoundf("log", q.Service, nil)
 		none.Message = strings.TrimSuffix(q.Stack+"/"+q.Service, "/") +
 			" has no logs: no task has run on a reachable node, or logging is disabled (`logging: {driver: none}`)"
+		if q.Previous {
+			none.Message = strings.TrimSuffix(q.Stack+"/"+q.Service, "/") + " has no log of an earlier start; omit --previous"
+		}
 		return none
 	}
 	if err == nil && waits { // the client ends a following query

@@ -99,7 +99,8 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 		}
 		here, away := usersOf(v, node, files)
 		if len(files.Edited) > 0 && len(here) > 0 {
-			add(ReasonEdited, api.SeverityInfo, here[0], "see `gitopsctl diff "+files.Stack+"`; to return to the commit, run "+
+			add(ReasonEdited, api.SeverityInfo, here[0], "see `gitopsctl diff "+files.Stack+"`; to discard all that was written there, "+
+				"including any database, and return to the commit, run "+
 				"`gitopsctl volume reset "+volume+"`", "committed files of %s were edited on %s, including %s",
 				files.Source, name, strings.Join(files.Edited, ", "))
 		}

@@ -9,7 +9,21 @@ import (
 
 // This file connects the operations with the conflict table.
 
-func init() { reconcile.DeclareClaims(claims) }
+func init() {
+	reconcile.DeclareClaims(claims)
+	reconcile.DeclareSnapshots(string(histories), hasSnapshot)
+}
+
+// hasSnapshot reports whether a backup of a service has succeeded.
+func hasSnapshot(v *state.View, service string) bool {
+	e, _ := histories.Get(v, service)
+	for _, result := range e.Value.Results {
+		if result.Snapshot != "" {
+			return true
+		}
+	}
+	return false
+}
 
 // actions has no verification, because that reads only snapshots.
 var actions = map[Kind]reconcile.VolumeAction{

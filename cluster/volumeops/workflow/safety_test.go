@@ -78,6 +78,14 @@ func TestRecoveryStartsTheServiceOnlyOnRestoredData(t *testing.T) {
 	} {
 		w := newLostWorld(t, manifest.Backup{Consistency: tt.consistency}, db)
 		status, _ := reconcile.StatusOf(w.view(), "shop")
+		if text := string(manifest.Canonical(status)); strings.Contains(text, "volume restore") {
+			t.Errorf("the status names a restore without a snapshot: %s", text)
+		}
+		e, _ := histories.Get(w.view(), "shop/db")
+		e.Value.Results = map[string]api.BackupResult{"": {Snapshot: "0123abcd"}}
+		w.apply(state.Item{histories.Set("shop/db", e.Value)})
+		w.run(time.Minute)
+		status, _ = reconcile.StatusOf(w.view(), "shop")
 		if text := string(manifest.Canonical(status)); !strings.Contains(text, "volume restore shop --node-lost") {
 			t.Errorf("the status does not name the restore: %s", text)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
@@ -74,4 +75,9 @@ func (s *Sources) awaitSummary(ctx context.Context, source state.Source, commit 
 			return git.Summary{}, ctx.Err()
 		}
 	}
+}
+
+// FindAncestors returns the commits with a prefix that are reachable from tip.
+func (s *Sources) FindAncestors(ctx context.Context, src cluster.Source, tip, prefix string) ([]string, error) {
+	return s.store.FindAncestors(ctx, spec(src), tip, prefix)
 }

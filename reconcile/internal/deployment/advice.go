@@ -42,11 +42,11 @@ func NextStep(stack string, o state.Outcome) string {
 func correctionOf(stack string, t state.Trigger) string {
 	switch t.Kind {
 	case state.TriggerSecret:
-		name := t.Names
-		if len(t.List()) > 1 {
-			name = "NAME"
+		var commands []string
+		for _, name := range t.List() {
+			commands = append(commands, "`gitopsctl secret revert "+name+"`")
 		}
-		return "set another value, or run `gitopsctl secret revert " + name + "`"
+		return "set another value, or run " + strings.Join(commands, " and ")
 	case state.TriggerVariable:
 		return "set another value, or run `gitopsctl var revert --stack " + stack + " " + strings.Join(t.List(), " ") + "`"
 	case state.TriggerValues:

@@ -5,12 +5,14 @@ package migration
 import (
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -198,7 +200,7 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	switch {
 	case svc.Step != state.StepPaused || !failed || target == nil:
 	case why.ID == rollout.ReasonMigrating:
-		why = why.Advise("wait, push a fix, or run `gitopsctl abort %s` to roll back anyway", key)
+		why = why.Advise("wait, push a fix, or run `gitopsctl %s` to roll back anyway", rollbackCommand(v, key))
 	case svc.Bad != "":
 		cause := ""
 		if svc.BadReason.Message != "" {
@@ -212,13 +214,26 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 			svc.BadRevision, cause, why.Message).
 			Advise("run `gitopsctl retry %s` to deploy the update again, or push a fix", key)
 	case svc.Stable != svc.Target && MustNotDowngrade(v, key, svc, &target.Value.Service):
-		why = NotRolledBack(why, "abort "+key)
-		if policy := target.Value.Service.Backup; policy != nil && len(policy.Dump) > 0 {
+		why = NotRolledBack(why, rollbackCommand(v, key))
+		if policy := target.Value.Service.Backup; policy != nil && len(policy.Dump) > 0 && volumes.HasSnapshot(v, key) {
 			why = why.Advise("if it cannot read the old files, as after a major upgrade, "+
 				"`gitopsctl volume restore %s` loads the last dump, without the writes since", key)
 		}
 	}
 	return why
+}
+
+// rollbackCommand returns the command that ends a service's paused rollout. A stack can return only to another commit
+// that it has deployed.
+func rollbackCommand(v *state.View, key string) string {
+	name, _, _ := strings.Cut(key, "/")
+	e, _ := v.Stacks.Get(name)
+	stack := &e.Value
+	hasEarlierCommit := stack.Stable != nil && stack.Stable.Revision != stack.Outcome.Revision
+	if hasEarlierCommit && stack.Pinned == nil && stack.Outcome.Trigger.Kind == "" {
+		return "rollback " + name
+	}
+	return "abort " + key
 }
 
 // NotRolledBack adds why a failure was not rolled back, and the command that does it anyway.

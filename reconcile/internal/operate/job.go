@@ -47,11 +47,7 @@ func runOneJob(
 	case next.Asked != nil && target.Schedule != nil:
 		return nil, "", fmt.Errorf("a run of %s is already waiting to start", key)
 	}
-	next.Asked = &state.Asked{Request: request, Why: why}
-	if target.Schedule == nil {
-		next.Restart++
-		next.Step, next.Started, next.Failed, next.Reason = state.StepUpdating, now, nil, state.Reason{}
-	}
+	requestRun(&next, target, request, why, now)
 	for id, t := range v.TasksOf(state.ServiceKey(stack, service)) {
 		r, _ := v.Reports.Get(id)
 		goesOn := !r.Value.HasEnded() && t.Value.Desired != state.DesiredStop
@@ -61,4 +57,12 @@ func runOneJob(
 		}
 	}
 	return state.Item{state.Put(key, e.Version, next)}, key + " is starting", nil
+}
+
+func requestRun(svc *state.Service, target *manifest.Service, request string, why state.Reason, now time.Time) {
+	svc.Asked = &state.Asked{Request: request, Why: why}
+	if target.Schedule == nil {
+		svc.Restart++
+		svc.Step, svc.Started, svc.Failed, svc.Reason = state.StepUpdating, now, nil, state.Reason{}
+	}
 }

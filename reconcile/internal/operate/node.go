@@ -1,11 +1,14 @@
 package operate
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -50,22 +53,30 @@ func RemoveNode(v *state.View, id string, force bool, now plan.Now) (item state.
 		return nil, "", why
 	}
 	runs := 0
-	var data []string
+	var data, restores []string
 	for task, t := range v.Tasks.All() {
 		if r, _ := v.Reports.Get(task); t.Value.Node == id && t.Value.Desired != state.DesiredStop &&
 			!r.Value.HasFinished() {
 			runs++
 		}
 	}
-	for _, vol := range v.Volumes.All() {
+	firstKey := ""
+	for key, vol := range v.Volumes.All() {
 		if vol.Value.Node == id && !vol.Value.Orphan {
+			firstKey = cmp.Or(firstKey, key)
 			data = append(data, vol.Value.Name)
+			if volumes.CanRestore(v, vol.Value) {
+				restores = append(restores, "`gitopsctl volume restore "+vol.Value.Stack+" --node-lost`")
+			}
 		}
 	}
+	restore := ""
+	if slices.Sort(restores); len(restores) > 0 {
+		restore = "; if the node is lost, run " + state.ListSome(slices.Compact(restores))
+	}
 	if len(data) > 0 && !force {
-		return nil, "", fmt.Errorf("%s holds local data (%s): move it with `gitopsctl volume move`, or, if the node "+
-			"is lost, run `gitopsctl volume restore STACK --node-lost`; --force removes the node anyway",
-			name, state.ListSome(data))
+		return nil, "", fmt.Errorf("%s holds local data (%s): move it with `gitopsctl volume move %s NODE`%s; "+
+			"--force removes the node anyway", name, state.ListSome(data), data[0], restore)
 	}
 	if runs > 0 && !force && e.Value.Gone == nil {
 		return nil, "", fmt.Errorf("%s has %s: run `gitopsctl node drain %s` first, or use --force, "+
@@ -83,8 +94,7 @@ func RemoveNode(v *state.View, id string, force bool, now plan.Now) (item state.
 	}
 	if len(data) > 0 {
 		message += fmt.Sprintf("; it still holds %s: tasks that need the data wait until it fails over to a standby "+
-			"copy, you restore it with `gitopsctl volume restore STACK --node-lost`, or you give it up with "+
-			"`gitopsctl volume forget`", state.Count(len(data), "volume"))
+			"copy, or you give it up with `gitopsctl volume forget %s`%s", state.Count(len(data), "volume"), firstKey, restore)
 	}
 	return state.Item{state.Delete[state.Node](id, e.Version), state.Put(id, was.Version, out)}, message, nil
 }

@@ -55,8 +55,8 @@ func ChooseVolume(v *state.View, id string, now plan.Now, simulate forecast.Simu
 			}
 		}
 	}
-	message := fmt.Sprintf("the copy of volume %s on %s is the real one; the others stay on disk until you run "+
-		"`gitopsctl volume rm`", vol.Name, on)
+	message := fmt.Sprintf("the copy of volume %s on %s is the real one; the others stay on disk until you remove "+
+		"them; see `gitopsctl volume ls`", vol.Name, on)
 	if why := forecast.CheckRestart(v, leaving, item, now, simulate); why != "" {
 		message += "; a service stops and cannot start yet: " + why
 	}

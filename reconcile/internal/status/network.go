@@ -63,7 +63,7 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 	allUpgraded := v.Nodes.Len() > 0 && v.Readable("") >= state.BalancingFormat
 	if v.Format >= state.BalancingFormat || allUpgraded {
 		notice(ReasonBalancingDisabled, disabled, "virtual IPs and the routing mesh are off",
-			"Run `gitopsctl network enable [STACK]`; it restarts nothing and opens published ports on every node")
+			"Run `gitopsctl network enable`; it restarts nothing and opens published ports on every node")
 	}
 	notice(ReasonNoVIP, unallocated, "no virtual IP is allocated, so DNS returns task addresses",
 		"If this persists, set a free range with `gitopsctl network enable --vip-range CIDR`")

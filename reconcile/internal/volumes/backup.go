@@ -149,11 +149,41 @@ func hasBackupPolicy(v *state.View, vol state.Volume) bool {
 	})
 }
 
+// snapshots is the source of [HasSnapshot].
+var snapshots struct {
+	kind string
+	has  func(v *state.View, service string) bool
+}
+
+// DeclareSnapshots registers the records, by service key, that say whether a service has a snapshot. Call it from init.
+func DeclareSnapshots(kind string, has func(v *state.View, service string) bool) {
+	snapshots.kind = kind
+	snapshots.has = has
+}
+
+// IsSnapshotRecord reports whether [HasSnapshot] reads records of a kind.
+func IsSnapshotRecord(kind string) bool { return kind == snapshots.kind }
+
+// HasSnapshot reports whether a backup of a service has succeeded. A program without backups cannot rule that out.
+func HasSnapshot(v *state.View, service string) bool {
+	return snapshots.has == nil || snapshots.has(v, service)
+}
+
+// CanRestore reports whether a snapshot could bring a volume back on another node.
+func CanRestore(v *state.View, vol state.Volume) bool {
+	stack, _ := v.Stacks.Get(vol.Stack)
+	release := v.AppliedRelease(&stack.Value)
+	return hasBackupPolicy(v, vol) && slices.ContainsFunc(release.Names(), func(name string) bool {
+		isCovered := IsInBackupPolicy(vol.Stack, v.ServiceSpec(release.Services[name]), vol)
+		return isCovered && HasSnapshot(v, state.ServiceKey(vol.Stack, name))
+	})
+}
+
 // RecoveryHint returns the sentence that names the restore of a slot's data from a lost node, or "".
 // first is one of the slot's volumes.
 func RecoveryHint(v *state.View, stack string, target *manifest.Service, first *state.Volume) string {
 	for _, e := range v.Volumes.Below(first.Node + "/") {
-		if data.UsesVolume(stack, target, e.Value) && hasBackupPolicy(v, e.Value) {
+		if data.UsesVolume(stack, target, e.Value) && CanRestore(v, e.Value) {
 			return "If the node is lost, restore the last snapshot on another node with " +
 				"`gitopsctl volume restore " + e.Value.Stack + " --node-lost`"
 		}

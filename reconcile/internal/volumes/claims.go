@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -16,12 +18,13 @@ import (
 // VolumeAction is something that is done to the data of a volume, or to its record.
 type VolumeAction string
 
-// The actions. The first four take time, and claim their volumes meanwhile. The others take one log entry or call.
+// The actions. The first five take time, and claim their volumes meanwhile. The others take one log entry or call.
 const (
 	VolumeBackup   VolumeAction = "backup"
 	VolumeRestore  VolumeAction = "restore"
 	VolumeMove     VolumeAction = "move"
 	VolumeFailover VolumeAction = "failover"
+	VolumeRun      VolumeAction = "run" // the command of `gitopsctl run`
 
 	VolumeDrain  VolumeAction = "drain"  // begins a switchover to the standby copy
 	VolumeRemove VolumeAction = "remove" // `volume rm`, and the deletion that a prune requests
@@ -33,12 +36,14 @@ const (
 // conflicts lists, for each action, the claims that it waits for.
 var conflicts = func() map[VolumeAction][]VolumeAction {
 	changing := []VolumeAction{VolumeRestore, VolumeMove, VolumeFailover}
-	all := append([]VolumeAction{VolumeBackup}, changing...)
+	copying := append([]VolumeAction{VolumeBackup}, changing...)
+	all := append([]VolumeAction{VolumeRun}, copying...)
 	return map[VolumeAction][]VolumeAction{
 		VolumeBackup:   all,
 		VolumeRestore:  all,
 		VolumeMove:     all,
 		VolumeFailover: changing, // it ends an outage, so a backup fails instead
+		VolumeRun:      copying,
 		VolumeDrain:    all,
 		VolumeRemove:   all,
 		VolumeForget:   all,
@@ -60,13 +65,40 @@ type Claim struct {
 
 // String names the operation and the command that shows it.
 func (c *Claim) String() string {
+	if c.Action == VolumeRun {
+		return "the command in " + c.ID + " is using the data; wait until it ends"
+	}
 	if c.Action == VolumeFailover {
 		return "failover " + c.ID + " is in progress; see `gitopsctl standby ls`"
 	}
 	return fmt.Sprintf("%s %s is in progress; see `gitopsctl volume operations`", c.Action, c.ID)
 }
 
-var claimSources []func(v *state.View) []Claim
+var claimSources = []func(v *state.View) []Claim{oneOffClaims}
+
+// oneOffClaims returns a claim for each one-off task on a reachable node.
+func oneOffClaims(v *state.View) (all []Claim) {
+	for id, e := range v.Tasks.All() {
+		t := e.Value
+		if !converge.IsOneOff(&t) {
+			continue
+		}
+		if node := v.Nodes.Ref(t.Node); node != nil && node.Value.Gone == nil {
+			all = append(all, Claim{Action: VolumeRun, ID: id, Volumes: OfTask(v, &t, v.ServiceSpec(t.Spec))})
+		}
+	}
+	return all
+}
+
+// OfTask returns the recorded volumes that a task with a spec mounts.
+func OfTask(v *state.View, t *state.Task, spec *manifest.Service) (mounted []state.Volume) {
+	for _, e := range v.Volumes.Below(t.Node + "/") {
+		if !data.IsOfOtherSlot(e.Value, t.Service, t.Slot) && data.UsesVolume(t.Stack, spec, e.Value) {
+			mounted = append(mounted, e.Value)
+		}
+	}
+	return mounted
+}
 
 // DeclareClaims registers the claims of a planner. Call it from init. A claim must end when the node that does the
 // work is lost.

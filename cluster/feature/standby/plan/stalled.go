@@ -20,7 +20,7 @@ func (s *Standby) stalledNotice(v *state.View) api.Notice {
 	action := "fix that on " + to
 	if reconcile.IsNodeLost(v, s.To) {
 		cause, action = "it is unreachable", "bring "+to+" back"
-		if workflow.HasBackups(v, s.Stack) {
+		if reconcile.HasSnapshot(v, state.ServiceKey(s.Stack, s.Service)) {
 			action += ", or restore a backup with `gitopsctl volume restore " + s.Stack + " --node-lost`"
 		}
 	}

@@ -131,8 +131,11 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 	failover := "run `gitopsctl failover " + name + "`"
 	withoutCopy := ""
 	if st.FromLost {
-		withoutCopy = "if " + st.From + " is lost for good, restore a backup with `gitopsctl volume restore " + s.Stack +
-			" --node-lost`, or start empty with `gitopsctl volume forget`"
+		withoutCopy = "if " + st.From + " is lost for good, "
+		if reconcile.HasSnapshot(v, state.ServiceKey(s.Stack, s.Service)) {
+			withoutCopy += "restore a backup with `gitopsctl volume restore " + s.Stack + " --node-lost`, or "
+		}
+		withoutCopy += "start empty with " + forgetCommands(s.Volumes.On(s.From()))
 	}
 	switch {
 	case (s.Phase == Dropping || st.State == api.StandbyFailedOver) && cause != "":

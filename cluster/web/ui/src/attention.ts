@@ -8,6 +8,7 @@ export interface Concern {
   tone: Tone;
   title?: string;
   reason?: Reason;
+  findings?: string[];
   /** Further lines by their label. */
   details?: Record<string, string | undefined>;
   link?: { label: string; href: string };
@@ -76,7 +77,7 @@ function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Conce
 }
 
 export function display(concern: Reported, overview: Overview, isOnStackPage = false): Concern {
-  const { kind, reason, message, title, cause, affects, hint, next } = concern;
+  const { kind, reason, message, title, cause, findings, affects, hint, next } = concern;
   const own: Partial<Concern> =
     kind === "node"
       ? { link: { label: "See nodes", href: href("nodes") } }
@@ -88,6 +89,7 @@ export function display(concern: Reported, overview: Overview, isOnStackPage = f
     tone: toneOfConcern(concern),
     title: own.title ?? title,
     reason: { id: reason, message: cause ?? message },
+    findings,
     details: { Affects: affects?.join(", "), Hint: hint, Next: next },
   };
 }

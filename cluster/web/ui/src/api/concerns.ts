@@ -12,6 +12,8 @@ export interface Concern {
   task?: string;
   title?: string;
   cause?: string;
+  /** The causes of a stack that is blocked for several. */
+  findings?: string[];
   hint?: string;
   next?: string;
   /** The subject of the concern that this one only follows from. */

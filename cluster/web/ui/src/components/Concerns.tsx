@@ -50,7 +50,7 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
   const [shown, more] = usePaging(concerns, 6);
   return (
     <>
-      {shown.map(({ tone, title, reason, details = {}, link, operation, output }, i) => (
+      {shown.map(({ tone, title, reason, findings, details = {}, link, operation, output }, i) => (
         <div class="concern" key={`${i} ${title ?? reason?.id}`}>
           <span class={`emblem ${tone}`}>
             <Icon name={tone} />
@@ -60,6 +60,15 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
             <p class="muted">
               <Message text={reason?.message} />
             </p>
+            {findings && (
+              <ul class="muted">
+                {findings.map((finding) => (
+                  <li key={finding}>
+                    <Message text={finding} />
+                  </li>
+                ))}
+              </ul>
+            )}
             {Object.entries(details).map(
               ([label, text]) =>
                 text && (

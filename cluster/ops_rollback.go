@@ -1,0 +1,134 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// rollBack returns a stack to an earlier revision and pins it. A commit that is not in the stack's history is rendered
+// first, outside the decision loop.
+func (n *Node) rollBack(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := n.View()
+	e, ok := v.Stacks.Get(op.Stack)
+	if !ok {
+		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+	}
+	var rendered *admission.EarlierStack
+	if _, isKnown := reconcile.RollbackTarget(v, e.Value, op.Revision); !isKnown && op.Revision != "" {
+		var err error
+		if rendered, err = n.reviewer.RenderEarlier(ctx, &e.Value, op.Revision); err != nil {
+			return api.Result{}, err
+		}
+	}
+	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
+		return l.pinToEarlier(ctx, op, rendered)
+	})
+}
+
+// pinToEarlier applies the rendered stack or, if that is nil, the release of the history that the operation selects.
+func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *admission.EarlierStack) (api.Result, error) {
+	if res, done := l.previousResult(op); done { // a concurrent duplicate of this request
+		return res, nil
+	}
+	v := l.View()
+	e, ok := v.Stacks.Get(op.Stack)
+	if !ok {
+		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
+	}
+	next := e.Value
+	isRolledBack := next.Pinned != nil && next.Pinned.ID == reconcile.ReasonPinned && next.Applied != nil
+	if isRolledBack && op.Revision == "" { // two operators who react to one incident must not go back twice
+		return api.Result{
+			Index: v.Index, Source: next.Source, Revision: next.Applied.Revision, Message: describePin(v, &next),
+		}, nil
+	}
+	to, item, err := findRollbackTarget(v, &next, op.Revision, rendered)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if len(item) > 0 {
+		fork := state.Fork(v)
+		if _, err := fork.Try(v.At, []state.Item{item}); err != nil {
+			return api.Result{}, err
+		}
+		v = fork.View()
+	}
+	if err := l.checkRollback(ctx, v, &next, to); err != nil {
+		return api.Result{}, err
+	}
+	undone := ""
+	if next.Applied != nil {
+		undone = reconcile.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
+	}
+	pin := fmt.Sprintf("%s rolled it back to %s%s", op.Actor, to.Revision, describeReason(op))
+	item = append(item, reconcile.RollBackStack(v, &next, to, pin, l.Now().Log)...)
+	next.Pinned = new(next.Pinned.Advise("run `gitopsctl unpin %s` to sync from Git again", op.Stack))
+	message := fmt.Sprintf("rolling back %s to %s%s; it stays pinned until you unpin it%s",
+		op.Stack, to.Revision, describeReason(op), undone)
+	res, err := l.commitRevision(ctx, op, to.Revision, message, append(item, state.Put(op.Stack, e.Version, next)))
+	res.Revision = to.Revision
+	res.Source = next.Source
+	return res, err
+}
+
+// describePin says where a stack is pinned, and how to go further back.
+func describePin(v *state.View, s *state.Stack) string {
+	message := fmt.Sprintf("%s is already rolled back and pinned to %s", s.Name, s.Applied.Revision)
+	isApplied := func(o state.Outcome) bool { return o.Release == s.Applied.Release }
+	older := *s
+	for slices.ContainsFunc(older.History, isApplied) {
+		older.History = older.History[1:]
+	}
+	if o, found := reconcile.RollbackTarget(v, older, ""); found && len(older.History) < len(s.History) {
+		message += fmt.Sprintf("; to go further back, run `gitopsctl rollback %s %.8s`", s.Name, o.Revision.Commit)
+	}
+	return message
+}
+
+// findRollbackTarget returns the release to roll back to, and the changes that store it.
+func findRollbackTarget(
+	v *state.View, s *state.Stack, revision string, rendered *admission.EarlierStack,
+) (state.Applied, state.Item, error) {
+	if rendered != nil {
+		release, item, err := reconcile.StoreRelease(v, rendered.Stack, rendered.Platforms)
+		if err != nil {
+			err = api.Conflictf("cannot roll %s back to %s: %v; revert to it in Git instead", s.Name, rendered.Revision, err)
+		}
+		return state.Applied{Revision: rendered.Revision, Release: release}, item, err
+	}
+	o, found := reconcile.RollbackTarget(v, *s, revision)
+	if !found {
+		return state.Applied{}, nil, api.Conflictf("%s has no earlier deployed revision to roll back to", s.Name)
+	}
+	return state.Applied{Revision: o.Revision, Release: o.Release}, nil, nil
+}
+
+// checkRollback checks a release against the current policy.
+func (n *Node) checkRollback(ctx context.Context, v *state.View, s *state.Stack, to state.Applied) error {
+	spec, ok := reconcile.Rendered(v, to.Release)
+	if !ok {
+		return api.Conflictf("the release of %s is no longer stored; revert to it in Git instead", to.Revision)
+	}
+	why, err := n.reviewer.DenialOf(ctx, spec, to.Revision.String())
+	if err != nil {
+		return err
+	}
+	if why != nil {
+		return api.Deniedf(why.ID, "%s", why.Message)
+	}
+	if err := n.reviewer.CheckRollback(s.Source, &spec); err != nil {
+		return err
+	}
+	steps, err := reconcile.Back(v, s.Name, to, n.now())
+	if err != nil {
+		return err
+	}
+	return n.reviewer.CheckOperation(ctx, spec, admission.PolicyItems(steps, s.Name))
+}

@@ -1,0 +1,122 @@
+package reconcile
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/operate"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file places the one-off task of `gitopsctl run`. Its container only idles, and the command is an exec session in
+// it. Package operate has its other rules.
+
+// OneOffID returns the ID of the task that a request creates.
+func OneOffID(stack, request string) string {
+	return state.TaskID(stack, "run-"+manifest.Hash(request)[:8], 1, 1)
+}
+
+// EndOneOffs returns the changes that stop and delete the one-off tasks that are over, and whether any exists. The task
+// with the ID ended is over in any case.
+func EndOneOffs(v *state.View, ended string, now time.Time) (items []state.Item, exists bool) {
+	return operate.EndOneOffs(v, ended, now)
+}
+
+// CheckOneOffCommand refuses a command that would be a second copy of the service on its data. own is the command of
+// the service.
+func CheckOneOffCommand(v *state.View, t *state.Task, own, command []string) error {
+	return operate.CheckOneOffCommand(v, t, own, command)
+}
+
+// BeginOneOff returns the change that creates a one-off task beside the first slot of a service. It allocates
+// addresses, so it must be committed in the decision loop.
+func BeginOneOff(v *state.View, stack, service, request string, now Now) (state.Item, error) {
+	e, _ := v.Stacks.Get(stack)
+	release := v.AppliedRelease(&e.Value)
+	key := state.ServiceKey(stack, service)
+	if release == nil || e.Value.Removing {
+		return nil, fmt.Errorf("%s is not deployed", key)
+	}
+	if why := deployment.PolicyDenial(&e.Value); why.ID != "" {
+		return nil, errors.New("denied by policy: " + why.Message)
+	}
+	svc, _ := v.Services.Get(key)
+	hash := cmp.Or(svc.Value.Target, release.Services[service]) // it may still wait for its turn
+	target := v.FindSpec(hash)
+	if target == nil {
+		return nil, fmt.Errorf("%s is not deployed", key)
+	}
+	d := NewIndex(v).decision(now)
+	s := (&stackRun{decision: d, name: stack, entry: e, next: e.Value, release: *release}).newServiceRun(service)
+	s.declarations = &release.Stack // as on the node, which finds no release with the derived spec
+	spec := operate.OneOffSpec(target)
+	t := state.Task{
+		ID: OneOffID(stack, request), Stack: stack, Service: service, Spec: manifest.Hash(spec),
+		Revision: e.Value.Applied.Revision, Desired: state.DesiredRun, Images: s.pinnedDigests(hash, spec), Made: now.Log,
+		Why: plan.Reasonf(converge.ReasonOneOff, "runs a command for %s", key),
+		// As the newest task, whose spec shares data, it never delays a task of the service. No revision supersedes a
+		// task that is done.
+		Gen: math.MaxInt32, Done: now.Log,
+	}
+	why := s.placeOneOff(&t, target, spec, s.ix.platforms(hash))
+	if why.ID == "" {
+		t.Addrs, why = s.addresses(t.Node, spec, rollout.Move{Slot: t.Slot})
+	}
+	if why.ID != "" {
+		return nil, fmt.Errorf("cannot run a command for %s: %s", key, why.Message)
+	}
+	if claim := FindConflict(v, volumes.VolumeRun, "", volumes.OfTask(v, &t, spec)...); claim != nil {
+		return nil, fmt.Errorf("cannot run a command for %s: %s", key, claim)
+	}
+	item := slices.Concat(d.changedNetworks()...)
+	item = append(item, s.recordVolumes(t.Node, spec, t.Slot)...)
+	item = append(item, operate.HoldForOneOff(v, &t)...)
+	return append(item, state.Set(t.Spec, state.Spec{Service: *spec}), state.Put(t.ID, 0, t)), nil
+}
+
+// placeOneOff sets the slot and node of a one-off task: where the data is, or else beside a task of the service, or
+// else wherever it fits.
+func (s *serviceRun) placeOneOff(t *state.Task, target, spec *manifest.Service, platforms []string) state.Reason {
+	t.Slot = 1
+	for _, other := range deployment.TasksOf(s.v, s.key) {
+		isUsable := other.Desired == state.DesiredRun && (other.Slot == 1 || target.IsGlobal())
+		if isUsable {
+			t.Slot, t.Node = other.Slot, other.Node
+		}
+	}
+	if why := cmp.Or(s.pendingVolumeRemoval(spec, t.Slot), s.lockedVolume(spec, t.Slot)); why.ID != "" {
+		return why
+	}
+	ask := schedule.Ask{Service: s.key, Spec: spec, Platforms: platforms}
+	if !target.IsGlobal() {
+		if why := s.restrictToData(&ask, t.Slot); why.ID != "" {
+			return why
+		}
+	}
+	t.Node = cmp.Or(ask.Home, t.Node)
+	switch hasData := len(data.Mounts(s.declarations, spec, nil)) > 0; {
+	case t.Node != "" && s.isNodeAbsent(t.Node):
+		return plan.Reasonf(ReasonNoPlace, "its data is on %s, which is unreachable", s.v.NodeName(t.Node))
+	case t.Node != "":
+		return state.Reason{}
+	case target.IsGlobal() && hasData && s.v.Nodes.Len() > 1:
+		return plan.Reasonf(ReasonNoPlace, "each node has its own data, and no task shows which to use")
+	}
+	place := s.board().Place(ask)
+	if t.Node = place.Node; t.Node == "" {
+		return state.Reason{ID: ReasonNoPlace, Message: place.Refusal}
+	}
+	return state.Reason{}
+}

@@ -1,0 +1,36 @@
+package reconcile_test
+
+import (
+	"strings"
+
+	"github.com/cockroachdb/datadriven"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+)
+
+func (w *world) oneOff(d *datadriven.TestData) {
+	stack, service, _ := strings.Cut(d.CmdArgs[0].Key, "/")
+	request := d.CmdArgs[1].Key
+	id := reconcile.OneOffID(stack, request)
+	switch command, hasCommand := d.Arg("command"); {
+	case hasCommand:
+		task, _ := w.view().Tasks.Get(id)
+		w.word(nil, "allowed", reconcile.CheckOneOffCommand(w.view(), &task.Value, []string{"server", "--port"}, command.Vals))
+	case d.HasArg("end"):
+		for range 3 { // stop it, delete it, and release its hold
+			items, _ := reconcile.EndOneOffs(w.view(), id, w.now)
+			for _, item := range items {
+				w.put(item...)
+			}
+			w.settleFor(0, false)
+		}
+	default:
+		item, err := reconcile.BeginOneOff(w.view(), stack, service, request, w.time())
+		w.word(item, "created "+id, err)
+	}
+	for key, e := range w.view().Volumes.All() {
+		if claim := reconcile.FindConflict(w.view(), reconcile.VolumeMove, "", e.Value); claim != nil {
+			w.say("%s is claimed by %s", key, claim.ID)
+		}
+	}
+}
