@@ -374,3 +374,26 @@ func TestMovedStopFirstServiceNeverRunsTwice(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestRetryOfTheCulpritResumesTheCommit(t *testing.T) {
+	w := newPlanWorld(t)
+	w.pushAndWatch(site("shop\n app on-8000:1 NET bind=/srv", proxyTo("on-80:1", "app")), func() {})
+	broken := site("shop\n web on-8000:1 NET bind=/srv", proxyTo("crash:1", "web"))
+	w.pushAndWatch(broken, func() {})
+	if st, _ := reconcile.StatusOf(w.view(), "shop"); st.StoppedBy != "proxy" {
+		t.Fatalf("shop is stopped by %q", st.StoppedBy)
+	}
+	r, err := reconcile.Retry(w.view(), reconcile.RetryRequest{Stack: "proxy"}, w.now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.put(r.Changes...)
+	hasResumed := false
+	w.pushAndWatch(broken, func() {
+		w.checkOneWriter()
+		hasResumed = hasResumed || w.view().Services.Has("shop/web")
+	})
+	if got := w.summary(); got != "proxy RolledBack [nginx], shop RolledBack [app]" || !hasResumed {
+		t.Errorf("%s; resumed: %t", got, hasResumed)
+	}
+}

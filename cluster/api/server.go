@@ -419,6 +419,11 @@ func (s *Server) operate(ctx context.Context, op *Operation) (any, error) {
 				return nil, c.noService(v, op.Stack+"/"+op.Service)
 			}
 		}
+		if op.Kind == OpRetry && op.Service == "" { // the stack continues when the one that stopped it does
+			if st, _ := reconcile.StatusOf(v, op.Stack); st.StoppedBy != "" && c.sees(st.StoppedBy) {
+				op.Stack = st.StoppedBy
+			}
+		}
 		if ok && op.Kind == OpSync {
 			op.Source, op.Stack = e.Value.Source, ""
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
+	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -39,6 +40,9 @@ func Retry(v *state.View, req RetryRequest, now time.Time) (Retrial, error) {
 	e, _ := v.Stacks.Get(req.Stack)
 	stack := e.Value
 	var r Retrial
+	if culprit := (&ties.Checker{View: v}).Culprit(&stack); culprit != "" && req.Service == "" {
+		return r, fmt.Errorf("%s continues once %s is deployed: run `gitopsctl retry %[2]s`", req.Stack, culprit)
+	}
 	if !deployment.WentBack(stack) && stack.Applied != nil {
 		var err error
 		if r, err = retryServices(v, e, req, now); err != nil || len(r.Changes) > 0 {

@@ -84,6 +84,8 @@ type StackStatus struct {
 	LastErrors time.Time `json:"-"`
 	// StillNew names the services that keep the new version after others were rolled back.
 	StillNew []string `json:"stillNew,omitempty"`
+	// StoppedBy names the stack of the same commit because of which this one is kept, stalled or rolled back.
+	StoppedBy string `json:"stoppedBy,omitempty"`
 }
 
 // ServiceStatus is the current status of a service.
@@ -214,7 +216,11 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	st.Sync, st.Reasons = syncOf(s, src.Value)
 	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || builds.IsBuilding(&s))
 	st.Undecided = st.Sync == OutOfSync && mayFollow && !deployment.IsUpToDate(s, s.Wanted) || deployment.HasChangedSinceRevert(&s)
-	st.Undecided = st.Undecided || s.Ties != nil && (&ties.Checker{View: v}).MayResume(&s)
+	if s.Ties != nil {
+		others := ties.Checker{View: v}
+		st.StoppedBy = others.Culprit(&s)
+		st.Undecided = st.Undecided || others.MayResume(&s)
+	}
 	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
 		st.Reasons = append(slices.Clip(st.Reasons),
 			plan.Reasonf(plan.ReasonPruned, "no longer in Git; kept because pruning is off"))
