@@ -22,7 +22,7 @@ func TestOverviewIsShortAndComplete(t *testing.T) {
 	if n := strings.Count(short, "\n"); n > 60 {
 		t.Errorf("the help has %d lines", n)
 	}
-	if first := strings.Split(short, "\n\n")[1]; !strings.HasPrefix(first, "Daily") || strings.Count(first, "\n") != 8 {
+	if first := strings.Split(short, "\n\n")[1]; !strings.HasPrefix(first, "Daily") || strings.Count(first, "\n") != 9 {
 		t.Errorf("the help opens with:\n%s", first)
 	}
 	for _, cmd := range newRoot().Commands() {
