@@ -4,12 +4,16 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/operate"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file exports the decisions behind retry and rollback.
+
+// ReasonTied is given for a stack that another stack of its commit has stopped. A retry is about that one.
+const ReasonTied = plan.ReasonTied
 
 type (
 	// RetryRequest selects what to try again.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -22,6 +21,9 @@ import (
 
 // This file places the one-off task of `gitopsctl run`. Its container only idles, and the command is an exec session in
 // it. Package operate has its other rules.
+
+// oneOffGen is above the generation of any other task.
+const oneOffGen = 1<<31 - 1
 
 // OneOffID returns the ID of the task that a request creates.
 func OneOffID(stack, request string) string {
@@ -68,7 +70,7 @@ func BeginOneOff(v *state.View, stack, service, request string, now Now) (state.
 		Why: plan.Reasonf(converge.ReasonOneOff, "runs a command for %s", key),
 		// As the newest task, whose spec shares data, it never delays a task of the service. No revision supersedes a
 		// task that is done.
-		Gen: math.MaxInt32, Done: now.Log,
+		Gen: oneOffGen, Done: now.Log,
 	}
 	why := s.placeOneOff(&t, target, spec, s.ix.platforms(hash))
 	if why.ID == "" {

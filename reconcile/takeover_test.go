@@ -102,6 +102,11 @@ func TestPortsMoveWithAnnouncedDowntimeOnly(t *testing.T) {
 				}
 				w.nodes()
 				wasDown = wasDown || w.answerAt(8080) == ""
+				for _, pub := range endpoints.Publish(w.view(), w.endpoints(), "n1") {
+					if len(pub.Displaced) > 0 && strings.Contains(name, "name") {
+						t.Fatalf("%s is told that its successor has its port", state.Keys(pub.Displaced))
+					}
+				}
 			}
 			if got := w.answerAt(8080); got != c.serves || wasDown != c.isDown {
 				t.Errorf("%q answers; it was down: %t", got, wasDown)

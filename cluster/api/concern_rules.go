@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -137,7 +136,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		c.awaitsStack = converge.OfStack(why)
 		c.isDependent = c.awaitsStack
 		if why.ID == rollout.ReasonPolicy {
-			c.Action = adviseOnDenial(why)
+			c.Action = adviseOnDenial(why, s.Problems)
 		}
 		if kind == ConcernRollback {
 			c.Hint = describeStillNew(s.Name, state.ListSome(s.StillNew))
@@ -197,14 +196,12 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 	return out
 }
 
-// deniedRule matches the end of a policy finding.
-var deniedRule = regexp.MustCompile(`\[([\w./-]+)\]$`)
-
-// adviseOnDenial names the rule of a policy finding.
-func adviseOnDenial(why state.Reason) string {
+// adviseOnDenial names the rule of the finding behind a policy denial.
+func adviseOnDenial(why state.Reason, findings []manifest.Problem) string {
 	rule := why.ID
-	if match := deniedRule.FindStringSubmatch(why.Message); match != nil {
-		rule = match[1]
+	isCause := func(p manifest.Problem) bool { return why.Repeats(state.Reason{ID: why.ID, Message: p.String()}) }
+	if at := slices.IndexFunc(findings, isCause); at >= 0 {
+		rule = findings[at].Rule
 	}
 	return "run `gitopsctl explain " + rule + "` for the fix or an exemption"
 }

@@ -104,14 +104,14 @@ func (c *cli) rolloutStatus(ctx context.Context, stack, service string) error {
 		return err
 	}
 	for _, s := range st.Stacks {
-		code = max(code, c.noteVerdict(st.VerdictOf(s.Name), service))
+		code = max(code, c.noteVerdict(st.VerdictOf(s.Name), service, code))
 	}
 	return exit(code)
 }
 
 // noteVerdict prints what the rollouts of a stack do not show, and returns the exit code for it. If a service is
-// named, the failures of others do not count.
-func (c *cli) noteVerdict(v api.Verdict, service string) int {
+// named, the failures of others do not count. shown is the exit code of the rollouts.
+func (c *cli) noteVerdict(v api.Verdict, service string, shown int) int {
 	if v.Reason.ID == reconcile.ReasonPinned {
 		c.note("%s is pinned: %s", v.Stack, reason(v.Reason))
 		return exitStuck
@@ -119,6 +119,10 @@ func (c *cli) noteVerdict(v api.Verdict, service string) int {
 	if v.IsHeld() {
 		c.note("%s is not deploying %s: %s", v.Stack, revision(v.Revision), reason(v.Reason))
 		return exitStuck
+	}
+	if v.End == api.EndRolledBack && service == "" && shown == exitOK { // it has no service any more
+		c.note("%s was rolled back: %s", v.Stack, reason(v.Reason))
+		return exitRolledBack
 	}
 	if v.End != api.EndDeployed || v.Works() {
 		return exitOK
@@ -196,7 +200,7 @@ func (c *cli) followRollouts(ctx context.Context, stack, service string) error {
 	case code != exitOK:
 		c.tellLastWords(ctx, stack, why)
 	}
-	return exit(max(code, c.noteVerdict(verdict, service)))
+	return exit(max(code, c.noteVerdict(verdict, service, code)))
 }
 
 // rolloutRow is the verdict on one service, ready for printing.

@@ -262,8 +262,13 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier []str
 		code = exitStuck
 	}
 	t := &table{columns: []string{"STACK", "TARGET", "OUTCOME", "TASKS"}}
+	isTied := func(p api.Progress) bool { return p.Reason.ID == reconcile.ReasonTied }
+	hasCulprit := slices.ContainsFunc(ends, func(p api.Progress) bool {
+		return !isTied(p) && endCode(p.End) != exitOK && !slices.Contains(earlier, p.Stack)
+	})
 	for _, p := range ends {
-		if !slices.Contains(earlier, p.Stack) {
+		isConsequence := isTied(p) && hasCulprit
+		if !slices.Contains(earlier, p.Stack) && !isConsequence {
 			code = max(code, endCode(p.End))
 		}
 		outcome := word(string(p.End))

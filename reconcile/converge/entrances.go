@@ -60,8 +60,8 @@ func MayOpenLate(port string, before *state.Baseline, r *state.Report) bool {
 	if s == nil || slices.Contains(s.Open, port) || slices.Contains(s.Loopback, port) || slices.Contains(s.IPv6Only, port) {
 		return false
 	}
-	for _, exposed := range r.Exposed {
-		if slices.Contains(exposed, port) {
+	for _, container := range state.Keys(r.Exposed) {
+		if slices.Contains(r.Exposed[container], port) {
 			return true
 		}
 	}

@@ -25,11 +25,12 @@ type Publication struct {
 	Local []netip.Addr
 	// LocalPorts are Ports with each target that a task on this node has for them.
 	LocalPorts []manifest.Port
-	// Displaced maps each other service that wants one of the ports to that port, unless this one is being removed.
+	// Displaced maps each other service that wants one of the ports to that port, unless one of the two gives it up.
 	Displaced map[string]manifest.Port
 
 	standing standing
 	priority int
+	isGiving bool // Git has removed the service, or one of its ports
 }
 
 // standing orders the services that claim the same port, as during a rename.
@@ -115,11 +116,12 @@ func (s Service) publication(v *state.View, ports []manifest.Port, serving, here
 		isSame := func(a, b manifest.Port) bool { return hostSide(a) == hostSide(b) }
 		return t.fitness == ready && !t.isClosed && slices.EqualFunc(t.Manifest.Ports, s.Manifest.Ports, isSame)
 	}
+	pub.isGiving = len(s.former.Ports) > 0 || s.isLeaving(v)
 	switch {
 	case len(s.former.Ports) > 0 && len(serving) > 0:
 		pub.standing = predecessor
 	case !slices.ContainsFunc(serving, isEstablished):
-	case s.isLeaving(v):
+	case pub.isGiving:
 		pub.standing = predecessor
 	default:
 		pub.standing = owner
@@ -156,7 +158,7 @@ func dropDuplicatePorts(all []Publication) []Publication {
 			winner, isTaken := winners[hostSide(p)]
 			if !isTaken {
 				winners[hostSide(p)] = pub
-			} else if winner.standing == owner && winner.Service != pub.Service {
+			} else if winner.standing == owner && winner.Service != pub.Service && !pub.isGiving {
 				if winner.Displaced == nil {
 					winner.Displaced = map[string]manifest.Port{}
 				}

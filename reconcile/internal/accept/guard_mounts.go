@@ -58,7 +58,7 @@ func isCommonData(m data.Mount) bool { return m.Kind.Has(manifest.GuardApproval)
 // checkEmptyReplicas holds each stack that adds replicas with their own, empty volumes beside a single one that has
 // data. They share its name, so clients would get that data only some of the time.
 func (a *acceptance) checkEmptyReplicas() []hold {
-	const format = "a second replica would start with an empty volume, and its clients would not see the data in %s"
+	const format = "a second replica would start with an empty volume, and its clients would not see the existing data (%s)"
 	return a.holdUpdates(ReasonStartsEmpty, format, func(old, next data.User) (names []string) {
 		isScaled := data.MaxReplicas(next.Spec) > 1 && !next.Spec.IsGlobal()
 		if !isScaled || next.Spec.Stateful || !a.mayGetSecondReplica(old, next.Spec) {

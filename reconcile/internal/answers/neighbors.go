@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"unicode"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -61,48 +61,7 @@ func changesOnlyImages(v *state.View, s *state.Stack) bool {
 
 // mentions reports whether a variable or command of one stack has a name that only another stack's services have.
 func mentions(v *state.View, caller, callee *state.Stack) bool {
-	callers := specsOf(v, caller)
-	own, names := hostNamesOf(callers), hostNamesOf(specsOf(v, callee))
-	isSeparator := func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_.", r)
-	}
-	hasName := func(text string) bool {
-		return slices.ContainsFunc(strings.FieldsFunc(text, isSeparator), func(word string) bool {
-			host, _, _ := strings.Cut(word, ".")
-			return names[host] && !own[host]
-		})
-	}
-	for _, spec := range callers {
-		for i := range spec.Containers {
-			c := &spec.Containers[i]
-			if slices.ContainsFunc(slices.Sorted(maps.Values(c.Env)), hasName) ||
-				c.Command != nil && slices.ContainsFunc(*c.Command, hasName) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// hostNamesOf returns the first label of each name under which services can be called.
-func hostNamesOf(specs []*manifest.Service) map[string]bool {
-	names := map[string]bool{}
-	add := func(name string) {
-		label, _, _ := strings.Cut(name, ".")
-		names[label] = true
-	}
-	for _, spec := range specs {
-		add(spec.Name)
-		for _, at := range spec.Networks {
-			for _, alias := range at.Aliases {
-				add(alias)
-			}
-		}
-		for _, frontend := range spec.Frontends {
-			add(frontend.Name)
-		}
-	}
-	return names
+	return change.Calls(specsOf(v, caller), specsOf(v, callee))
 }
 
 // AdviseOnSuspects returns the next step for errors that the latest change of any of the stacks may have caused. It

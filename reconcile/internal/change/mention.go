@@ -17,10 +17,7 @@ type MountedFiles func(m manifest.Mount) map[string]string
 // Mention returns where the settings of a service mention a name, such as "variable DB_HOST" or "file /etc/nginx.conf".
 // It returns "" if they do not, and never a value. files may be nil.
 func Mention(spec *manifest.Service, name Holding, files MountedFiles) string {
-	host := name.Value
-	if name.Kind == KindFrontend { // clients leave out the namespace and the domain
-		host, _, _ = strings.Cut(host, ".")
-	}
+	host := hostOf(name)
 	isMentioned := func(text string) bool { return containsHost(text, host) }
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
@@ -47,6 +44,32 @@ func Mention(spec *manifest.Service, name Holding, files MountedFiles) string {
 		}
 	}
 	return ""
+}
+
+// Calls is the filter of blame. It reports whether a variable or command of the callers mentions a name that only the
+// callees have.
+func Calls(callers, callees []*manifest.Service) bool {
+	isOwn := map[string]bool{}
+	for _, spec := range callers {
+		for _, h := range Holdings(spec) {
+			isOwn[hostOf(h)] = true
+		}
+	}
+	return slices.ContainsFunc(callees, func(callee *manifest.Service) bool {
+		return slices.ContainsFunc(Holdings(callee), func(h Holding) bool {
+			isMentioned := func(spec *manifest.Service) bool { return Mention(spec, h, nil) != "" }
+			return h.Network != "" && !isOwn[hostOf(h)] && slices.ContainsFunc(callers, isMentioned)
+		})
+	})
+}
+
+// hostOf returns a name as clients write it. They leave out the namespace and the domain of a frontend.
+func hostOf(name Holding) string {
+	if name.Kind != KindFrontend {
+		return name.Value
+	}
+	host, _, _ := strings.Cut(name.Value, ".")
+	return host
 }
 
 // containsHost reports whether a text has a host name that is not part of a longer name or of a path.
