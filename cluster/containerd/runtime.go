@@ -24,6 +24,7 @@ import (
 	"github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/containers"
 	"github.com/containerd/containerd/v2/core/content/proxy"
+	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/containerd/containerd/v2/core/snapshots"
 	"github.com/containerd/containerd/v2/pkg/namespaces"
 	"github.com/containerd/errdefs"
@@ -664,8 +665,8 @@ func (r *Runtime) removeLeftovers(ctx context.Context) error {
 	if err != nil {
 		return wrap(err, "list leases")
 	}
-	for _, l := range held {
-		if err := r.client.LeasesService().Delete(ctx, l); err != nil && !errdefs.IsNotFound(err) {
+	for _, l := range held { // a garbage collection in the background would race with the removals below
+		if err := r.client.LeasesService().Delete(ctx, l, leases.SynchronousDelete); err != nil && !errdefs.IsNotFound(err) {
 			return wrap(err, "remove lease %s", l.ID)
 		}
 	}
