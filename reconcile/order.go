@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -53,15 +52,15 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 	if awaited != "" && (hasFailed || s.tie.Culprit != "") {
 		return turnNever
 	}
-	if deployment.IsOneTimeJob(spec) {
-		awaited = s.ties.AwaitedServer(&s.next, data.User{Stack: s.name, Declarations: &s.release.Stack, Spec: spec})
-	}
 	deadline := s.next.Outcome.Started.Add(spec.Update.Deadline.Std())
-	if awaited == "" || !s.now.Log.Before(deadline) && spec.Job() {
-		return turnNow
+	if awaited == "" && ties.RunsOnce(spec) && s.now.Log.Before(deadline) {
+		job := data.User{Stack: s.name, Declarations: &s.release.Stack, Spec: spec}
+		if awaited = s.ties.AwaitedServer(&s.next, job); awaited != "" {
+			s.plan.WakeAt(s.name, deadline)
+		}
 	}
-	if spec.Job() {
-		s.plan.WakeAt(s.name, deadline)
+	if awaited == "" {
+		return turnNow
 	}
 	s.next.Delay = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s is deployed", spec.Name, awaited)
 	return turnWaits

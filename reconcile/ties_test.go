@@ -332,6 +332,7 @@ func TestJobWaitsForWhatChangesWithIt(t *testing.T) {
 	const app = "\n app app:1 net=n@shared env.V=%[1]d after=migrate:completed"
 	for name, stacks := range map[string]string{
 		"other stack":          "data" + db + "\nshop" + job + app,
+		"only restart: no":     "data" + db + "\nshop\n migrate done:1 restart=none net=n@shared env.V=%[1]d" + app,
 		"same stack":           "shop" + db + job + app,
 		"hook":                 "data" + db + "\nshop pre=migrate" + job + "\n app app:1 net=n@shared env.V=%[1]d",
 		"two stacks with jobs": "data" + db + "\nshop" + job + app + "\nblog" + job + app,

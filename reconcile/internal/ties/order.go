@@ -44,6 +44,16 @@ func (c *Checker) hasStoppedPredecessor(s *state.Stack) bool {
 	return false
 }
 
+// RunsOnce reports whether a service, which may be nil, is a job without a schedule, or looks like one: it is never
+// restarted, and nothing shows that it serves.
+func RunsOnce(spec *manifest.Service) bool {
+	if spec == nil || spec.Job() {
+		return deployment.IsOneTimeJob(spec)
+	}
+	isChecked := spec.Main().Health != nil || spec.Main().Probe != nil
+	return spec.Restart.Condition == manifest.RestartNever && len(spec.Ports)+len(spec.Routes) == 0 && !isChecked
+}
+
 // AwaitedServer returns the key of a service that changes with a job, on one of its networks, or "". It skips the
 // services that may themselves be waiting for the job.
 func (c *Checker) AwaitedServer(s *state.Stack, job data.User) string {
@@ -77,7 +87,7 @@ func (c *Checker) changingServers() []data.User {
 		waits := map[string]bool{}
 		for _, service := range applied.Names() {
 			spec := c.View.FindSpec(applied.Services[service])
-			if spec != nil && !spec.Job() && c.isChanging(s, applied, service) && !c.waits(s, applied, spec, waits) {
+			if spec != nil && !spec.Job() && !RunsOnce(spec) && c.isChanging(s, applied, service) && !c.waits(s, applied, spec, waits) {
 				c.changing = append(c.changing, data.User{Stack: name, Declarations: &applied.Stack, Spec: spec})
 			}
 		}
@@ -102,7 +112,7 @@ func (c *Checker) waits(s *state.Stack, applied *state.Release, spec *manifest.S
 	isPendingJob := func(name string) bool {
 		e, _ := c.View.Services.Get(state.ServiceKey(s.Name, name))
 		isDone := e.Value.Target == applied.Services[name] && e.Value.Step == state.StepDone
-		return deployment.IsOneTimeJob(c.View.FindSpec(applied.Services[name])) && !isDone
+		return RunsOnce(c.View.FindSpec(applied.Services[name])) && !isDone
 	}
 	result := s.Ties != nil && len(s.Ties.Calls[spec.Name]) > 0
 	if hooks := applied.Stack.Hooks; hooks != nil && hooks.PreDeploy != "" {
