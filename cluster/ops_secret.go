@@ -95,7 +95,7 @@ func lastDeployedValue(v *state.View, name string) (value state.Secret, found bo
 	return value, found
 }
 
-// describeKeptValues names the pinned and suspended stacks that keep the previous value of a secret, as a suffix.
+// describeKeptValues names the stacks that keep the previous value of a secret, as a suffix.
 func describeKeptValues(v *state.View, secret string) string {
 	var names []string
 	for name, e := range v.Stacks.All() {
@@ -111,7 +111,7 @@ func describeKeptValues(v *state.View, secret string) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return "; the previous value stays in use until you unpin or resume " + state.ListSome(names)
+	return "; these stacks do not follow Git and keep the previous value: " + state.ListSome(names)
 }
 
 func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result, error) {

@@ -428,7 +428,7 @@ func (ix *Index) changeStack(name string, old, now state.Stack) {
 	}
 }
 
-func isTied(s *state.Stack) bool { return s.Ties != nil || s.Delay.ID != "" }
+func isTied(s *state.Stack) bool { return s.Ties != nil || s.Delay.ID != "" || s.Removing }
 
 // tiedStacks returns the names of the stacks whose decisions depend on the progress of others.
 func (ix *Index) tiedStacks() map[string]bool {

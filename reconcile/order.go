@@ -53,14 +53,15 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 		return turnNever
 	}
 	deadline := s.next.Outcome.Started.Add(spec.Update.Deadline.Std())
-	if awaited == "" && ties.RunsOnce(spec) && s.now.Log.Before(deadline) {
-		job := data.User{Stack: s.name, Declarations: &s.release.Stack, Spec: spec}
-		if awaited = s.ties.AwaitedServer(&s.next, job); awaited != "" {
-			s.plan.WakeAt(s.name, deadline)
-		}
+	hasOwnDeadline := s.v.Services.Has(awaited) // a callee that has begun
+	if awaited == "" && ties.RunsOnce(spec) {
+		awaited = s.ties.AwaitedServer(&s.next, data.User{Stack: s.name, Declarations: &s.release.Stack, Spec: spec})
 	}
-	if awaited == "" {
+	if awaited == "" || !hasOwnDeadline && !s.now.Log.Before(deadline) {
 		return turnNow
+	}
+	if !hasOwnDeadline {
+		s.plan.WakeAt(s.name, deadline)
 	}
 	s.next.Delay = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s is deployed", spec.Name, awaited)
 	return turnWaits

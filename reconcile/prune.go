@@ -2,7 +2,9 @@ package reconcile
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -140,13 +142,15 @@ func (s *stackRun) hasRunningTask(key string) bool {
 func (s *stackRun) removeStack() {
 	why := state.Reason{ID: ReasonPruned, Message: "no longer in its source"}
 	left := false
+	hadServices := false
 	needed := s.dependenciesInUse()
 	for key := range s.v.Services.Below(s.name + "/") {
+		hadServices = true
 		if name := key[len(s.name)+1:]; needed[name] || !s.removeService(name, why) {
 			left = true
 		}
 	}
-	if left {
+	if left || s.watchRemoval(hadServices) {
 		return
 	}
 	s.deleted = true
@@ -167,6 +171,33 @@ func (s *stackRun) removeStack() {
 	}
 	s.plan.Items = append(s.plan.Items,
 		append(item, s.releaseVolumes("", rel.Value, s.entry.Value.WithVolumes, why)...))
+}
+
+// watchRemoval keeps the record and the volumes of a stack without services while the routes in front of it may still
+// need it, and reports whether it does. isLast is set if this plan deletes its last services.
+func (s *stackRun) watchRemoval(isLast bool) bool {
+	if s.dry != nil || s.v.Format < state.TiesFormat {
+		return false
+	}
+	frontends := s.ix.routed.Frontends(s.v, &s.next)
+	if len(frontends) == 0 {
+		return false
+	}
+	if isLast {
+		s.next.Pruned = s.entry.At // when the removal was stored
+		return true
+	}
+	r := answers.CheckRemoval(s.v, frontends, s.next.Pruned, s.entry.At, s.now.Log)
+	s.plan.WakeAt(s.name, r.Wake)
+	if r.IsSuspect && !deployment.IsRemovalWatched(&s.next) { // it answers for the errors like a deployment
+		src, _ := s.v.Sources.Get(s.next.Source)
+		deployment.Begin(&s.next, state.Applied{Revision: src.Value.Accepted, Release: s.next.Applied.Release},
+			state.Trigger{}, s.next.Pruned)
+	}
+	if r.Failure.ID != "" && s.next.Outcome.Kind == "" {
+		s.finish(deployment.Result{Kind: state.Stalled, Why: r.Failure})
+	}
+	return r.IsPending || r.Failure.ID != ""
 }
 
 func (s *stackRun) departureOf(service string) change.Departure {

@@ -213,6 +213,9 @@ func (s *stackRun) splitsServices(d change.Deployment) bool {
 
 // rollbackObstacle returns why the stack must not return to the stable release by itself, or "".
 func (s *stackRun) rollbackObstacle(d change.Deployment) string {
+	if other := s.ties.ReleasedBy(&s.next); other != "" && !s.tie.MustReturn {
+		return "its previous version needs that of " + other
+	}
 	for _, old := range d.Removed() {
 		hadData := !old.Spec.Job() && len(data.Stored(s.v, old.Declarations, old.Spec, nil)) > 0
 		if hadData && !canTakeBack(d, old) {

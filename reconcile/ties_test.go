@@ -211,6 +211,14 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 			afterRepair:  "mall Deployed [b web], proxy Deployed [nginx], shop Deployed [a]",
 			mayInterrupt: true,
 		},
+		"service with data moves, and its old stack fails": {
+			before:       []string{"shop\n a a:1\n app" + app + data, proxy},
+			broken:       []string{"shop\n a crash:2", "mall\n app" + app + data, proxy},
+			repaired:     []string{"shop\n a a:2", "mall\n app" + app + data, proxy},
+			afterFailure: "mall RolledBack [], proxy Deployed [nginx], shop RolledBack [a app]",
+			afterRepair:  "mall Deployed [app], proxy Deployed [nginx], shop Deployed [a]",
+			mayInterrupt: true,
+		},
 		"removed stack, proxy crashes": {
 			before:       []string{"shop\n app" + app, "mall\n web" + app, proxy},
 			broken:       []string{"mall\n web" + app, proxyTo("crash:1", "web")},
@@ -396,5 +404,28 @@ func TestRetryOfTheCulpritResumesTheCommit(t *testing.T) {
 	})
 	if got := w.summary(); got != "proxy RolledBack [nginx], shop RolledBack [app]" || !hasResumed {
 		t.Errorf("%s; resumed: %t", got, hasResumed)
+	}
+}
+
+func TestRenamedCallerWaitsForItsRenamedCallee(t *testing.T) {
+	const web = "\n web on-80:1 NET port=8080:80 env.TO=%s:8000"
+	w := newPlanWorld(t)
+	w.pushAndWatch(site("api\n api on-8000:1 NET", "shop"+fmt.Sprintf(web, "api")), func() {})
+	w.pushAndWatch(site("svc\n core crash:1 NET", "store"+fmt.Sprintf(web, "core")), func() {
+		if got := w.answerAt(8080); got != "shop/web" {
+			t.Fatalf("%q answers", got)
+		}
+	})
+	if got, want := w.summary(), "api Kept [api], shop Kept [web], store RolledBack [], svc Stalled []"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestRenamesNeedNoBudget(t *testing.T) {
+	const stacks = "%s\n web web:1\n migrate done:1 job anonymous=/data\n%s\n api api:1"
+	w := newPlanWorld(t)
+	w.deployRevision("apps", fmt.Sprintf(stacks, "shop", "back"))
+	if plan := w.forecast(fmt.Sprintf(stacks, "mall", "core")); strings.Contains(plan, "wait ") {
+		t.Error(plan)
 	}
 }

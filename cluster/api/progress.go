@@ -177,6 +177,8 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 	isRollingBack := isPinned(&s) && s.Outcome.Kind == "" // it is Pinned once that has ended
 	atTarget := s.Applied != nil && (s.Applied.Release == s.Wanted.Release || isRollingBack)
 	switch {
+	case s.Removing && p.Reason.ID == reconcile.ReasonRouteErrors:
+		p.End = EndStalled
 	case s.Removing:
 		return p
 	case len(src.Waiting) > 0:

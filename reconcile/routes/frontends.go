@@ -29,7 +29,7 @@ func (x *Index) Frontends(v *state.View, stack *state.Stack) []string {
 
 // IsBehind reports whether [Index.Frontends] of a stack has another one, given that it has routes.
 func IsBehind(v *state.View, stack, frontend *state.Stack) bool {
-	isNeighbor := stack.Name != frontend.Name && stack.Source == frontend.Source
+	isNeighbor := stack.Name != frontend.Name && stack.Source == frontend.Source && !frontend.Removing
 	return isNeighbor && haveCommonNetwork(networksOf(v, stack), networksOf(v, frontend))
 }
 
@@ -42,7 +42,7 @@ func haveCommonNetwork(a, b []manifest.Network) bool {
 // networksOf returns the networks of the applied release and of the stable one.
 func networksOf(v *state.View, stack *state.Stack) []manifest.Network {
 	applied := v.AppliedRelease(stack)
-	if applied == nil || stack.Removing {
+	if applied == nil {
 		return nil
 	}
 	if stack.Stable != nil && stack.Stable.Release != stack.Applied.Release {

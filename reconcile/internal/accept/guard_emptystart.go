@@ -1,8 +1,11 @@
 package accept
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -25,9 +28,18 @@ func (a *acceptance) checkEmptyStarts() []hold {
 				deleted, _ = a.lostVolumes(a.gone)
 				hasDeleted = true
 			}
+			if isScratchOfJob(start.Data, next.Service(start.Service)) && !slices.Contains(deleted, data.CopyKey(start.Data)) {
+				continue
+			}
 			found.add(start.Describe(deleted), start.From)
 		}
 	})
+}
+
+// isScratchOfJob reports whether a volume is an anonymous one of a one-time job, as the database image of a migration
+// declares. Its next run needs nothing from it.
+func isScratchOfJob(vol state.Volume, spec *manifest.Service) bool {
+	return vol.Kind == manifest.MountAnonymous && spec.Job() && spec.Schedule == nil
 }
 
 // ReasonGeneratedLost is given when a chart would use existing data with other generated values.

@@ -72,6 +72,9 @@ func (a *acceptance) isLostByRename(vol state.Volume, old *state.Stack, name str
 	if a.prunesVolumes(*old) {
 		return true
 	}
+	if svc, _ := a.v.Services.Get(state.ServiceKey(vol.Stack, vol.Service)); isScratchOfJob(vol, a.v.ServiceSpec(svc.Value.Target)) {
+		return false
+	}
 	renamed := vol
 	if rest, isDerived := strings.CutPrefix(vol.Name, vol.Stack); isDerived {
 		renamed.Stack = name

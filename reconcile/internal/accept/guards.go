@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -151,7 +152,9 @@ func (a *acceptance) checkPruneBudget() (state.Reason, bool) {
 		s, _ := a.v.Stacks.Get(name)
 		return s.Value.Applied == nil
 	})
+	var removed []string // those of which no service moves to another stack
 	stacks, services, lost := 0, 0, 0
+	revision := &change.Revision{View: a.v, Source: a.in.Source, Bundle: a.in.Bundle}
 	for name, s := range a.v.Stacks.All() {
 		if s.Value.Source != a.in.Source || s.Value.Removing || s.Value.Applied == nil {
 			continue
@@ -160,14 +163,18 @@ func (a *acceptance) checkPruneBudget() (state.Reason, bool) {
 		rel, _ := a.v.Releases.Get(s.Value.Applied.Release)
 		services += len(rel.Value.Services)
 		if slices.Contains(gone, name) {
-			lost += len(rel.Value.Services)
+			unreplaced := revision.CountUnreplaced(&rel.Value, nil)
+			lost += unreplaced
+			if unreplaced == len(rel.Value.Services) {
+				removed = append(removed, name)
+			}
 			continue
 		}
 		next := a.revision.Rendered(name)
 		if next == nil || next.PruneOff {
 			continue
 		}
-		lost += a.revision.CountUnreplaced(&rel.Value, next)
+		lost += revision.CountUnreplaced(&rel.Value, next)
 	}
 	over := func(lost, of int) bool { return lost > 0 && (lost == of || lost*100 > of*budget) }
 	limit := func(lost, of int) string {
@@ -177,9 +184,9 @@ func (a *acceptance) checkPruneBudget() (state.Reason, bool) {
 		return "removing all of them needs approval under any prune budget"
 	}
 	switch {
-	case over(len(gone), stacks):
+	case over(len(removed), stacks):
 		return plan.Reasonf(ReasonBudget, "the revision removes %d of %d stacks (%s); %s",
-			len(gone), stacks, strings.Join(gone, ", "), limit(len(gone), stacks)), true
+			len(removed), stacks, strings.Join(removed, ", "), limit(len(removed), stacks)), true
 	case over(lost, services):
 		return plan.Reasonf(ReasonBudget, "the revision removes %d of %d services; %s", lost, services, limit(lost, services)), true
 	}

@@ -52,7 +52,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	next := a.listedStack(*old, f)
 	release := a.evaluate(old, &next.Wanted, spec, problems)
 	frozen, isGated := a.findDelay(old, &next, spec)
-	if frozen != nil && !deployment.WentBack(next) {
+	if frozen != nil && !deployment.WentBack(next) || next.Wanted.Decision != state.DecisionAccepted {
 		next.Wanted.Problems = append(next.Wanted.Problems, a.pendingSecrets(old)...)
 	}
 	if frozen == nil && next.Wanted.Decision == state.DecisionAccepted {

@@ -146,7 +146,7 @@ func changedSecrets(before, after *manifest.Stack) []secretUse {
 	return slices.DeleteFunc(secretUses(after), func(use secretUse) bool { return known[[2]string{use.secret, use.ref}] })
 }
 
-// pendingSecrets warns of each stored secret whose new value a pinned or suspended stack does not get.
+// pendingSecrets warns of each stored secret whose new value a stack does not get, because it does not follow Git.
 func (a *acceptance) pendingSecrets(old *state.Stack) (warnings []manifest.Problem) {
 	applied := a.v.AppliedRelease(old)
 	if applied == nil {
@@ -158,7 +158,7 @@ func (a *acceptance) pendingSecrets(old *state.Stack) (warnings []manifest.Probl
 		if used.External && isKept && current.Value.Ref != used.Ref {
 			warnings = append(warnings, manifest.Problem{
 				Severity: manifest.Warn, Rule: manifest.RuleSecretPending, Stack: old.Name,
-				Message: "its tasks keep the previous value of secret " + used.Name + " while it is pinned or suspended",
+				Message: "its tasks keep the previous value of secret " + used.Name + " until it follows Git again",
 			})
 		}
 	}

@@ -72,6 +72,9 @@ func AdviseOnSuspects(v *state.View, names []string) string {
 	for _, name := range names[:min(len(names), maxAdvisedStacks)] {
 		e, _ := v.Stacks.Get(name)
 		s := &e.Value
+		if s.Removing {
+			return "stack " + name + " was removed: " + adviseOnRemoval
+		}
 		if len(names) == 1 {
 			return deployment.AdviseOnErrors(s)
 		}

@@ -338,7 +338,7 @@ func ChangedStacks(v *state.View, after uint64) (stacks []string) {
 		return nil
 	}
 	for name, e := range v.Stacks.All() {
-		if awaitsAnswers(&e.Value.Outcome) {
+		if awaitsAnswers(&e.Value.Outcome) || e.Value.Removing {
 			stacks = append(stacks, name)
 		}
 	}

@@ -1,6 +1,7 @@
 package change
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -9,6 +10,9 @@ import (
 )
 
 // This file finds the evidence that one service calls another.
+
+// accountVariable matches the variables that name a user or a database, which are often called like their server.
+var accountVariable = regexp.MustCompile(`(USER|USERNAME|PASSWORD|DB_NAME|DATABASE_NAME|PGDATABASE|POSTGRES_DB)$`)
 
 // MountedFiles returns the text files of a mount from the repository, by their paths in the container. It may leave out
 // large files.
@@ -22,7 +26,7 @@ func Mention(spec *manifest.Service, name Holding, files MountedFiles) string {
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
 		for _, key := range state.Keys(c.Env) {
-			if isMentioned(c.Env[key]) {
+			if !accountVariable.MatchString(key) && isMentioned(c.Env[key]) {
 				return "variable " + key
 			}
 		}
@@ -74,6 +78,7 @@ func hostOf(name Holding) string {
 
 // containsHost reports whether a text has a host name that is not part of a longer name or of a path.
 func containsHost(text, host string) bool {
+	const maxCredentials = 256
 	const nameCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
 	for from := 0; ; from++ {
 		at := strings.Index(text[from:], host)
@@ -86,7 +91,10 @@ func containsHost(text, host string) bool {
 		continuesName := before != "" && strings.Contains(nameCharacters+".", before[len(before)-1:])
 		isInPath := strings.HasSuffix(before, "/") && !strings.HasSuffix(before, "//")
 		isContinued := after != "" && strings.Contains(nameCharacters, after[:1])
-		if !continuesName && !isInPath && !isContinued {
+		rest := after[:min(len(after), maxCredentials)]
+		end := strings.IndexAny(rest, "/@ \t\n")
+		isSchemeOrUser := strings.HasPrefix(after, "://") || end >= 0 && rest[end] == '@'
+		if !continuesName && !isInPath && !isContinued && !isSchemeOrUser {
 			return true
 		}
 	}

@@ -10,6 +10,7 @@ func TestContainsHost(t *testing.T) {
 		"my-app app.shop":             true,
 		"/srv/app/main.py":            false,
 		"my-app:80":                   false,
+		"app://app:secret@db/app":     false,
 		"www.app":                     false,
 		"app_data apps":               false,
 	} {

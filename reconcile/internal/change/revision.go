@@ -23,6 +23,7 @@ type Revision struct {
 	unlisted     []string
 	predecessors map[string][]data.User // by the key of a new service
 	deployed     []data.User
+	arrivals     map[string][]data.User // the new services that CountUnreplaced has not used up, by repository
 }
 
 // Rendered returns a stack of the revision, or nil if it is missing or does not render.
@@ -118,20 +119,27 @@ func (r *Revision) DropsServices() bool {
 }
 
 // CountUnreplaced is the filter of the prune budget. It counts the services that a stack drops, except for those that
-// make way for a new service of that stack with exactly the same image.
+// make way for a new service with exactly the same image: one of that stack, or one of the same name in another stack.
+// next is nil if the stack is removed.
 func (r *Revision) CountUnreplaced(applied *state.Release, next *manifest.Stack) (count int) {
-	added := map[string]int{} // by image
-	for i := range next.Services {
-		if svc := &next.Services[i]; applied.Services[svc.Name] == "" {
-			added[svc.Main().Image]++
-		}
+	if r.arrivals == nil {
+		r.arrivals = r.addedServices()
 	}
 	for _, name := range Dropped(applied, next) {
-		if old := r.View.FindSpec(applied.Services[name]); old != nil && added[old.Main().Image] > 0 {
-			added[old.Main().Image]--
-		} else {
+		old := r.View.FindSpec(applied.Services[name])
+		if old == nil {
 			count++
+			continue
 		}
+		candidates := r.arrivals[repositoryOf(old)]
+		at := slices.IndexFunc(candidates, func(u data.User) bool {
+			return u.Spec.Main().Image == old.Main().Image && (u.Stack == applied.Stack.Name || u.Spec.Name == name)
+		})
+		if at < 0 {
+			count++
+			continue
+		}
+		r.arrivals[repositoryOf(old)] = slices.Delete(candidates, at, at+1)
 	}
 	return count
 }

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -33,6 +34,8 @@ type holder struct {
 	stack *pendingStack
 	spec  *manifest.Service
 }
+
+func (h holder) key() string { return state.ServiceKey(h.stack.name, h.spec.Name) }
 
 func (h holder) user() data.User {
 	return data.User{Stack: h.stack.name, Declarations: h.stack.next, Spec: h.spec}
@@ -360,7 +363,7 @@ func (t *tying) tieNeighbors(l loss, stoppers []string) {
 	}
 }
 
-// tieCallers ties each changed service to the new names that it mentions, on the networks that another name leaves.
+// tieCallers ties each new or changed service to the new names that it mentions, on the networks that another name leaves.
 func (t *tying) tieCallers() {
 	type offer struct {
 		name Holding
@@ -383,13 +386,14 @@ func (t *tying) tieCallers() {
 	for _, p := range t.pending {
 		for _, caller := range p.services() {
 			_, old := t.servedSpec(p, caller.spec.Name)
-			if len(offers) == 0 || old == nil || caller.spec.Job() || !changesSettings(old, caller.spec) {
+			isUnchanged := old != nil && !changesSettings(old, caller.spec)
+			if len(offers) == 0 || caller.spec.Job() || isUnchanged {
 				continue
 			}
 			for _, at := range caller.spec.Networks {
 				for _, o := range offers[at.Network] {
-					isSelf := o.spec == caller.spec
-					if isSelf || Mention(old, o.name, nil) != "" || Mention(caller.spec, o.name, t.in.Files) == "" {
+					isOldCall := o.spec == caller.spec || old != nil && Mention(old, o.name, nil) != ""
+					if isOldCall || Mention(caller.spec, o.name, t.in.Files) == "" {
 						continue
 					}
 					t.follow(p.name, o.stack.name)
@@ -417,28 +421,40 @@ func (t *tying) isRenamed(to holder, network string) bool {
 
 // call makes the update of a caller wait for a new service, unless that one waits for the caller.
 func (t *tying) call(caller, callee holder) {
-	if caller.stack == callee.stack && dependsOn(callee.stack.next, callee.spec, caller.spec.Name) {
+	if t.waitsFor(callee, caller) {
 		return
 	}
 	ties := t.of(caller.stack.name)
 	if ties.Calls == nil {
 		ties.Calls = map[string][]string{}
 	}
-	key := state.ServiceKey(callee.stack.name, callee.spec.Name)
-	ties.Calls[caller.spec.Name] = append(ties.Calls[caller.spec.Name], key)
+	ties.Calls[caller.spec.Name] = append(ties.Calls[caller.spec.Name], callee.key())
 }
 
-func dependsOn(stack *manifest.Stack, spec *manifest.Service, other string) bool {
-	seen := map[string]bool{}
-	for queue := []*manifest.Service{spec}; len(queue) > 0; queue = queue[1:] {
-		for _, d := range queue[0].DependsOn {
-			if next := stack.Service(d.Service); next != nil && !seen[d.Service] {
-				seen[d.Service] = true
-				queue = append(queue, next)
-			}
+// waitsFor reports whether one service waits for another, through any chain of dependencies and calls.
+func (t *tying) waitsFor(first, other holder) bool {
+	isSeen := map[string]bool{}
+	for queue := []string{first.key()}; len(queue) > 0; queue = queue[1:] {
+		name, service, _ := strings.Cut(queue[0], "/")
+		stack := t.Rendered(name)
+		if isSeen[queue[0]] || stack == nil || stack.Service(service) == nil {
+			continue
+		}
+		isSeen[queue[0]] = true
+		if slices.Contains(stack.DependsOn, other.stack.name) {
+			return true
+		}
+		for _, d := range stack.Service(service).DependsOn {
+			queue = append(queue, state.ServiceKey(name, d.Service))
+		}
+		if stack.Hooks != nil {
+			queue = append(queue, state.ServiceKey(name, stack.Hooks.PreDeploy))
+		}
+		if ties := t.ties[name]; ties != nil {
+			queue = append(queue, ties.Calls[service]...)
 		}
 	}
-	return seen[other]
+	return isSeen[other.key()]
 }
 
 // changesSettings reports whether the variables, command or mounted files of a service change.

@@ -15,6 +15,9 @@ import (
 // release until Git changes it.
 func WentBack(s state.Stack) bool { return s.Pinned != nil && s.Pinned.ID == plan.ReasonRolledBack }
 
+// IsRemovalWatched reports whether the outcome of a stack is that of its removal, which a route may not have survived.
+func IsRemovalWatched(s *state.Stack) bool { return s.Removing && s.Outcome.Started.Equal(s.Pruned) }
+
 // IsUnrestored reports whether the stack was reverted, and its stable release has not served since.
 func IsUnrestored(s *state.Stack) bool {
 	return WentBack(*s) && len(s.History) > 0 && IsUnfinishedRollback(s.History[0])

@@ -351,6 +351,8 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 		goes = s.Wanted.Reasons
 	}
 	switch {
+	case deployment.IsRemovalWatched(&s) && s.Outcome.Kind == state.Stalled:
+		return OutOfSync, []state.Reason{s.Outcome.Reason}
 	case s.Removing:
 		return OutOfSync, []state.Reason{{
 			ID:      plan.ReasonPruned,

@@ -81,7 +81,7 @@ func (c *Checker) Check(s *state.Stack, isLettingGo bool) Verdict {
 	isCurrent := s.Applied != nil && s.Applied.Release == s.Wanted.Release
 	v.IsHeld = v.IsHeld && isCurrent
 	v.MustReturn = v.MustReturn && isCurrent
-	v.IsSuccessorGone = v.Culprit != "" && c.isSuccessorGone(s)
+	v.IsSuccessorGone = c.isSuccessorGone(s, v.Culprit)
 	return v
 }
 
@@ -165,8 +165,9 @@ func (c *Checker) follows(name, other string) bool {
 	return isSeen[other]
 }
 
-// isSuccessorGone reports whether a stack that takes over from s has failed or rolled back, or none takes over.
-func (c *Checker) isSuccessorGone(s *state.Stack) bool {
+// isSuccessorGone reports whether a stack that takes over from s has failed or rolled back. If none takes over, the
+// culprit may have needed its room.
+func (c *Checker) isSuccessorGone(s *state.Stack, culprit string) bool {
 	hasSuccessor := false
 	for _, name := range s.Ties.Awaits {
 		other := c.stack(name)
@@ -178,7 +179,7 @@ func (c *Checker) isSuccessorGone(s *state.Stack) bool {
 			return true
 		}
 	}
-	return !hasSuccessor
+	return !hasSuccessor && culprit != ""
 }
 
 func (c *Checker) standingOf(name string) standing {
@@ -229,7 +230,7 @@ func (c *Checker) classifyDeployment(s *state.Stack) standing {
 		return stopped
 	case o.Kind == state.Stalled && !c.hasService(s, deployment.HasFailed):
 		return stuck
-	case o.Kind != "":
+	case o.Kind != "", c.hasRolledBack(s):
 		return failed
 	case isReady:
 		return ready
@@ -245,6 +246,27 @@ func (c *Checker) hasService(s *state.Stack, matches func(*state.Service) bool) 
 		e := c.View.Services.Ref(state.ServiceKey(s.Name, name))
 		return e != nil && !deployment.IsFailureHook(applied, name) && matches(&e.Value)
 	})
+}
+
+// hasRolledBack reports whether a service has given up the applied release, although others may still be rolling out.
+func (c *Checker) hasRolledBack(s *state.Stack) bool {
+	applied := c.View.AppliedRelease(s)
+	return c.hasService(s, func(svc *state.Service) bool {
+		return svc.Bad != "" && svc.Bad == applied.Services[c.View.ServiceSpec(svc.Target).Name]
+	})
+}
+
+// ReleasedBy returns a stack that s follows and that has given up the old version which s would need, or "".
+func (c *Checker) ReleasedBy(s *state.Stack) string {
+	for i := 0; s.Ties != nil && s.Ties.IsReady && i < len(s.Ties.Follows); i++ {
+		name := s.Ties.Follows[i]
+		other := c.stack(name)
+		isReleased := other.Ties != nil && other.Ties.IsReleased && len(other.Ties.Awaits) > 0
+		if isReleased || other.Name == "" || other.Removing || other.Ties == nil && c.standingOf(name) == landed {
+			return name
+		}
+	}
+	return ""
 }
 
 // awaitsOperator reports whether a rollout continues only after a command.

@@ -1,0 +1,45 @@
+package answers
+
+import (
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// RemovalResult is the result of [CheckRemoval].
+type RemovalResult struct {
+	Answer
+	IsSuspect bool      // a route has begun to fail
+	Wake      time.Time // when to check again, or zero
+}
+
+// CheckRemoval checks a stack whose services are gone by the routes that were in front of it. began and ended are the
+// log times of that removal. The check gives up after [AnswerWatch], because the errors may be intended.
+func CheckRemoval(v *state.View, frontends []string, began, ended, now time.Time) (r RemovalResult) {
+	c := clock{now: now}
+	if c.hasPassed(began.Add(AnswerWatch)) {
+		return r
+	}
+	r.IsPending = !c.hasPassed(ended.Add(changeWatch))
+	for _, name := range frontends {
+		frontend := &v.Stacks.Ref(name).Value
+		for _, e := range checkedFaults(v, name) {
+			isNew := e.Value.HasAnswered && !e.At.Add(reportDelay-e.Value.Lasted).Before(began)
+			hasOwnChange := frontend.Outcome.Kind == "" || frontend.Outcome.Started.After(began)
+			if !isNew || hasOwnChange {
+				continue
+			}
+			r.IsSuspect = true
+			if e.Value.Lasted >= errorSilence && e.Value.Failed >= minFailedRequests {
+				r.Failure = plan.Reasonf(plan.ReasonRouteErrors, "route %s of stack %s began to fail when this stack was removed",
+					e.Value.URL, name).Advise("%s", adviseOnRemoval)
+			}
+			r.IsPending = r.IsPending || !c.hasPassed(e.At.Add(errorSilence))
+		}
+	}
+	r.Wake = c.wake
+	return r
+}
+
+const adviseOnRemoval = "revert the removal in Git, or correct what still calls it"
