@@ -44,7 +44,8 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	}
 	next := e.Value
 	isRolledBack := next.Pinned != nil && next.Pinned.ID == reconcile.ReasonPinned && next.Applied != nil
-	if isRolledBack && op.Revision == "" { // two operators who react to one incident must not go back twice
+	hasFailed := next.Outcome.Kind == state.Stalled || next.Outcome.Kind == state.RolledBack
+	if isRolledBack && !hasFailed && op.Revision == "" { // two operators who react to one incident must not go back twice
 		return api.Result{
 			Index: v.Index, Source: next.Source, Revision: next.Applied.Revision, Message: describePin(v, &next),
 		}, nil

@@ -50,7 +50,7 @@ func TestOwnedIsToldWithItsSource(t *testing.T) {
 // Files that are planned before they are committed have no commit: they wait like any other revision, and the way out names none.
 func TestPlanOfFilesWaitsForAPerson(t *testing.T) {
 	w := judged(t, "shop\n  web web:1\nblog\n  www www:1")
-	in := intake(t, "one", "c2", "wiki\n  www www:1")
+	in := intake(t, "one", "c2", "wiki\n  pages pages:1")
 	in.Bundle.Revision = manifest.Revision{}
 	p, err := reconcile.Preview(w.view(), in, w.time())
 	if err != nil {

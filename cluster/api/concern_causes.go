@@ -222,12 +222,18 @@ func hintAtOtherStacks(all []Concern, stacks []reconcile.StackStatus) {
 		if c.Reason != reconcile.ReasonRouteErrors || c.Kind != ConcernService {
 			continue
 		}
+		var own []string
+		if at := slices.IndexFunc(stacks, func(s reconcile.StackStatus) bool { return s.Name == c.Stack }); at >= 0 {
+			own = stacks[at].Networks
+		}
+		isShared := func(network string) bool { return slices.Contains(own, network) }
 		var newest time.Time
 		var suspect state.Outcome
 		for k := range stacks {
 			other, o := &stacks[k], stacks[k].Outcome
 			isDuring := o.Started.Before(c.Since.Add(samplingDelay)) && (o.Kind == "" || c.Since.Before(o.Ended.Add(sideEffectWindow)))
-			if other.Source != c.Source || !isDuring || o.Started.Before(newest) {
+			isApart := len(own) > 0 && len(other.Networks) > 0 && !slices.ContainsFunc(other.Networks, isShared)
+			if other.Source != c.Source || isApart || !isDuring || o.Started.Before(newest) {
 				continue
 			}
 			newest = o.Started

@@ -63,7 +63,11 @@ func observe(v *state.View, e api.Evidence) observation {
 		o["deploy/"+status.Name] = signal{occurrences: outcomes(v, stack.Value, verdicts[i])}
 		// A stack whose fix is still rolling out has not recovered yet.
 		health := signal{isFailing: !status.LastErrors.IsZero() && e.Now.Sub(status.LastErrors) < errorMemory}
+		isStopped := func(s reconcile.ServiceStatus) bool { return s.Reason.ID == api.ReasonStopped }
+		health.isFailing = health.isFailing || slices.ContainsFunc(status.Services, isStopped)
 		health.unsettled = health.isFailing || status.Health == reconcile.Progressing
+		isDown := func(c api.Concern) bool { return c.Stack == status.Name && c.Severity == api.SeverityCritical }
+		health.isFailing = health.isFailing || slices.ContainsFunc(concerns, isDown) // also with its node
 		if verdicts[i].End == api.EndRolledBack && verdicts[i].StillNew == "" {
 			health.remark = "It runs the previous version."
 		}

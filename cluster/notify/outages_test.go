@@ -20,6 +20,8 @@ func TestOutagesAreNotGroupedAway(t *testing.T) {
 		"errors well commit errors":   "degraded - - degraded",
 		"errors commit errors":        "degraded - -",
 		"down later failing well":     "degraded - - recovered",
+		"down later stopped stopped":  "degraded - - -",
+		"down well lost later":        "degraded - - -",
 		"down well failing later":     "degraded - - -",
 		"down well failing well well": "degraded - - - -",
 	} {
@@ -39,7 +41,11 @@ func TestOutagesAreNotGroupedAway(t *testing.T) {
 			}
 			status := stackThatIs(last, now)
 			status.Revision.Commit = revision
-			o := observe(state.New().View(), api.Evidence{Now: now, Stacks: []reconcile.StackStatus{status}})
+			evidence := api.Evidence{Now: now, Stacks: []reconcile.StackStatus{status}}
+			if last == "lost" {
+				evidence.Nodes = []api.NodeInfo{{ID: "n2", Node: state.Node{Name: "n2", Gone: &state.Gone{Since: now}}}}
+			}
+			o := observe(state.New().View(), evidence)
 			at := reconcile.Now{Log: now, Wall: now}
 			current = current.advance(destination{}, "health/shop", o, at)
 			if len(current.Pending) == 0 || now.Before(current.QuietUntil) {
@@ -67,6 +73,11 @@ func stackThatIs(word string, now time.Time) reconcile.StackStatus {
 		web.Health, web.Ready = reconcile.Degraded, 0
 	case "errors":
 		s.Down = state.Reason{ID: reconcile.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web"}}
+	case "stopped":
+		s.Health, web.Reason = reconcile.Healthy, state.Reason{ID: api.ReasonStopped}
+	case "lost":
+		web.Health, web.Ready, web.Reason = reconcile.Degraded, 0, state.Reason{ID: reconcile.ReasonNodeGone}
+		web.Tasks = []reconcile.TaskStatus{{Task: state.Task{Node: "n2", Desired: state.DesiredRun}, NodeName: "n2"}}
 	case "failing":
 		s.Health, s.LastErrors = reconcile.Healthy, now
 	default:

@@ -53,7 +53,7 @@ func (h handlers) attach(ctx context.Context, r api.Reader, req api.TaskAccess) 
 			end(err)
 		}()
 		go func() {
-			for unix.Kill(pid, 0) == nil && ctxtime.Sleep(ctx, attachPoll) { //nolint:revive // the condition waits
+			for unix.Kill(pid, 0) == nil && ctxtime.Sleep(ctx, attachPoll) { // the condition waits
 			}
 			ctxtime.Sleep(ctx, attachLinger)
 			end(nil)

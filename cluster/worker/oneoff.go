@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -75,15 +76,27 @@ func (w *Worker) oneOffCommand(ctx context.Context, c Container, override *strin
 	if len(program) == 0 {
 		program = entrypoint
 	}
+	wrapper := entrypoint
 	if override != nil {
 		entrypoint = nil
 		command = slices.Concat(strings.Fields(*override), command)
 	}
-	if err := reconcile.CheckOneOffCommand(view, &task.Value, program, command); err != nil {
+	if err := reconcile.CheckOneOffCommand(view, &task.Value, program, withoutEntrypoint(command, wrapper)); err != nil {
 		return nil, err
 	}
 	if len(command) == 0 {
 		command = own
 	}
 	return slices.Concat(entrypoint, command), nil
+}
+
+// withoutEntrypoint returns the arguments of a command that calls the entrypoint by name, and any other command whole.
+func withoutEntrypoint(command, entrypoint []string) []string {
+	if len(command) == 0 || len(entrypoint) == 0 || path.Base(command[0]) != path.Base(entrypoint[0]) {
+		return command
+	}
+	if len(command) < len(entrypoint) || !slices.Equal(command[1:len(entrypoint)], entrypoint[1:]) {
+		return command
+	}
+	return command[len(entrypoint):]
 }

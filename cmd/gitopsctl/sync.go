@@ -232,7 +232,7 @@ func (c *cli) watchEnds(ctx context.Context, source, stack string, after uint64,
 	return ends, err
 }
 
-// earlierFailures returns the stacks whose deployment had failed before a commit began to change other stacks. It
+// earlierFailures returns the stacks that had failed or were down before a commit began to change other stacks. It
 // returns none for a commit that changes no stack, which may have been meant as the fix.
 func earlierFailures(st api.Status, synced api.Result) (stacks []string) {
 	var began time.Time
@@ -243,8 +243,11 @@ func earlierFailures(st api.Status, synced api.Result) (stacks []string) {
 		}
 	}
 	for _, s := range st.Stacks {
-		hasFailedBefore := failed(s.Outcome) && s.Outcome.Revision != synced.Revision && s.Outcome.Ended.Before(began)
-		if s.Source == synced.Source && hasFailedBefore && !st.VerdictOf(s.Name).IsHeld() {
+		verdict := st.VerdictOf(s.Name)
+		isUntouched := s.Source == synced.Source && s.Outcome.Revision != synced.Revision
+		hasFailedBefore := failed(s.Outcome) && s.Outcome.Ended.Before(began)
+		wasDown := verdict.Failure != nil && !verdict.Failure.Since.IsZero() && verdict.Failure.Since.Before(began)
+		if isUntouched && (hasFailedBefore || wasDown) && !verdict.IsHeld() {
 			stacks = append(stacks, s.Name)
 		}
 	}
@@ -258,8 +261,10 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier []str
 		return err
 	}
 	code := exitOK
-	if len(down) > 0 {
-		code = exitStuck
+	for stack := range down {
+		if !slices.Contains(earlier, stack) {
+			code = exitStuck
+		}
 	}
 	t := &table{columns: []string{"STACK", "TARGET", "OUTCOME", "TASKS"}}
 	isTied := func(p api.Progress) bool { return p.Reason.ID == reconcile.ReasonTied }

@@ -67,6 +67,9 @@ func FindOutage(v *state.View, s *state.Stack, rel *state.Release) state.Reason 
 
 func isOutage(v *state.View, s *state.Stack, rel *state.Release, e state.Entry[state.RouteFault]) bool {
 	fault := e.Value
+	if s.Outcome.Kind == "" && isOlderOutage(s, e) {
+		return true
+	}
 	grace := errorGrace
 	for _, svc := range v.Services.Below(s.Name + "/") {
 		isRestarting := s.Outcome.Kind != state.Stalled && deployment.IsRollingOut(svc.Value.Step)
@@ -84,6 +87,16 @@ func isOutage(v *state.View, s *state.Stack, rel *state.Release, e state.Entry[s
 	isDecided := tasks.areRunning && s.Outcome.Kind != ""
 	isCurrent := !e.At.Before(tasks.changed.Add(reportDelay))
 	return !isDecided && isCurrent && acceptsRequests(v, state.ServiceKey(s.Name, fault.Service))
+}
+
+// isOlderOutage reports whether a route was failing when the open deployment began, and has not answered since. An
+// attempt to repair it must not hide that.
+func isOlderOutage(s *state.Stack, e state.Entry[state.RouteFault]) bool {
+	const renewal = 30 * time.Second // nodes renew the record of a failing route twice as often
+	began := e.At.Add(-e.Value.Lasted)
+	wasEstablished := began.Add(errorGrace).Before(s.Outcome.Started) && e.Value.Lasted >= errorGrace
+	isOfLastDeployment := len(s.History) > 0 && s.History[0].Kind != state.Superseded
+	return wasEstablished && isOfLastDeployment && e.At.Add(renewal).After(s.Outcome.Started)
 }
 
 // acceptsRequests reports whether a ready task of a service listens on the port of a route. Without one, the service

@@ -27,10 +27,17 @@ func RequireServing(t *rollout.Task, svc *state.Service, target *manifest.Servic
 	return c.wake
 }
 
-// Listens reports whether a task of an unfinished rollout has opened the ports and routes that worked before it.
+// Listens reports whether a task has opened the ports and routes that worked before it. Outside a rollout, any open
+// port will do, and [CheckPorts] looks at the others.
 func Listens(t *state.Task, r *state.Report, svc *state.Service, spec *manifest.Service) bool {
-	if svc.Step == state.StepDone || t.Spec != svc.Target {
+	if t.Spec != svc.Target {
 		return true
+	}
+	if svc.Step == state.StepDone {
+		hasNoPort := hasSockets(t, r) && len(r.Sockets.Open)+len(r.Sockets.Loopback)+len(r.Sockets.IPv6Only) == 0
+		if !hasNoPort || svc.Baseline == nil || mayForward(spec) {
+			return true
+		}
 	}
 	corrected := rollout.Task{Task: *t, Report: *r}
 	requireEntrances(&corrected, svc, spec)

@@ -104,7 +104,8 @@ func (f *lossFinder) add(user data.User, isOwn bool) {
 func (f *lossFinder) describeEntrances(u Update, dropped []Holding) (texts []string) {
 	byFate := map[string][]string{}
 	for _, h := range dropped {
-		holder, label := f.holders[h], ""
+		holder := f.holders[h]
+		var label string
 		switch h.Kind {
 		case KindPort:
 			protocol, address, _ := strings.Cut(h.Value, "/")

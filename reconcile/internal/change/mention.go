@@ -88,7 +88,7 @@ func containsHost(text, host string) bool {
 		from += at
 		before := text[:from]
 		after := text[from+len(host):]
-		continuesName := before != "" && strings.Contains(nameCharacters+".", before[len(before)-1:])
+		continuesName := before != "" && strings.ContainsAny(before[len(before)-1:], nameCharacters+".")
 		isInPath := strings.HasSuffix(before, "/") && !strings.HasSuffix(before, "//")
 		isContinued := after != "" && strings.Contains(nameCharacters, after[:1])
 		rest := after[:min(len(after), maxCredentials)]

@@ -148,7 +148,7 @@ func findFailedJobs(v *state.View, stack *state.Stack, named string) (failed []s
 		if !isSelected || target == nil || !target.Job() {
 			continue
 		}
-		if hasStalled(&svc.Value) || !deployment.IsRollingOut(svc.Value.Step) && hasLastRunFailed(v, key) {
+		if hasStalled(&svc.Value) || !deployment.IsRollingOut(svc.Value.Step) && hasLastRunFailed(v, key, svc.Value.Target) {
 			failed = append(failed, name)
 			gangs[target.JobLimit.Gang] = true
 		}
@@ -161,10 +161,11 @@ func findFailedJobs(v *state.View, stack *state.Stack, named string) (failed []s
 	return failed
 }
 
-func hasLastRunFailed(v *state.View, key string) bool {
+// hasLastRunFailed ignores the runs of other versions, which a rollback leaves behind.
+func hasLastRunFailed(v *state.View, key, spec string) bool {
 	var last state.Task
 	for _, t := range v.TasksOf(key) {
-		if t.Value.Gen > last.Gen {
+		if t.Value.Gen > last.Gen && t.Value.Spec == spec {
 			last = t.Value
 		}
 	}

@@ -192,10 +192,13 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	if t.Report.Reason.ID == converge.ReasonJoinedStopped {
 		b.stopped = t.Report.Reason
 	}
+	isOpening := !ready && t.Report.Ready() && t.Desired == state.DesiredRun && svc.Step == state.StepDone
 	switch {
 	case exited && (wasServer(t, b.target) || replacesWorker(svc, b.target)):
 		b.addProblem(t, plan.Reasonf(plan.ReasonStopped, "exited with code 0 and is not restarted").Advise("run `gitopsctl restart %s`, "+
 			"or set `deploy.mode: replicated-job` if it is meant to exit", t.Key()))
+	case isOpening:
+		b.addProblem(t, plan.Reasonf(converge.ReasonStarting, "does not listen on a port yet"))
 	case !ready:
 		b.addProblem(t, t.Report.Reason)
 	case slices.Contains(svc.Aside, t.Spec) || t.Slot == b.readySlot:

@@ -76,6 +76,8 @@ type StackStatus struct {
 	Undecided bool `json:"undecided,omitempty"`
 	// DependsOn names the stacks that its tasks wait for.
 	DependsOn []string `json:"dependsOn,omitempty"`
+	// Networks names the networks of its services.
+	Networks []string `json:"-"`
 	// Down says which route answers almost only with errors.
 	Down state.Reason `json:"down,omitzero"`
 	// DownSince is when those errors began.
@@ -185,6 +187,11 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 		rel, st.DependsOn = r.Value, r.Value.Stack.DependsOn
 	}
 	for _, svc := range rel.Names() {
+		for _, attachment := range v.ServiceSpec(rel.Services[svc]).Networks {
+			if !slices.Contains(st.Networks, attachment.Network) {
+				st.Networks = append(st.Networks, attachment.Network)
+			}
+		}
 		one := serviceStatus(v, s, svc, rel.Services[svc])
 		if change.IsKept(&s) && isStoppedForSuccessor(v, &s, svc) {
 			one = leavingStatus(v, s, svc, "it was stopped for its successor")
