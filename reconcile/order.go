@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"time"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
@@ -51,6 +53,11 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 	awaited, hasFailed := s.ties.AwaitedCallee(&s.next, spec.Name)
 	if awaited != "" && (hasFailed || s.tie.Culprit != "") {
 		return turnNever
+	}
+	if opening := s.ties.OpeningCallee(&s.next, spec.Name, s.now.Log); awaited == "" && opening != "" {
+		s.plan.WakeAt(s.name, s.now.Log.Add(time.Second)) // the reports of another stack do not wake this one
+		s.next.Delay = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s listens", spec.Name, opening)
+		return turnWaits
 	}
 	deadline := s.next.Outcome.Started.Add(spec.Update.Deadline.Std())
 	hasOwnDeadline := s.v.Services.Has(awaited) // a callee that has begun

@@ -429,3 +429,15 @@ func TestRenamesNeedNoBudget(t *testing.T) {
 		t.Error(plan)
 	}
 }
+
+func TestRepairAnnouncesTheDowntimeOfTheMoveThatItResumes(t *testing.T) {
+	const db = "%s\n db db:1 NET bind=/srv"
+	const app = "shop%s\n app on-80:1 NET env.TO=%s:5432"
+	moved := strings.Replace(fmt.Sprintf(db, "own"), "db db:1", "pg db:1", 1)
+	w := newPlanWorld(t)
+	w.pushAndWatch(site(fmt.Sprintf(db, "data"), fmt.Sprintf(app, "", "db")), func() {})
+	w.pushAndWatch(site(moved, fmt.Sprintf(app, " deny", "pg")), func() {})
+	if plan := w.forecast(site(moved, fmt.Sprintf(app, "", "pg"))); !strings.Contains(plan, reconcile.ReasonDowntime) {
+		t.Errorf("the site is %s, and the plan\n%s", w.summary(), plan)
+	}
+}

@@ -2,6 +2,7 @@ package forecast
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -70,6 +71,30 @@ func takeoverDowntime(r *change.Revision, stack *manifest.Stack, next *manifest.
 	}
 	return plan.Reasonf(ReasonDowntime, "%s stops before %s is ready to take over its %s",
 		task.Key(), state.ServiceKey(stack.Name, next.Name), gap)
+}
+
+// pendingTakeoverDowntime returns the warning of a removal whose successor an earlier commit has added, in a stack that
+// has no step in this plan.
+func pendingTakeoverDowntime(r *change.Revision, removal *plan.Step, steps []plan.Step) []state.Reason {
+	giver := r.View.Stacks.Ref(removal.Stack)
+	if removal.Action != plan.ActRemove || removal.Service == "" || giver == nil || giver.Value.Ties == nil {
+		return nil
+	}
+	for _, name := range giver.Value.Ties.Awaits {
+		taker, _ := r.View.Stacks.Get(name)
+		release := r.View.AppliedRelease(&taker.Value)
+		isPlanned := func(s plan.Step) bool { return s.Stack == name && s.Service != "" && s.Changes() }
+		if release == nil || slices.ContainsFunc(steps, isPlanned) {
+			continue
+		}
+		for _, service := range release.Names() {
+			next := r.View.ServiceSpec(release.Services[service])
+			if why := takeoverDowntime(r, &release.Stack, next, removal); why.ID != "" && !next.Job() {
+				return []state.Reason{why}
+			}
+		}
+	}
+	return nil
 }
 
 // couplingDowntime returns a warning if the new tasks of a step and the old tasks of another cannot reach each other.

@@ -60,6 +60,7 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 		if spec != nil {
 			s.Warnings = append(s.Warnings, jointDowntime(revision, edits, s, spec, p.Steps)...)
 		}
+		s.Warnings = append(s.Warnings, pendingTakeoverDowntime(revision, &s, p.Steps)...)
 		if spec != nil && s.Action == plan.ActCreate && spec.Service(s.Service) != nil {
 			s.Reason.Message += describePorts(spec.Service(s.Service).Ports)
 		}

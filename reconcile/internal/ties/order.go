@@ -1,6 +1,8 @@
 package ties
 
 import (
+	"time"
+
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -27,6 +29,28 @@ func (c *Checker) AwaitedCallee(s *state.Stack, caller string) (key string, hasF
 		}
 	}
 	return "", false
+}
+
+// listenWait is how long a caller waits for a new service to listen. It may have no port, and be mentioned by chance.
+const listenWait = 45 * time.Second
+
+// OpeningCallee returns the key of a new service that a caller needs and that listens on no port yet, or "". Its own
+// rollout does not wait for that, because it has no earlier version to compare with.
+func (c *Checker) OpeningCallee(s *state.Stack, caller string, now time.Time) string {
+	if s.Ties == nil || s.Pinned != nil {
+		return ""
+	}
+	for _, key := range s.Ties.Calls[caller] {
+		for id, t := range c.View.TasksOf(key) {
+			r, _ := c.View.Reports.Get(id)
+			isClosed := r.Value.Running() && r.Value.Sockets != nil && len(r.Value.Sockets.Open) == 0
+			isNew := now.Before(t.Value.Done.Add(listenWait))
+			if isClosed && isNew && !c.hasStoppedPredecessor(c.stack(stackOf(key))) {
+				return key
+			}
+		}
+	}
+	return ""
 }
 
 func (c *Checker) hasStoppedPredecessor(s *state.Stack) bool {
