@@ -187,7 +187,7 @@ func (s *stackRun) watchRemoval(isLast bool) bool {
 		s.next.Pruned = s.entry.At // when the removal was stored
 		return true
 	}
-	r := answers.CheckRemoval(s.v, frontends, s.next.Pruned, s.entry.At, s.now.Log)
+	r := answers.CheckRemoval(s.v, &s.next, frontends, s.next.Pruned, s.entry.At, s.now.Log)
 	s.plan.WakeAt(s.name, r.Wake)
 	if r.IsSuspect && !deployment.IsRemovalWatched(&s.next) { // it answers for the errors like a deployment
 		src, _ := s.v.Sources.Get(s.next.Source)

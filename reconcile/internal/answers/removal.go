@@ -3,8 +3,10 @@ package answers
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // RemovalResult is the result of [CheckRemoval].
@@ -16,12 +18,16 @@ type RemovalResult struct {
 
 // CheckRemoval checks a stack whose services are gone by the routes that were in front of it. began and ended are the
 // log times of that removal. The check gives up after [AnswerWatch], because the errors may be intended.
-func CheckRemoval(v *state.View, frontends []string, began, ended, now time.Time) (r RemovalResult) {
+func CheckRemoval(v *state.View, s *state.Stack, frontends []string, began, ended, now time.Time) (r RemovalResult) {
 	c := clock{now: now}
 	if c.hasPassed(began.Add(AnswerWatch)) {
 		return r
 	}
-	r.IsPending = !c.hasPassed(ended.Add(changeWatch))
+	watch := changeWatch
+	if isStillCalled(v, s) {
+		watch = errorGrace // calls to an address that is gone hang before they fail
+	}
+	r.IsPending = !c.hasPassed(ended.Add(watch))
 	for _, name := range frontends {
 		frontend := &v.Stacks.Ref(name).Value
 		for _, e := range checkedFaults(v, name) {
@@ -40,6 +46,25 @@ func CheckRemoval(v *state.View, frontends []string, began, ended, now time.Time
 	}
 	r.Wake = c.wake
 	return r
+}
+
+// isStillCalled reports whether a stack has left without a successor, although another one mentions a name of it.
+func isStillCalled(v *state.View, s *state.Stack) bool {
+	if s.Ties != nil && len(s.Ties.Awaits) > 0 {
+		return false
+	}
+	var callers, callees []*manifest.Service
+	if release := v.AppliedRelease(s); release != nil {
+		for _, name := range release.Names() {
+			callees = append(callees, v.ServiceSpec(release.Services[name]))
+		}
+	}
+	for _, e := range v.Services.All() {
+		if !e.Value.Removing {
+			callers = append(callers, v.ServiceSpec(e.Value.Target))
+		}
+	}
+	return change.Calls(callers, callees)
 }
 
 const adviseOnRemoval = "revert the removal in Git, or correct what still calls it"
