@@ -12,6 +12,10 @@ import (
 func TestRollbackTarget(t *testing.T) {
 	stack := state.Stack{History: []state.Outcome{
 		{Kind: state.Deployed, Revision: manifest.Revision{Commit: "cccc"}, Release: "collected"},
+		{
+			Kind: state.RolledBack, Revision: manifest.Revision{Commit: "eeee"}, Release: "bad secret",
+			Trigger: state.Trigger{Kind: state.TriggerSecret},
+		},
 		{Kind: state.RolledBack, Revision: manifest.Revision{Commit: "bbbb"}, Release: "bad commit"},
 		{Kind: state.RolledBack, Revision: manifest.Revision{Commit: "aaaa"}, Release: "bad variable"},
 		{Kind: state.Deployed, Revision: manifest.Revision{Commit: "aaaa"}, Release: "good"},
@@ -22,7 +26,7 @@ func TestRollbackTarget(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for commit, want := range map[string]string{"": "good", "aa": "good", "bb": "bad commit", "cc": "", "dd": ""} {
+	for commit, want := range map[string]string{"": "good", "aa": "good", "bb": "bad commit", "cc": "", "dd": "", "ee": ""} {
 		got, found := reconcile.RollbackTarget(store.View(), stack, commit)
 		if got.Release != want || found != (want != "") {
 			t.Errorf("commit %q selects %q (%t), want %q", commit, got.Release, found, want)

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // site expands a revision in which NET joins a shared network, and adds stacks for the prune budget.
@@ -439,5 +440,19 @@ func TestRepairAnnouncesTheDowntimeOfTheMoveThatItResumes(t *testing.T) {
 	w.pushAndWatch(site(moved, fmt.Sprintf(app, " deny", "pg")), func() {})
 	if plan := w.forecast(site(moved, fmt.Sprintf(app, "", "pg"))); !strings.Contains(plan, reconcile.ReasonDowntime) {
 		t.Errorf("the site is %s, and the plan\n%s", w.summary(), plan)
+	}
+}
+
+func TestWorkloadRenamedBehindItsServiceWaitsForNoOtherStack(t *testing.T) {
+	w := newPlanWorld(t)
+	for _, text := range []string{"shop\n old web:1 NET\nblog\n www www:1 NET", "shop\n new web:1 NET\nblog\n www crash:1 NET"} {
+		in := w.readRevision("apps", site(text))
+		shop := slices.IndexFunc(in.Bundle.Stacks, func(s manifest.Stack) bool { return s.Name == "shop" })
+		selecting(0, "api")(&in.Bundle.Stacks[shop])
+		w.accept(in)
+		w.settle(false)
+	}
+	if got, want := w.summary(), "blog RolledBack [www], shop Deployed [new]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

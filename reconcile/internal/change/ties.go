@@ -75,7 +75,9 @@ func (r *Revision) Ties(in TieInput) map[string]*state.Ties {
 		t.indexHoldings()
 		for _, l := range losses {
 			stoppers := t.tieSuccessors(l)
-			t.tieNeighbors(l, stoppers)
+			if !t.staysBehindFrontends(l) {
+				t.tieNeighbors(l, stoppers)
+			}
 		}
 		t.tieCallers()
 	}
@@ -327,6 +329,16 @@ func (t *tying) tieCopy(l loss) {
 			return
 		}
 	}
+}
+
+// staysBehindFrontends reports whether a leaving workload has frontends, and its stack keeps them all. Other stacks
+// call only those, so they lose nothing.
+func (t *tying) staysBehindFrontends(l loss) bool {
+	isLost := func(h Holding) bool {
+		isOwn := func(to holder) bool { return to.stack == l.stack }
+		return h.Kind == KindFrontend && !slices.ContainsFunc(t.holders[h], isOwn)
+	}
+	return l.next == nil && len(l.old.Spec.Frontends) > 0 && !slices.ContainsFunc(l.holdings, isLost)
 }
 
 // tieNeighbors ties the names of a loss to the changed stacks on their networks, whose old versions may call them.

@@ -53,7 +53,8 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 		if o.Kind == state.Deployed {
 			return o, true
 		}
-		if commit != "" && !found {
+		isOfCommit := o.Trigger.Kind == "" // otherwise a new value or image has failed, which the commit does not have
+		if commit != "" && !found && isOfCommit {
 			target, found = o, true
 		}
 	}
