@@ -87,12 +87,19 @@ func (s *serviceRun) hasServingPredecessor(svc *state.Service, target *manifest.
 	return isNew && len(s.outgoingTasks()) > 0 && s.changes.ServingPredecessor(&s.next, target) != ""
 }
 
-// inheritedBaseline returns what works in the leaving service that a new one starts beside, or nil. The new service
-// is then not ready until it listens there too.
+// inheritedBaseline returns what works in the leaving service that a new one replaces, or nil. The new service is then
+// not ready until it listens too.
 func (s *serviceRun) inheritedBaseline(hash string) *state.Baseline {
-	if next, known := s.spec(hash); known {
-		if key := s.changes.ServingPredecessor(&s.next, next); key != "" {
-			return answers.Baseline(s.v, key)
+	next, known := s.spec(hash)
+	if !known {
+		return nil
+	}
+	if key := s.changes.ServingPredecessor(&s.next, next); key != "" {
+		return answers.Baseline(s.v, key)
+	}
+	if key := s.changes.FormerSelf(&s.next, next); key != "" && !next.Job() && s.v.Format >= state.TiesFormat {
+		if former := answers.Baseline(s.v, key); former != nil {
+			return &state.Baseline{Open: former.Open}
 		}
 	}
 	return nil

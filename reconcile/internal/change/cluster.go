@@ -79,6 +79,21 @@ func (c *Cluster) ServingPredecessor(stack *state.Stack, next *manifest.Service)
 	return ""
 }
 
+// FormerSelf returns the key of the leaving service that a new one continues under another name or stack, or "". They
+// have the same image, and the same name or a mount at the same path.
+func (c *Cluster) FormerSelf(stack *state.Stack, next *manifest.Service) string {
+	isMounted := func(m manifest.Mount) bool {
+		return slices.ContainsFunc(next.Main().Mounts, func(o manifest.Mount) bool { return o.Target == m.Target })
+	}
+	for _, old := range c.leavingServices() {
+		l := linkSpecs(old.spec, next)
+		if old.canPassTo(stack) && l.keepsRepository() && (l.passesName() || slices.ContainsFunc(old.spec.Main().Mounts, isMounted)) {
+			return old.key
+		}
+	}
+	return ""
+}
+
 // NewlyMounted lists the data that a service's next spec writes to and its stable one, which may be nil, did not.
 // Services that already ran side by side on the same data share it on purpose.
 func NewlyMounted(declarations *manifest.Stack, stable, next *manifest.Service) []data.Mount {
