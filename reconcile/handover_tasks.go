@@ -1,8 +1,10 @@
 package reconcile
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -191,6 +193,7 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 		if isFirstTask && !change.WasHandedOver(&e.Value) {
 			was := e.Value
 			was.Step, was.Stable, was.StableRevision = state.StepDone, "", manifest.Revision{}
+			was.Baseline = cmp.Or(answers.Baseline(s.v, r.Service), was.Baseline) // in case it returns
 			item = append(item, state.Put(r.Service, e.Version, was))
 		}
 		next := r.task

@@ -145,12 +145,16 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		*svc = state.Service{Target: want, Revision: revision, Gen: s.retired, Baseline: s.inheritedBaseline(want)}
 		deployment.BeginRollout(svc, s.now.Log)
 	case returning:
+		if svc.Target != want {
+			svc.Baseline = nil
+		}
 		*svc = state.Service{
 			Target:   want,
 			Revision: revision,
 			Restart:  svc.Restart,
 			Gen:      svc.Gen,
 			Ticks:    jobs.SuspendedTicks(svc.Ticks),
+			Baseline: svc.Baseline,
 		}
 		deployment.BeginRollout(svc, s.now.Log)
 	case svc.Target != want && svc.Bad != want:

@@ -181,6 +181,7 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 		p.End = EndStalled
 	case s.Removing:
 		return p
+	case st.StoppedBy != "" && s.Wanted.Removal() && slices.ContainsFunc(st.Services, isReturning):
 	case len(src.Waiting) > 0:
 		p.End, p.Reason = EndBlocked, src.Waiting[0]
 	case src.Trouble != nil && src.Trouble.ID == reconcile.ReasonRender:
@@ -234,6 +235,9 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 	}
 	return p
 }
+
+// isReturning reports whether a service of a kept stack is starting again, after its successor has failed.
+func isReturning(svc reconcile.ServiceStatus) bool { return svc.Step == state.StepUpdating }
 
 // awaitsOtherStack reports whether a stack's result rests on the errors of a route, which the deployment of another stack
 // behind that route may be about to end.
