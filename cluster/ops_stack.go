@@ -82,7 +82,7 @@ func (l *leader) restartServices(
 	var asked []policy.Item
 	var known []string
 	var jobs, startsFresh []string
-	delay := ""
+	var delay, leaving string
 	for key, e := range v.Services.Below(op.Stack + "/") {
 		name := key[len(op.Stack)+1:]
 		known = append(known, name)
@@ -93,6 +93,10 @@ func (l *leader) restartServices(
 		target, _ := v.Specs.Get(next.Target)
 		if target.Value.Service.Job() {
 			jobs = append(jobs, key)
+			continue
+		}
+		if !reconcile.CanRestart(v, &st.Value, name, &next) {
+			leaving = key
 			continue
 		}
 		next.Restart++
@@ -114,6 +118,8 @@ func (l *leader) restartServices(
 		})
 	}
 	switch {
+	case len(items) == 0 && leaving != "":
+		return api.Result{}, api.Conflictf("%s has left Git and does not serve; revert its removal to run it again", leaving)
 	case len(items) == 0 && len(jobs) > 0:
 		return api.Result{}, api.Conflictf("jobs cannot be restarted; start a run with `gitopsctl job run %s`", jobs[0])
 	case len(items) == 0:

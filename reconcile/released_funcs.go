@@ -380,6 +380,11 @@ func ResetRollouts(v *state.View, stack string, now time.Time) state.Item {
 	return operate.ResetRollouts(v, stack, now)
 }
 
+// CanRestart reports whether a service has a version to restart.
+func CanRestart(v *state.View, stack *state.Stack, name string, svc *state.Service) bool {
+	return operate.CanRestart(v, stack, name, svc)
+}
+
 // RestartDelay returns what a requested restart has to wait for, or an empty reason.
 func RestartDelay(v *state.View, stack state.Stack, svc state.Service) state.Reason {
 	return operate.RestartDelay(v, stack, svc)

@@ -92,6 +92,14 @@ func ResetRollouts(v *state.View, stack string, now time.Time) (item state.Item)
 	return append(item, state.Put(state.RetiredKey, retired.Version, retired.Value), state.Put(stack, e.Version, next))
 }
 
+// CanRestart reports whether a service has a version to restart. One that has left Git has none if it was stopped for its
+// successor, or if its last update never served.
+func CanRestart(v *state.View, stack *state.Stack, name string, svc *state.Service) bool {
+	release := v.AppliedRelease(stack)
+	isLeaving := stack.Wanted.Removal() || release == nil || release.Services[name] == ""
+	return !isLeaving || svc.Stable == svc.Target
+}
+
 // RestartDelay returns what a requested restart has to wait for, or an empty reason. svc is the service with the
 // request applied.
 func RestartDelay(v *state.View, stack state.Stack, svc state.Service) state.Reason {
