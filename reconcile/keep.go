@@ -27,7 +27,8 @@ func (s *stackRun) keptNames() (names []string) {
 		name := key[len(s.name)+1:]
 		isLeaving := change.DepartureOf(&s.next, applied, name).WillBeRemoved() || s.next.Wanted.Removal()
 		isStopped := isHeld && hold.Value.Covers(name)
-		if isLeaving && !isStopped && !e.Value.Removing && !s.v.ServiceSpec(e.Value.Target).Job() {
+		isServer := !e.Value.Removing && !s.v.ServiceSpec(e.Value.Target).Job()
+		if isLeaving && !isStopped && isServer && !change.HasDeployedHeir(s.v, &s.next, e) {
 			names = append(names, key)
 		}
 	}
@@ -129,7 +130,8 @@ func (s *stackRun) keepService(name string) {
 	switch {
 	case spec == nil || s.dry != nil:
 	case change.WasHandedOver(svc):
-		mayRun = s.tie.IsSuccessorGone && !change.HasHeir(s.v, &s.next, svc)
+		hasHeir := s.tie.IsSuccessorGone && change.HasDeployedHeir(s.v, &s.next, *s.v.Services.Ref(key))
+		mayRun = s.tie.IsSuccessorGone && !hasHeir && !change.HasHeir(s.v, &s.next, svc)
 	case isHeld:
 		mayRun = true
 	case spec.Job(): // its successor may be running the same schedule

@@ -52,6 +52,9 @@ func (r Reason) Task(stack string) string {
 	if isOwn(r.Cause.Task) {
 		return r.Cause.Task
 	}
+	if r.Cause.Code == CauseOtherStack { // in a cycle of dependencies, its message may quote a task of this one
+		return ""
+	}
 	return sentence.FirstWord(r.Message, isOwn)
 }
 

@@ -130,6 +130,27 @@ func HasHeir(v *state.View, stack *state.Stack, svc *state.Service) bool {
 	return false
 }
 
+// HasDeployedHeir reports whether a service was stopped for one of the same name in another stack, which has been
+// deployed since. It has nothing left to keep.
+func HasDeployedHeir(v *state.View, stack *state.Stack, e state.Entry[state.Service]) bool {
+	if !WasHandedOver(&e.Value) || !v.Specs.Has(e.Value.Target) {
+		return false
+	}
+	old := userOf(v, stack, e.Value.Target)
+	for name, other := range v.Stacks.All() {
+		o := &other.Value.Outcome
+		isDeployedSince := other.Value.Source == stack.Source && o.Kind == state.Deployed && o.Ended.After(e.At)
+		heir := v.Services.Ref(state.ServiceKey(name, old.Spec.Name))
+		if name == stack.Name || !isDeployedSince || heir == nil || !v.Specs.Has(heir.Value.Target) {
+			continue
+		}
+		if (link{old, userOf(v, &other.Value, heir.Value.Target)}).needsStop() {
+			return true
+		}
+	}
+	return false
+}
+
 func stableSpec(v *state.View, stack *state.Stack, service string) string {
 	if stack.Stable == nil {
 		return ""

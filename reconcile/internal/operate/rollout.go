@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
@@ -95,8 +96,7 @@ func ResetRollouts(v *state.View, stack string, now time.Time) (item state.Item)
 // CanRestart reports whether a service has a version to restart. One that has left Git has none if it was stopped for its
 // successor, or if its last update never served.
 func CanRestart(v *state.View, stack *state.Stack, name string, svc *state.Service) bool {
-	release := v.AppliedRelease(stack)
-	isLeaving := stack.Wanted.Removal() || release == nil || release.Services[name] == ""
+	isLeaving := stack.Wanted.Removal() || change.DepartureOf(stack, v.AppliedRelease(stack), name).IsDropped()
 	return !isLeaving || svc.Stable == svc.Target
 }
 
