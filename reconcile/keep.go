@@ -62,7 +62,8 @@ func (s *stackRun) letGo() (mayPrune, hasBegun bool) {
 
 // resultOfTies returns the state of a deployment whose own part has succeeded.
 func (s *stackRun) resultOfTies() deployment.Result {
-	if !change.IsKeeping(&s.next) && s.tie.MayEnd || s.next.Outcome.Kind == state.Deployed {
+	areTiesOfRemoval := s.next.Wanted.Removal() // a suspension or pin holds it back, and an earlier deployment ends
+	if !change.IsKeeping(&s.next) && s.tie.MayEnd || s.next.Outcome.Kind == state.Deployed || areTiesOfRemoval {
 		return deployment.Result{Kind: state.Deployed}
 	}
 	s.updateTies(func(t *state.Ties) { t.IsReady = true })
