@@ -104,7 +104,7 @@ func TestPortsMoveWithAnnouncedDowntimeOnly(t *testing.T) {
 				wasDown = wasDown || w.answerAt(8080) == ""
 				for _, pub := range endpoints.Publish(w.view(), w.endpoints(), "n1") {
 					if len(pub.Displaced) > 0 && strings.Contains(name, "name") {
-						t.Fatalf("%s is told that its successor has its port", state.Keys(pub.Displaced))
+						t.Fatalf("%s is reported as displaced from its port", state.Keys(pub.Displaced))
 					}
 				}
 			}

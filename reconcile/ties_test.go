@@ -295,12 +295,12 @@ func TestAddressFollowsItsName(t *testing.T) {
 		heir    string
 		hasGap  bool
 	}{
-		"renamed stack":           {[]string{"shop" + app, "mall" + app}, "mall/app", false},
-		"renamed twice":           {[]string{"shop" + app, "mall" + app, "store" + app}, "store/app", false},
-		"moved service":           {[]string{"shop\n a a:1" + app, "shop\n a a:1\nmall" + app}, "mall/app", false},
-		"in both for one commit":  {[]string{"shop" + app, "shop" + app + "\nmall" + app, "mall" + app}, "mall/app", false},
-		"removed, and added anew": {[]string{"shop" + app, "", "mall" + app}, "mall/app", true},
-		"name becomes an alias":   {[]string{"shop" + app, "shop\n web on-8000:1 NET alias=app"}, "shop/web", false},
+		"renamed stack":            {[]string{"shop" + app, "mall" + app}, "mall/app", false},
+		"renamed twice":            {[]string{"shop" + app, "mall" + app, "store" + app}, "store/app", false},
+		"moved service":            {[]string{"shop\n a a:1" + app, "shop\n a a:1\nmall" + app}, "mall/app", false},
+		"in both for one commit":   {[]string{"shop" + app, "shop" + app + "\nmall" + app, "mall" + app}, "mall/app", false},
+		"removed, and added again": {[]string{"shop" + app, "", "mall" + app}, "mall/app", true},
+		"name becomes an alias":    {[]string{"shop" + app, "shop\n web on-8000:1 NET alias=app"}, "shop/web", false},
 		"alias switches": {[]string{
 			"shop\n blue on-8000:1 NET alias=app\n green on-8000:2 NET", "shop\n blue on-8000:1 NET\n green on-8000:2 NET alias=app",
 		}, "shop/green", false},

@@ -206,7 +206,7 @@ func adviseOnDenial(why state.Reason, findings []manifest.Problem) string {
 	return "run `gitopsctl explain " + rule + "` for the fix or an exemption"
 }
 
-// adviseRetry adds the way out of a stalled deployment to the services whose tasks have failed, unless they have one.
+// adviseRetry adds advice on a stalled deployment to the services whose tasks have failed, unless they have some.
 func adviseRetry(concerns []Concern, stack string) {
 	for i := range concerns {
 		c := &concerns[i]

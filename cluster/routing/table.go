@@ -160,7 +160,7 @@ func (l *layout) internalAddresses(r routes.Route) []string {
 	return slices.Sorted(slices.Values(l.services[at].VirtualIPs("")))
 }
 
-// addClusterIPs repeats an internal route for each port of a cluster IP that leads to it.
+// addClusterIPs repeats an internal route for each cluster IP port that forwards to it.
 func (l *layout) addClusterIPs(route ingress.Route) {
 	for _, ip := range endpoints.ClusterIPs(l.view) {
 		addr, err := netip.ParseAddr(ip.Addr)

@@ -74,7 +74,7 @@ func (c *converter) addRoute(r route, exposures []exposure, at, name node, port 
 	}
 }
 
-// warnOfNoBackend reports a route that leads nowhere. Its subject lets admission refuse to close a route that serves.
+// warnOfNoBackend reports a route without a backend. Its subject lets admission refuse to close a route that serves.
 func warnOfNoBackend(r route, at node, format string, args ...any) {
 	report := at.obj.report
 	count := len(report.Problems)
