@@ -8,11 +8,10 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Frontends returns the other stacks through whose routes clients may use a stack: those of the same source that share
-// a network with it, or did so before a deployment that has not succeeded yet.
+// Frontends returns the other stacks through whose routes clients may use a stack: those of the same source that are
+// connected to it by networks, directly or through other stacks, or were before a deployment that has not succeeded yet.
 func (x *Index) Frontends(v *state.View, stack *state.Stack) []string {
-	own := networksOf(v, stack)
-	if len(own) == 0 {
+	if len(networksOf(v, stack)) == 0 {
 		return nil
 	}
 	var routed []string
@@ -23,20 +22,65 @@ func (x *Index) Frontends(v *state.View, stack *state.Stack) []string {
 	}
 	return slices.DeleteFunc(slices.Compact(routed), func(name string) bool {
 		other := v.Stacks.Ref(name)
-		return other == nil || other.Value.Source != stack.Source || !haveCommonNetwork(own, networksOf(v, &other.Value))
+		return other == nil || !x.areConnected(v, stack, &other.Value)
 	})
 }
 
 // IsBehind reports whether [Index.Frontends] of a stack has another one, given that it has routes.
-func IsBehind(v *state.View, stack, frontend *state.Stack) bool {
-	isNeighbor := stack.Name != frontend.Name && stack.Source == frontend.Source && !frontend.Removing
-	return isNeighbor && haveCommonNetwork(networksOf(v, stack), networksOf(v, frontend))
+func (x *Index) IsBehind(v *state.View, stack, frontend *state.Stack) bool {
+	return stack.Name != frontend.Name && !frontend.Removing && x.areConnected(v, stack, frontend)
 }
 
-func haveCommonNetwork(a, b []manifest.Network) bool {
-	return slices.ContainsFunc(a, func(n manifest.Network) bool {
-		return slices.ContainsFunc(b, func(o manifest.Network) bool { return o.Name == n.Name })
+// IsBehind is [Index.IsBehind] for a single question.
+func IsBehind(v *state.View, stack, frontend *state.Stack) bool {
+	return new(Index).IsBehind(v, stack, frontend)
+}
+
+func (x *Index) areConnected(v *state.View, a, b *state.Stack) bool {
+	if a.Source != b.Source {
+		return false
+	}
+	if x.joined == nil || x.joinedAt != v.Index {
+		x.joined = joinNetworks(v)
+		x.joinedAt = v.Index
+	}
+	others := networksOf(v, b)
+	return slices.ContainsFunc(networksOf(v, a), func(n manifest.Network) bool {
+		root := x.joined.root(sourceNetwork{a.Source, n.Name})
+		return slices.ContainsFunc(others, func(o manifest.Network) bool {
+			return x.joined.root(sourceNetwork{a.Source, o.Name}) == root
+		})
 	})
+}
+
+type sourceNetwork struct{ source, name string }
+
+// joinedNetworks is a union-find structure of the networks that the stacks of each source connect.
+type joinedNetworks map[sourceNetwork]sourceNetwork
+
+func joinNetworks(v *state.View) joinedNetworks {
+	joined := joinedNetworks{}
+	for name := range v.Stacks.All() {
+		stack := &v.Stacks.Ref(name).Value
+		networks := networksOf(v, stack)
+		for i := 1; i < len(networks); i++ {
+			first := joined.root(sourceNetwork{stack.Source, networks[0].Name})
+			if other := joined.root(sourceNetwork{stack.Source, networks[i].Name}); other != first {
+				joined[other] = first
+			}
+		}
+	}
+	return joined
+}
+
+func (j joinedNetworks) root(n sourceNetwork) sourceNetwork {
+	parent, hasParent := j[n]
+	if !hasParent {
+		return n
+	}
+	root := j.root(parent)
+	j[n] = root
+	return root
 }
 
 // networksOf returns the networks of the applied release and of the stable one.

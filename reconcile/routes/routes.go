@@ -20,6 +20,9 @@ import (
 type Index struct {
 	seen   uint64
 	routed map[string]bool
+
+	joined   joinedNetworks
+	joinedAt uint64 // the index of the view that it was built from
 }
 
 // Services returns the sorted keys of the services that have routes.

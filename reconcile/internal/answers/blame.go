@@ -4,10 +4,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
-	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -47,7 +47,7 @@ func (c *routeCheck) hasNewerBackend() bool {
 	for _, e := range c.View.Stacks.All() {
 		o := &e.Value.Outcome
 		isUnfinished := o.Kind == "" || o.Kind == state.Stalled
-		if isUnfinished && o.Started.After(c.outcome.Started) && routes.IsBehind(c.View, &e.Value, c.Stack) {
+		if isUnfinished && o.Started.After(c.outcome.Started) && c.Routed.IsBehind(c.View, &e.Value, c.Stack) {
 			return true
 		}
 	}
@@ -61,7 +61,7 @@ func (c *routeCheck) otherSuspects(frontend *state.Stack, fault state.Entry[stat
 		if name == c.Stack.Name || !isSuspect(other, fault) || isUndone(c.View, other) {
 			continue
 		}
-		if name == frontend.Name || routes.IsBehind(c.View, other, frontend) && !isBystander(c.View, other, frontend, fault) {
+		if name == frontend.Name || c.Routed.IsBehind(c.View, other, frontend) && !isBystander(c.View, other, frontend, fault) {
 			names = append(names, name)
 		}
 	}
@@ -80,7 +80,7 @@ func (c *routeCheck) addBackends(fault state.Entry[state.RouteFault]) (hasFailed
 		backend := &c.View.Stacks.Ref(name).Value
 		o := &backend.Outcome
 		isReturning := deployment.WentBack(*backend) && o.Started.After(c.outcome.Started)
-		if !isReturning && !isSuspect(backend, fault) || !routes.IsBehind(c.View, backend, c.Stack) {
+		if !isReturning && !isSuspect(backend, fault) || !c.Routed.IsBehind(c.View, backend, c.Stack) {
 			continue
 		}
 		tasks := changeOf(c.View, backend)
@@ -110,7 +110,7 @@ func (c *routeCheck) addBackends(fault state.Entry[state.RouteFault]) (hasFailed
 func (c *routeCheck) failsFirst(backend *state.Stack) bool {
 	hasBroken := slices.ContainsFunc(trustedFaults(c.View, state.RouteFaults, backend.Name),
 		func(e state.Entry[state.RouteFault]) bool { return e.Value.HasAnswered && isSuspect(backend, e) })
-	return hasBroken && mentions(c.View, c.Stack, backend) && !mentions(c.View, backend, c.Stack)
+	return hasBroken && change.StackCalls(c.View, c.Stack, backend) && !change.StackCalls(c.View, backend, c.Stack)
 }
 
 // checkFrontends checks a stack by the routes of others in front of it. A shared network does not prove that they call

@@ -24,25 +24,15 @@ func isBystander(v *state.View, s, frontend *state.Stack, fault state.Entry[stat
 		return true
 	}
 	hasChanged := isSuspect(frontend, fault) && !deployment.WentBack(*frontend)
-	if !hasChanged || mentions(v, frontend, s) {
+	if !hasChanged || change.StackCalls(v, frontend, s) {
 		return false
 	}
 	tasks := changeOf(v, frontend)
 	return !tasks.areServing || tasks.starting != nil || changesOnlyImages(v, s)
 }
 
-// specsOf returns the services of a stack's applied release.
-func specsOf(v *state.View, s *state.Stack) (specs []*manifest.Service) {
-	if release := v.AppliedRelease(s); release != nil {
-		for _, name := range release.Names() {
-			specs = append(specs, v.ServiceSpec(release.Services[name]))
-		}
-	}
-	return specs
-}
-
 func hasRoutes(v *state.View, s *state.Stack) bool {
-	return slices.ContainsFunc(specsOf(v, s), func(spec *manifest.Service) bool { return len(spec.Routes) > 0 })
+	return slices.ContainsFunc(change.AppliedSpecs(v, s), func(spec *manifest.Service) bool { return len(spec.Routes) > 0 })
 }
 
 // changesOnlyImages reports whether a stack's latest deployment keeps all its services and their settings.
@@ -57,11 +47,6 @@ func changesOnlyImages(v *state.View, s *state.Stack) bool {
 		_, fields := manifest.Compare(v.ServiceSpec(was), v.ServiceSpec(is))
 		return !slices.ContainsFunc(fields, func(c manifest.Change) bool { return !strings.HasSuffix(c.Path, ".image") })
 	})
-}
-
-// mentions reports whether a variable or command of one stack has a name that only another stack's services have.
-func mentions(v *state.View, caller, callee *state.Stack) bool {
-	return change.Calls(specsOf(v, caller), specsOf(v, callee))
 }
 
 // AdviseOnSuspects returns the next step for errors that the latest change of any of the stacks may have caused. It

@@ -53,18 +53,13 @@ func isStillCalled(v *state.View, s *state.Stack) bool {
 	if s.Ties != nil && len(s.Ties.Awaits) > 0 {
 		return false
 	}
-	var callers, callees []*manifest.Service
-	if release := v.AppliedRelease(s); release != nil {
-		for _, name := range release.Names() {
-			callees = append(callees, v.ServiceSpec(release.Services[name]))
-		}
-	}
+	var callers []*manifest.Service
 	for _, e := range v.Services.All() {
 		if !e.Value.Removing {
 			callers = append(callers, v.ServiceSpec(e.Value.Target))
 		}
 	}
-	return change.Calls(callers, callees)
+	return change.Calls(callers, change.AppliedSpecs(v, s))
 }
 
 const adviseOnRemoval = "revert the removal in Git, or correct what still calls it"

@@ -67,6 +67,21 @@ func Calls(callers, callees []*manifest.Service) bool {
 	})
 }
 
+// StackCalls is [Calls] for the applied releases of two stacks.
+func StackCalls(v *state.View, caller, callee *state.Stack) bool {
+	return Calls(AppliedSpecs(v, caller), AppliedSpecs(v, callee))
+}
+
+// AppliedSpecs returns the services of a stack's applied release.
+func AppliedSpecs(v *state.View, s *state.Stack) (specs []*manifest.Service) {
+	if release := v.AppliedRelease(s); release != nil {
+		for _, name := range release.Names() {
+			specs = append(specs, v.ServiceSpec(release.Services[name]))
+		}
+	}
+	return specs
+}
+
 // hostOf returns a name as clients write it. They leave out the namespace and the domain of a frontend.
 func hostOf(name Holding) string {
 	if name.Kind != KindFrontend {
