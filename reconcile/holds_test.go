@@ -1,6 +1,7 @@
 package reconcile_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -266,5 +267,39 @@ func TestSuspendedStackReportsAPendingSecret(t *testing.T) {
 	run("resume shop", "")
 	if got := commit("new"); len(got) != 0 {
 		t.Errorf("after it is resumed: %v", got)
+	}
+}
+
+func TestStatusWarnsOfANameThatIsStillMentioned(t *testing.T) {
+	const caller = "shop\n  app app:1 net=site@site env.DB_HOST=db:5432\n"
+	const database = "store\n  db db:1 net=site@site\n"
+	const other = "blog\n  web web:%d\n"
+	for name, c := range map[string]struct {
+		commits []string
+		warns   bool
+	}{
+		"its stack is removed":   {[]string{caller}, true},
+		"it is renamed":          {[]string{caller + "store\n  pg db:1 net=site@site\n"}, true},
+		"it leaves the network":  {[]string{caller + "store\n  db db:1\n"}, true},
+		"another stack changes":  {[]string{caller, caller}, true},
+		"it moves":               {[]string{caller + "data\n  db db:1 net=site@site\n"}, false},
+		"the caller is updated":  {[]string{"shop\n  app app:1 net=site@site\n"}, false},
+		"the commit is reverted": {[]string{caller, caller + database}, false},
+		"the caller changes":     {[]string{caller, strings.Replace(caller, "app:1", "app:2", 1)}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, run := threeNodes(t)
+			for i, files := range append([]string{caller + database}, c.commits...) {
+				run(fmt.Sprintf("commit c%d", i+1), files+fmt.Sprintf(other, i)+idleStacks)
+				run("settle", "")
+			}
+			st, _ := reconcile.StatusOf(w.view(), "shop")
+			isWarning := func(p manifest.Problem) bool {
+				return p.Rule == manifest.RuleNameLost && strings.HasPrefix(p.Message, "app mentions db in its variable DB_HOST")
+			}
+			if got := slices.ContainsFunc(st.Problems, isWarning); got != c.warns {
+				t.Errorf("warning: %t, want %t; %v", got, c.warns, st.Problems)
+			}
+		})
 	}
 }

@@ -83,6 +83,9 @@ func sourceConcerns(s SourceStatus) (out []Concern) {
 	return out
 }
 
+// rulesOfConcerns are the warnings of a stack that also concern those who did not read its plan.
+var rulesOfConcerns = []string{manifest.RuleExposed, manifest.RuleClosed, manifest.RuleSecretPending, manifest.RuleNameLost}
+
 func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Concern) {
 	var stated []state.Reason // the reasons of services that have a concern
 	for _, svc := range s.Services {
@@ -107,7 +110,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		out = append(out, c)
 	}
 	for _, p := range s.Problems {
-		if p.Rule == manifest.RuleExposed || p.Rule == manifest.RuleClosed || p.Rule == manifest.RuleSecretPending {
+		if slices.Contains(rulesOfConcerns, p.Rule) {
 			c := newConcern(ConcernFeature, s.Name, SeverityWarning, state.Reason{ID: p.Rule, Message: p.Message})
 			c.Stack, c.Message = s.Name, s.Name+": "+p.Message
 			out = append(out, c)

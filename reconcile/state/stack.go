@@ -37,6 +37,8 @@ type Source struct {
 	Reading int `json:"reading,omitzero" since:"7"`
 	// PlainHTTP allows fetches, pushes and requests to the forge without TLS.
 	PlainHTTP bool `json:"plainHTTP,omitzero" since:"7"`
+	// LostNames lists the names that have left Git although a service still mentions them.
+	LostNames []LostName `json:"lostNames,omitempty" since:"9"`
 }
 
 // Decision is the result of reviewing a stack in a revision.

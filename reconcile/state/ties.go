@@ -22,3 +22,12 @@ type Ties struct {
 	// IsReleased is set once it has begun to give up what it kept.
 	IsReleased bool `json:"released,omitempty"`
 }
+
+// LostName is a name that has left a network, with a service that may still call it.
+type LostName struct {
+	Name    string `json:"name"`
+	Network string `json:"network"`
+	Stack   string `json:"stack"` // of the caller
+	Service string `json:"service"`
+	Where   string `json:"where"` // such as "variable DB_HOST"
+}

@@ -12,3 +12,6 @@ func RouteSubject(host, path string) string {
 
 // RuleSecretPending is the warning that a pinned or suspended stack keeps the previous value of a secret.
 const RuleSecretPending = "secret-pending"
+
+// RuleNameLost is the warning that a service mentions a name which a commit has removed.
+const RuleNameLost = "name-lost"

@@ -107,7 +107,7 @@ func Revision(v *state.View, in Intake) plan.Plan {
 		a.reportError(*broken)
 	default:
 		a.markAccepted(&next)
-		a.findTies()
+		a.findTies(&next)
 		a.acceptStacks()
 		a.prune()
 		a.tieOtherStacks()

@@ -10,12 +10,15 @@ import (
 
 // This file records which stacks of a revision depend on each other.
 
-// findTies computes the ties of the revision. A dry run has none, because it lists all removals at once.
-func (a *acceptance) findTies() {
+// findTies computes the ties of the revision, and the names that it takes from their callers. A dry run has neither,
+// because it lists all removals at once.
+func (a *acceptance) findTies(src *state.Source) {
 	if a.in.approved || a.v.Format < state.TiesFormat {
 		return
 	}
-	a.ties = a.revision.Ties(change.TieInput{Removed: a.gone, IsChanged: a.isChanged, Files: a.in.MountedFiles})
+	in := change.TieInput{Removed: a.gone, IsChanged: a.isChanged, Files: a.in.MountedFiles}
+	a.ties = a.revision.Ties(in)
+	src.LostNames = a.revision.LostNames(in, src.LostNames)
 }
 
 // isChanged reports whether the revision changes what Git wants of a stack that it contains.

@@ -154,6 +154,18 @@ func (f *lossFinder) describeNames(u Update, dropped []Holding) (texts []string)
 
 // findMentions says where the other services on a name's network mention it.
 func (f *lossFinder) findMentions(u Update, name Holding) (mentions []string) {
+	for _, caller := range f.findCallers(u, name) {
+		if len(mentions) == maxMentions {
+			return append(mentions, "so do others")
+		}
+		key := state.ServiceKey(caller.Stack, caller.Service)
+		mentions = append(mentions, fmt.Sprintf("%s mentions it in its %s", key, caller.Where))
+	}
+	return mentions
+}
+
+// findCallers returns the services that mention a name which an update drops, and that can no longer resolve it.
+func (f *lossFinder) findCallers(u Update, name Holding) (all []state.LostName) {
 	if f.callers == nil {
 		f.indexCallers()
 	}
@@ -163,16 +175,13 @@ func (f *lossFinder) findMentions(u Update, name Holding) (mentions []string) {
 		if isSelf || !isAttached(caller.Spec, name.Network) || f.findsElsewhere(caller.Spec, name) {
 			continue
 		}
-		where := Mention(caller.Spec, name, f.files)
-		if where == "" {
-			continue
+		if where := Mention(caller.Spec, name, f.files); where != "" {
+			all = append(all, state.LostName{
+				Name: name.Value, Network: name.Network, Stack: caller.Stack, Service: caller.Spec.Name, Where: where,
+			})
 		}
-		if len(mentions) == maxMentions {
-			return append(mentions, "so do others")
-		}
-		mentions = append(mentions, fmt.Sprintf("%s mentions it in its %s", state.ServiceKey(caller.Stack, caller.Spec.Name), where))
 	}
-	return mentions
+	return all
 }
 
 // findsElsewhere reports whether a caller still resolves a name on another of its networks.

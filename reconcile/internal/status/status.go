@@ -4,6 +4,7 @@ package status
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -174,7 +175,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 		Source:   s.Source,
 		Revision: src.Value.Accepted,
 		Outcome:  latest,
-		Problems: s.Wanted.Problems,
+		Problems: withLostNames(s.Wanted.Problems, name, src.Value.LostNames),
 		Removing: s.Removing,
 		Down:     s.Down,
 	}
@@ -260,6 +261,21 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	st.Reasons = append(st.Reasons, own...)
 	st.Ready = st.Sync == Synced && st.Health == Healthy
 	return st, true
+}
+
+// withLostNames adds a warning for each name that a stack mentions although it has left Git.
+func withLostNames(problems []manifest.Problem, stack string, all []state.LostName) []manifest.Problem {
+	for _, lost := range all {
+		if lost.Stack != stack {
+			continue
+		}
+		message := fmt.Sprintf("%s mentions %s in its %s, but a commit has removed that name from network %s; "+
+			"if it still calls that name, correct it or revert the removal", lost.Service, lost.Name, lost.Where, lost.Network)
+		problems = append(slices.Clip(problems), manifest.Problem{
+			Severity: manifest.Warn, Rule: manifest.RuleNameLost, Stack: stack, Service: lost.Service, Message: message,
+		})
+	}
+	return problems
 }
 
 // unlistedServices returns the services that exist but are not in the release. They do not affect
