@@ -20,7 +20,7 @@ import (
 
 // inputVersion is part of the policy's hash. Raise it when what rules see, or how their findings are read, changes: all verdicts are
 // renewed then.
-const inputVersion = 4
+const inputVersion = 5
 
 // inputDoc is what rules see as `input`. The stack is written as JSON and then gets what [enrich] adds, which manifest itself does not
 // hold.
@@ -55,9 +55,13 @@ type imageRef struct {
 
 // added are the fields that enrich gives to objects of the stack, by the type that carries them.
 var added = map[reflect.Type]map[string]reflect.Type{
-	reflect.TypeFor[manifest.Container](): {"imageRef": reflect.TypeFor[imageRef](), "secretEnv": reflect.TypeFor[[]string]()},
-	reflect.TypeFor[manifest.Mount]():     {"host": reflect.TypeFor[string](), "escapes": reflect.TypeFor[bool]()},
-	reflect.TypeFor[manifest.Volume]():    {"host": reflect.TypeFor[string]()},
+	reflect.TypeFor[manifest.Service](): {"annotations": reflect.TypeFor[map[string]string]()},
+	reflect.TypeFor[manifest.Container](): {
+		"imageRef": reflect.TypeFor[imageRef](), "secretEnv": reflect.TypeFor[[]string](),
+		"annotations": reflect.TypeFor[map[string]string](),
+	},
+	reflect.TypeFor[manifest.Mount]():  {"host": reflect.TypeFor[string](), "escapes": reflect.TypeFor[bool]()},
+	reflect.TypeFor[manifest.Volume](): {"host": reflect.TypeFor[string]()},
 
 	reflect.TypeFor[manifest.Build]():         {"baseImageRefs": reflect.TypeFor[[]imageRef](), "secretEnv": reflect.TypeFor[[]string]()},
 	reflect.TypeFor[manifest.LifecycleHook](): {"secretEnv": reflect.TypeFor[[]string]()},
@@ -126,6 +130,9 @@ func enrich(doc map[string]any, s *manifest.Stack) {
 			o["secretEnv"] = secretEnv(c.Env)
 			mask(o["env"], "env")
 			mask(o["labels"], "labels")
+			if c.Name != s.Services[i].Name {
+				addMetadata(o, s.Metadata[c.Name])
+			}
 			enrichBuilds(o, c)
 			mounts := objects(o["mounts"])
 			for k, m := range c.Mounts {
@@ -138,6 +145,7 @@ func enrich(doc map[string]any, s *manifest.Stack) {
 		}
 		mask(services[i]["labels"], "labels")
 		maskCommands(services[i], false)
+		addMetadata(services[i], s.Metadata[s.Services[i].Name])
 	}
 	volumes := objects(doc["volumes"])
 	for i, v := range s.Volumes {
@@ -149,6 +157,21 @@ func enrich(doc map[string]any, s *manifest.Stack) {
 	}
 	for _, n := range objects(doc["networks"]) {
 		mask(n["labels"], "labels")
+	}
+}
+
+// addMetadata gives a service or container the labels and annotations that are no part of its spec.
+func addMetadata(owner map[string]any, m manifest.Metadata) {
+	for field, values := range map[string]map[string]string{"labels": m.Labels, "annotations": m.Annotations} {
+		all := map[string]any{}
+		for name, value := range values {
+			all[name] = value
+		}
+		own, _ := owner[field].(map[string]any)
+		maps.Copy(all, own)
+		if len(all) > 0 {
+			owner[field] = all
+		}
 	}
 }
 

@@ -40,6 +40,7 @@ func (c *converter) convertService(in types.ServiceConfig) *part {
 	c.ApplyTraffic(s)
 	c.dependencies(in, s)
 	c.useDockerAPI(in, k.Mounts)
+	c.Out.AddMetadata(in.Name, manifest.Metadata{Annotations: in.Annotations})
 	c.noteEngineUse(in, k)
 	c.processKeys(in, s.Main())
 	return p

@@ -49,7 +49,7 @@ var supportTable = []support{
 	{"models", refused, "", "models need Docker Model Runner; run the model server as a service"},
 
 	{"services", works, "*", ""},
-	{"services.*.annotations", idle, "", "OCI annotations are not set; use labels"},
+	{"services.*.annotations", idle, "", "OCI annotations are not set, and only policy reads them; use labels"},
 	{"services.*.attach", idle, "", "it only affects the output of `docker compose up`; use `gitopsctl logs`"},
 	{"services.*.blkio_config", works, blockKeys, "weights need a disk scheduler that supports them"},
 	{"services.*.build", works, buildKeys, "with BuildKit; beside image, if that cannot be pulled or with pull_policy: build"},

@@ -6,7 +6,7 @@ import "github.com/gitopsd/gitopsd/sync/internal/fields"
 var passive = []fields.Passive{
 	{Handling: fields.Needless, Reason: "only describes the definition, or configures ECS itself", Names: "task.taskDefinitionArn " +
 		"task.revision task.status task.requiresAttributes task.compatibilities task.requiresCompatibilities task.registeredAt " +
-		"task.registeredBy task.deregisteredAt task.tags *.enableExecuteCommand task.ephemeralStorage portMappings.name portMappings.appProtocol " +
+		"task.registeredBy task.deregisteredAt *.enableExecuteCommand task.ephemeralStorage portMappings.name portMappings.appProtocol " +
 		"containerDefinitions.versionConsistency containerDefinitions.startTimeout restartPolicy.restartAttemptPeriod"},
 	{Handling: fields.Noticed, Reason: "has no effect; store the registry's login with `gitopsctl registry login`",
 		Names: "task.executionRoleArn containerDefinitions.repositoryCredentials"},

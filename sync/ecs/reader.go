@@ -182,6 +182,7 @@ func (t *task) read(n *fields.Node) {
 	definitions[0], definitions[main] = definitions[main], definitions[0]
 	t.Draft = b.AddService(family, n)
 	t.logRouters = routers
+	b.Out.AddMetadata(family, manifest.Metadata{Labels: tagsOf(n)})
 	t.chooseMode()
 	if name := definitions[0].Get("name").Str(); name != family || len(definitions) > 1 {
 		if b.Out.MainContainers == nil {
@@ -284,4 +285,23 @@ func efsVolumeName(efs *fields.Node, fallback string) string {
 		name = name[:min(len(name), longest)] + "." + manifest.Hash(full)[:8]
 	}
 	return "efs_" + name
+}
+
+// tagsOf returns the tags of a task definition. Only policy reads them, so a malformed one is no error.
+func tagsOf(definition *fields.Node) map[string]string {
+	textOf := func(tag *fields.Node, key string) string {
+		at := slices.IndexFunc(tag.Children, func(n *fields.Node) bool { return strings.EqualFold(n.Key, key) })
+		if at < 0 {
+			return ""
+		}
+		return tag.Children[at].Text
+	}
+	tags := map[string]string{}
+	for _, tag := range definition.All("tags") {
+		tag.Ignore()
+		if key := textOf(tag, "key"); key != "" {
+			tags[key] = textOf(tag, "value")
+		}
+	}
+	return tags
 }

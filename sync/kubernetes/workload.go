@@ -8,7 +8,10 @@ import (
 	"strconv"
 	"strings"
 
+	"go.yaml.in/yaml/v4"
+
 	"github.com/gitopsd/gitopsd/sync/internal/sops"
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -89,6 +92,8 @@ func (c *converter) readWorkload(o *object) {
 	c.readPod(w)
 	if len(w.Containers) > 0 {
 		c.labelAnnotations(w)
+		c.addMetadata(w, o.top())
+		c.addMetadata(w, template)
 		c.workloads = append(c.workloads, w)
 	}
 }
@@ -100,11 +105,37 @@ var checksumAnnotation = regexp.MustCompile(`(?i)checksum|hash|sha\d`)
 func (c *converter) labelAnnotations(w *workload) {
 	annotations := maps.Clone(w.annotations)
 	maps.DeleteFunc(annotations, func(name, value string) bool {
-		return name == indexAnnotation || checksumAnnotation.MatchString(name) || c.hasGenerated(value) || sops.HasCiphertext([]byte(value))
+		return name == indexAnnotation || c.mayRevealSecret(name, value)
 	})
 	if len(annotations) > 0 {
 		w.Main().Labels = map[string]string{"pod-annotations": manifest.Hash(annotations)[:12]}
 	}
+}
+
+func (c *converter) mayRevealSecret(name, value string) bool {
+	return checksumAnnotation.MatchString(name) || c.hasGenerated(value) || sops.HasCiphertext([]byte(value))
+}
+
+// addMetadata passes the labels and annotations of an object or its pod template on to policy.
+func (c *converter) addMetadata(w *workload, owner node) {
+	read := func(n node) map[string]string {
+		out := map[string]string{}
+		if !n.whole().exists() || n.value.Kind != yaml.MappingNode {
+			return out
+		}
+		for _, pair := range yamlfile.Pairs(n.value) {
+			name := pair[0].Value
+			out[name] = yamlfile.Deref(pair[1]).Value
+			if c.mayRevealSecret(name, out[name]) {
+				out[name] = "***"
+			}
+		}
+		return out
+	}
+	metadata := owner.get("metadata")
+	c.out.AddMetadata(w.Name, manifest.Metadata{
+		Labels: read(metadata.get("labels")), Annotations: read(metadata.get("annotations")),
+	})
 }
 
 func (w *workload) readStrategy(strategy node, surge, unavailable string) {

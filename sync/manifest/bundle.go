@@ -1,5 +1,7 @@
 package manifest
 
+import "encoding/json"
+
 // Bundle is one rendered revision of a source.
 type Bundle struct {
 	Source   string    `json:"source"`
@@ -22,6 +24,8 @@ type Bundle struct {
 	Buildable []Buildable `json:"buildable,omitempty"`
 	// FormerMounts holds, by stack, the mounts that an earlier version rendered differently.
 	FormerMounts map[string][]FormerMount `json:"formerMounts,omitempty"`
+	// Policy is the encoded policy of a revision that has one instead of stacks.
+	Policy json.RawMessage `json:"policy,omitempty"`
 }
 
 // FoundStack names a stack of the revision and its directory.

@@ -46,6 +46,8 @@ type Stack struct {
 	Origins map[string]Pos `json:"-"`
 	// Exposed lists the `expose` entries by container. Not part of the hash.
 	Exposed map[string][]string `json:"-"`
+	// Metadata has the labels and annotations that only policy reads, by service. Not part of the hash.
+	Metadata map[string]Metadata `json:"-"`
 	// Tagged lists the services of Nomad jobs that have tags for Traefik. Not part of the hash.
 	Tagged []TaggedPort `json:"-"`
 	// Dir and Files are where the stack was found. They are not part of the hash, so moving a directory is no change.

@@ -61,7 +61,9 @@ func (t *task) addRuntimeVariables() {
 	t.addUpstreams()
 	for _, owner := range []*fields.Node{t.job, t.node, t.at} {
 		for _, n := range owner.Entries("meta") {
-			t.setRuntime("NOMAD_META_"+n.Key, t.expand(n))
+			value := t.expand(n)
+			t.setRuntime("NOMAD_META_"+n.Key, value)
+			t.stack.Out.AddMetadata(t.k.Name, manifest.Metadata{Labels: map[string]string{n.Key: value}})
 		}
 	}
 	maps.Copy(t.runtime, t.k.NomadEnv()) // the node adds them to the environment
