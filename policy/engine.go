@@ -6,6 +6,7 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"path"
@@ -47,6 +48,9 @@ const MaxFindings = 200
 
 const loadError = "load policy: " // what the errors of New begin with
 
+// customPrefix keeps the names of custom modules apart from those of built-in ones.
+const customPrefix = "source/"
+
 const maxMessage = 500 // runes of a message that a rule of the users' writes
 
 // Options say what an engine judges by.
@@ -59,6 +63,8 @@ type Options struct {
 	Private []string
 	// Timeout is the time limit of one review; 0 is DefaultTimeout.
 	Timeout time.Duration
+	// Print receives what rules print. If it is nil, those calls are ignored.
+	Print io.Writer
 }
 
 // Engine judges stacks. It is safe for concurrent use, and never changes: another policy is another Engine.
@@ -73,6 +79,7 @@ type Engine struct {
 	planRules map[string]bool
 	planLibs  bool
 	reads     map[string]map[string]bool // by set: the fields of input that any of its modules reads
+	unused    []string                   // see Unused
 }
 
 // New compiles the built-in sets and the rules of the policy source. It starts nothing. Its error holds one line FILE:LINE: what for each
@@ -100,10 +107,12 @@ func New(ctx context.Context, o Options) (*Engine, error) {
 	}
 	schemas := ast.NewSchemaSet()
 	schemas.Put(ast.SchemaRootRef, inputSchema())
-	compiler := ast.NewCompiler().WithCapabilities(capabilities()).WithSchemas(schemas).WithStrict(true)
+	compiler := ast.NewCompiler().WithCapabilities(capabilities()).WithSchemas(schemas).WithStrict(true).
+		WithEnablePrintStatements(o.Print != nil)
 	if compiler.Compile(mods); compiler.Failed() {
 		return nil, fmt.Errorf(loadError+"%w", explain(compiler.Errors))
 	}
+	e.unused = slices.Concat(o.Source.Unread, findDeadRules(compiler))
 	for _, set := range setNames {
 		e.sets[set] = sync.OnceValues(func() (rego.PreparedEvalQuery, error) {
 			// Strict errors: a rule that fails (a text that is no number, say) must block, not be passed over.
@@ -154,7 +163,7 @@ func (e *Engine) load(custom []Module) (map[string]*ast.Module, error) {
 			errs = append(errs, err)
 			continue
 		}
-		mods["source/"+c.Name] = m // their own names could be built-in/…
+		mods[customPrefix+c.Name] = m
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
@@ -544,7 +553,7 @@ func (e *Engine) eval(ctx context.Context, set string, input ast.Value) ([]Findi
 	if err != nil {
 		return nil, explain(err)
 	}
-	rs, err := q.Eval(ctx, rego.EvalParsedInput(input))
+	rs, err := q.Eval(ctx, rego.EvalParsedInput(input), rego.EvalPrintHook(topdown.NewPrintHook(e.opts.Print)))
 	if err != nil {
 		var te *topdown.Error
 		if errors.As(err, &te) && te.Location != nil {

@@ -45,6 +45,9 @@ type Source struct {
 	Teams      team.Settings // sources and prices
 
 	Node NodeRules // images.yaml and runtime.yaml
+
+	// Unread has a line for each file that looks like a part of the policy, but is not read. See [Engine.Unused].
+	Unread []string `json:",omitempty"`
 }
 
 // Scope says how strictly stacks are judged.
@@ -99,11 +102,21 @@ func LoadSource(fsys fs.FS) (Source, error) {
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return Source{}, err
 	}
+	src.Unread = findUnread(fsys)
 	return src, nil
 }
 
 // LoadModules reads the Rego files of a policy source, as [LoadSource] does.
-func LoadModules(fsys fs.FS) ([]Module, error) {
+func LoadModules(fsys fs.FS) ([]Module, error) { return loadRego(fsys, false) }
+
+// isSkipped reports whether a directory is no part of the policy.
+func isSkipped(dir string) bool {
+	base := path.Base(dir)
+	return dir != "." && (strings.HasPrefix(base, ".") || base == "testdata")
+}
+
+// loadRego reads either the tests or the other Rego files.
+func loadRego(fsys fs.FS, wantsTests bool) ([]Module, error) {
 	var mods []Module
 	total := 0
 	err := fs.WalkDir(fsys, ".", func(p string, d fs.DirEntry, err error) error {
@@ -112,12 +125,12 @@ func LoadModules(fsys fs.FS) ([]Module, error) {
 		}
 		base := path.Base(p)
 		if d.IsDir() {
-			if p != "." && (strings.HasPrefix(base, ".") || base == "testdata") {
+			if isSkipped(p) {
 				return fs.SkipDir
 			}
 			return nil
 		}
-		if path.Ext(base) != ".rego" || strings.HasSuffix(base, "_test.rego") || strings.HasPrefix(base, ".") {
+		if path.Ext(base) != ".rego" || strings.HasSuffix(base, "_test.rego") != wantsTests || strings.HasPrefix(base, ".") {
 			return nil
 		}
 		data, err := readLimited(fsys, p, MaxModuleSize)
