@@ -250,6 +250,9 @@ func (s Spec) secrets() []string {
 		}
 	}
 	add(s.Auth.Token)
+	if isToken := s.Auth.Token == "" || s.Auth.Token == "x-oauth-basic"; isToken && s.Auth.Username != "git" {
+		add(s.Auth.Username)
+	}
 	add(s.Auth.Passphrase)
 	for _, line := range strings.Split(s.Auth.PrivateKey, "\n") {
 		if line = strings.TrimSpace(line); len(line) >= 16 && !strings.HasPrefix(line, "-----") {

@@ -30,9 +30,9 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpTransport, error) {
 		return nil, fail(InvalidSource, "invalid URL", urlForms)
 	}
 	r := &httpTransport{spec: spec, base: base, user: l.user, password: l.password}
-	if spec.Auth.Token != "" {
+	if spec.Auth.Token != "" || l.user == "" {
 		r.user = cmp.Or(spec.Auth.Username, l.user)
-		r.password = spec.Auth.Token
+		r.password = cmp.Or(spec.Auth.Token, l.password)
 	}
 	if r.user == "" && r.password != "" {
 		r.user = "git"
