@@ -34,6 +34,7 @@ func (n *Node) BuiltinFeatures() []feature.Feature {
 		netpolicy.New(host),
 		diff.New(host),
 		workcopies.New(host),
+		n.policyFeature(),
 		teams.New(host, diskspace.VolumeSizes(host)),
 	}
 }

@@ -159,7 +159,7 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 		return api.Result{}, err
 	}
 	n.refreshWritesFor(ctx, op)
-	return handle(n, ctx, op)
+	return n.handleGated(ctx, op, handle)
 }
 
 func inLoop(h loopHandler) handler {

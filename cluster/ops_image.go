@@ -53,18 +53,13 @@ func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result,
 		if len(items) == 0 {
 			return api.Result{Index: v.Index, Message: message}, nil
 		}
-		var actions []policy.Item
+		var moved []string
 		for i, ref := range refs {
 			if len(reconcile.PinImages(v, op.Stack, refs[i:i+1])) > 0 {
-				actions = append(actions, policy.Item{
-					Action:  policy.ActionReplace,
-					Stack:   op.Stack,
-					Service: ref.Service,
-					Cause:   policy.CausePerson,
-				})
+				moved = append(moved, ref.Service)
 			}
 		}
-		if err := l.reviewer.CheckOperation(ctx, spec, slices.Compact(actions)); err != nil {
+		if err := l.permit(ctx, op.Stack, requested(policy.ActionReplace, op.Stack, moved...)); err != nil {
 			return api.Result{}, err
 		}
 		return l.commitRevision(ctx, op, st.Value.Outcome.Revision, message, items...)
@@ -111,8 +106,7 @@ func (l *leader) restartJoined(ctx context.Context, op api.Operation) (api.Resul
 		return api.Result{}, api.Conflictf("%s is stopped; run `gitopsctl start %s`", key, key)
 	}
 	st, _ := v.Stacks.Get(op.Stack)
-	action := policy.Item{Action: policy.ActionReplace, Stack: op.Stack, Service: host.Name, Cause: policy.CausePerson}
-	if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), []policy.Item{action}); err != nil {
+	if err := l.permit(ctx, op.Stack, requested(policy.ActionReplace, op.Stack, host.Name)); err != nil {
 		return api.Result{}, err
 	}
 	e.Value.Restart++

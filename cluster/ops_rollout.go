@@ -9,7 +9,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -105,17 +104,9 @@ func (l *leader) retry(ctx context.Context, op api.Operation) (api.Result, error
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
-	var items []policy.Item
-	for _, name := range r.Jobs {
-		items = append(items, policy.Item{Action: policy.ActionStart, Stack: op.Stack, Service: name, Cause: policy.CausePerson})
-	}
-	for _, name := range r.Restarted {
-		items = append(items, policy.Item{Action: policy.ActionReplace, Stack: op.Stack, Service: name, Cause: policy.CausePerson})
-	}
-	if len(items) > 0 {
-		if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), items); err != nil {
-			return api.Result{}, err
-		}
+	starts := append(requested(policy.ActionStart, op.Stack, r.Jobs...), requested(policy.ActionReplace, op.Stack, r.Restarted...)...)
+	if err := l.permit(ctx, op.Stack, starts); err != nil {
+		return api.Result{}, err
 	}
 	res, err := l.commitRevision(ctx, op, r.Revision, r.Message, r.Changes)
 	res.Source = st.Value.Source

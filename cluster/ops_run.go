@@ -9,9 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -43,10 +41,6 @@ func (l *leader) beginOneOff(ctx context.Context, op api.Operation) (api.Result,
 	}
 	if v.Readable(l.cfg.ID) < oneOffFormat {
 		return api.Result{}, api.Conflictf("an older gitopsd in the cluster does not support run; upgrade all nodes")
-	}
-	start := policy.Item{Action: policy.ActionStart, Stack: op.Stack, Service: op.Service, Cause: policy.CausePerson}
-	if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), []policy.Item{start}); err != nil {
-		return api.Result{}, err
 	}
 	item, err := reconcile.BeginOneOff(v, op.Stack, op.Service, originalID(op), l.Now())
 	if err != nil {

@@ -102,7 +102,8 @@ func describeKeptValues(v *state.View, secret string) string {
 		isPending := slices.ContainsFunc(e.Value.Wanted.Problems, func(p manifest.Problem) bool {
 			return p.Rule == manifest.RuleSecretPending
 		})
-		if isPending && slices.ContainsFunc(v.AppliedRelease(&e.Value).Stack.Secrets, func(s manifest.Secret) bool {
+		isBlocked := e.Value.Applied != nil && e.Value.Wanted.Decision != state.DecisionAccepted
+		if (isPending || isBlocked) && slices.ContainsFunc(v.AppliedRelease(&e.Value).Stack.Secrets, func(s manifest.Secret) bool {
 			return s.Name == secret
 		}) {
 			names = append(names, name)

@@ -257,7 +257,7 @@ func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) er
 			From:   op.From,
 			ID:     fmt.Sprintf("source/%s/%d", src.Name, l.View().Index),
 		}
-		_, err := l.commit(ctx, op, "source "+src.Name+" follows "+src.URL, item)
+		_, err := l.commit(ctx, op, "source "+src.Name+" follows "+manifest.MaskText(src.URL), item)
 		if !errors.Is(err, control.ErrConflict) {
 			l.admission.Reload(next, src.Credentials)
 			return err
@@ -306,9 +306,7 @@ func (l *leader) removeSource(ctx context.Context, op api.Operation) (api.Result
 	n := 0
 	for name, st := range v.Stacks.All() {
 		if st.Value.Source == op.Source {
-			removal := policy.Item{Action: policy.ActionRemove, Stack: name, Cause: policy.CausePerson}
-			if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value),
-				[]policy.Item{removal}); err != nil && !api.IsPreviewSource(op.Source) {
+			if err := l.permit(ctx, name, requested(policy.ActionRemove, name, "")); err != nil && !api.IsPreviewSource(op.Source) {
 				return api.Result{}, err
 			}
 			next := st.Value
@@ -322,14 +320,21 @@ func (l *leader) removeSource(ctx context.Context, op api.Operation) (api.Result
 	if sec, ok := v.Secrets.Get(e.Value.Auth); ok && e.Value.Auth != "" {
 		item = append(item, state.Delete[state.Secret](e.Value.Auth, sec.Version))
 	}
-	res, err := l.commit(ctx, op, fmt.Sprintf("source %s removed; removing its stacks (%d) and %s their volumes",
-		op.Source, n, map[bool]string{false: "keeping", true: "deleting"}[api.IsPreviewSource(op.Source)]), item)
+	message := fmt.Sprintf("source %s removed; removing its stacks (%d) and %s their volumes",
+		op.Source, n, map[bool]string{false: "keeping", true: "deleting"}[api.IsPreviewSource(op.Source)])
+	if e.Value.Policy {
+		message = "policy source " + op.Source + " removed"
+		if info, _ := l.reviewer.Describe(); info.Lifts != "" {
+			message += "; that " + info.Lifts
+		}
+	}
+	res, err := l.commit(ctx, op, message, item)
 	if err != nil {
 		return res, err
 	}
 	l.admission.Forget(op.Source)
 	if e.Value.Policy {
-		return res, l.admission.SetPolicy(ctx, l.cfg.Policy)
+		return res, l.admission.SetPolicy(ctx, l.reviewer.LocalPolicy())
 	}
 	return res, nil
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -79,8 +78,7 @@ func (l *leader) restartServices(
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
 	var items []state.Item
-	var asked []policy.Item
-	var known []string
+	var known, restarted []string
 	var jobs, startsFresh []string
 	var delay, leaving string
 	for key, e := range v.Services.Below(op.Stack + "/") {
@@ -110,12 +108,7 @@ func (l *leader) restartServices(
 		if why := reconcile.RestartDelay(v, st.Value, next); why.ID != "" && delay == "" {
 			delay = describeDelay(op.Stack, name, why)
 		}
-		asked = append(asked, policy.Item{
-			Action:  policy.ActionReplace,
-			Stack:   op.Stack,
-			Service: name,
-			Cause:   policy.CausePerson,
-		})
+		restarted = append(restarted, name)
 	}
 	switch {
 	case len(items) == 0 && leaving != "":
@@ -125,7 +118,7 @@ func (l *leader) restartServices(
 	case len(items) == 0:
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
 	}
-	if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), asked); err != nil {
+	if err := l.permit(ctx, op.Stack, requested(policy.ActionReplace, op.Stack, restarted...)); err != nil {
 		return api.Result{}, err
 	}
 	items[0] = append(reconcile.PinImages(v, op.Stack, images), items[0]...)
@@ -180,11 +173,6 @@ func (l *leader) runJob(ctx context.Context, op api.Operation) (api.Result, erro
 	item, message, err := reconcile.RunJob(v, op.Stack, op.Service, originalID(op), requestedBy(op), l.Now().Log)
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
-	}
-	start := policy.Item{Action: policy.ActionStart, Stack: op.Stack, Service: op.Service, Cause: policy.CausePerson}
-	st, _ := v.Stacks.Get(op.Stack)
-	if err := l.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, st.Value), []policy.Item{start}); err != nil {
-		return api.Result{}, err
 	}
 	svc, _ := v.Services.Get(state.ServiceKey(op.Stack, op.Service))
 	return l.commitRevision(ctx, op, svc.Value.Revision, message, item)

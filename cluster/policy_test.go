@@ -284,8 +284,13 @@ func TestPolicySource(t *testing.T) {
 			t.Errorf("%s: %v", bad.Name, err)
 		}
 	}
-	if _, err := r.PlanRevision(t.Context(), "rules", ""); api.KindOf(err) != api.Invalid {
-		t.Errorf("a plan of policy: %v", err)
+	r.push("rules", revision{id: "p4", policy: broken})
+	if p, err := r.PlanRevision(t.Context(), "rules", ""); err != nil || !p.Denied() {
+		t.Errorf("a plan of a broken policy: %+v, %v", p, err)
+	}
+	p, err := r.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: []byte("{}")})
+	if err != nil || p.Denied() || len(p.Steps) != 3 || p.Steps[0].Action != reconcile.ActAccept {
+		t.Errorf("a plan of a policy that releases three stacks: %+v, %v", p, err)
 	}
 	if _, err := r.Operate(t.Context(), api.Operation{Kind: api.OpSourceRemove, ID: "rm", Source: "rules"}); err != nil {
 		t.Fatal(err)

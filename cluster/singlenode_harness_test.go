@@ -146,6 +146,7 @@ func (h *hub) Load(_ context.Context, src Source, rev manifest.Revision) (*Loade
 	}
 	if src.Policy {
 		out.Policy, err = policy.LoadSource(r.policy)
+		in.Bundle.Policy = manifest.Canonical(out.Policy)
 	}
 	return out, err
 }
@@ -252,6 +253,7 @@ func (s shelf) Local(_ context.Context, ref, _ string) (worker.Image, error) {
 
 // rig is a node that leads, without a worker: the test says what tasks do.
 type rig struct {
+	install func(*Node) // adds features before the node runs
 	*Node
 	*hub
 	t    *testing.T
@@ -307,6 +309,9 @@ func (r *rig) start(s setup) {
 		cfg.Initial = append(cfg.Initial, Source{Source: src})
 	}
 	r.Node = New(cfg, worker.Config{Node: "n1", Images: shelf{users: s.images, far: s.far}})
+	if r.install != nil {
+		r.install(r.Node)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {

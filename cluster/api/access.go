@@ -161,5 +161,10 @@ func grant(v *state.View, op Operation, now time.Time) (state.Item, string, erro
 		a.Expires = a.Made.Add(time.Duration(spec.TTL))
 		message += " until " + a.Expires.Format(time.RFC3339)
 	}
+	for _, source := range spec.Sources {
+		if !v.Sources.Has(source) {
+			message += "; warning: " + noSource(v, source).Message
+		}
+	}
 	return state.Item{state.Put(id, e.Version, a)}, message, nil
 }

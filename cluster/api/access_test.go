@@ -54,7 +54,12 @@ func (f *fake) blog(t testing.TB) {
 // answering makes the fake answer to all that there is, and count what it is asked.
 func (f *fake) answering() *atomic.Int32 {
 	var asked atomic.Int32
-	f.operate = func(Operation) (Result, error) { asked.Add(1); return Result{}, nil }
+	f.operate = func(op Operation) (Result, error) {
+		if op.Kind != RecordRefusal.Kind {
+			asked.Add(1)
+		}
+		return Result{}, nil
+	}
 	f.plan = func(*manifest.Bundle) (Preview, error) { asked.Add(1); return Preview{}, nil }
 	f.drift = func(string) ([]TaskDrift, error) { asked.Add(1); return nil, nil }
 	f.logs = func(context.Context, LogQuery, func(LogLine) error) error { asked.Add(1); return nil }

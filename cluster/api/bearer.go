@@ -117,8 +117,7 @@ func (s *Server) Authenticate(token string) (Caller, error) {
 	if err := s.checkToken(v, t.ID()); err != nil {
 		return Caller{}, err
 	}
-	stacks := grantedStacks(v, e.Value.Stacks)
-	return Caller{Name: e.Value.Name, Role: Role(e.Value.Role), Stacks: stacks, access: t.ID()}, nil
+	return Caller{Name: e.Value.Name, Role: Role(e.Value.Role), access: t.ID(), granted: e.Value.Stacks}.at(v), nil
 }
 
 func unknownAccess(id string) *Error {

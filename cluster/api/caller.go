@@ -37,8 +37,9 @@ type Caller struct {
 	Node   string   // ID of the calling node, which may be forwarding; empty for other callers
 	Stacks []string // the stacks that it is limited to; empty = all
 
-	access  string // id of its access token
-	session bool   // signed in to the web UI
+	access  string   // id of its access token
+	granted []string // the entries of that token, from which Stacks follows
+	session bool     // signed in to the web UI
 }
 
 type callerKey struct{}

@@ -179,6 +179,16 @@ func Concerns(e Evidence) []Concern {
 	return all
 }
 
+// lowerPreviews keeps the problems of previews from failing the status of the cluster.
+func lowerPreviews(all []Concern) {
+	for i := range all {
+		if IsPreviewSource(all[i].Source) {
+			all[i].Severity = all[i].Severity.atMost(SeverityWarning)
+		}
+	}
+	sortConcerns(all)
+}
+
 func sortConcerns(all []Concern) {
 	slices.SortStableFunc(all, func(a, b Concern) int {
 		return cmp.Or(b.Severity.rank()-a.Severity.rank(),
@@ -261,7 +271,11 @@ func selectConcerns(all []Concern, caller Caller, listed []reconcile.StackStatus
 		isInherited := func(o Concern) bool {
 			return o.Inherited && stacks[o.Stack] && o.Source == c.Source && o.Reason == c.Reason
 		}
+		listsSource := !isOneStack && c.Source != "" && caller.ownsSource(c.Source)
 		switch {
+		case listsSource && c.Inherited:
+			continue
+		case listsSource && c.Kind == ConcernSource:
 		case c.Stack != "":
 			if !stacks[c.Stack] {
 				continue
@@ -272,7 +286,7 @@ func selectConcerns(all []Concern, caller Caller, listed []reconcile.StackStatus
 				continue
 			}
 		case c.Kind == ConcernSource:
-			if isScoped || !sources[c.Source] || slices.ContainsFunc(all, isInherited) {
+			if !caller.ownsSource(c.Source) || !sources[c.Source] || slices.ContainsFunc(all, isInherited) {
 				continue
 			}
 			c.Severity = c.Severity.atMost(SeverityWarning) // the stack itself runs as it should

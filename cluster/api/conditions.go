@@ -118,11 +118,15 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 		st.Stacks[i].DiscountNodes(q.silent)
 	}
 	st.NoQuorum, st.Conditions = q.lost, clusterConditions(v, r.backend, q, r.caller)
+	others := slices.DeleteFunc(sourcesOf(v), func(s SourceStatus) bool { return r.caller.ownsSource(s.Name) })
 	st.Concerns = selectConcerns(Concerns(Evidence{
-		Now: r.now(), Stacks: st.Stacks, Sources: sourcesOf(v), Nodes: nodesOf(v), Conditions: st.Conditions,
+		Now: r.now(), Stacks: st.Stacks, Sources: append(r.caller.visibleSources(v), others...), Nodes: nodesOf(v), Conditions: st.Conditions,
 		Notices: noticesOf(v, r.backend), Network: reconcile.NetworkNotices(v),
 	}), r.caller, st.Stacks, isOneStack)
 	st.Verdicts = verdictsOf(v, st.Stacks, st.Concerns)
+	if !isOneStack {
+		lowerPreviews(st.Concerns)
+	}
 	for _, c := range st.Concerns {
 		isNotice := c.Kind == ConcernFeature || c.named != nil
 		switch {

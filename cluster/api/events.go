@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // EventQuery selects events.
@@ -88,29 +89,36 @@ func (c eventCursor) precedes(index uint64, key string) bool {
 }
 
 // mayHaveGap reports whether garbage collection may have passed the cursor. It keeps the newest
-// KeepEvents of the users' events and as many of the others, so each class is checked separately.
+// KeepEvents of each pool, so each is checked separately.
 func (c eventCursor) mayHaveGap(v *state.View, auditOnly bool) bool {
 	if c == (eventCursor{}) {
 		return false
 	}
-	kept, newer := map[bool]int{}, map[bool]int{}
+	kept, newer := map[string]int{}, map[string]int{}
 	for key, e := range v.Events.All() {
-		byUser := e.Value.From != ""
-		kept[byUser]++
+		kept[e.Value.Pool()]++
 		if c.precedes(e.Version, key) {
-			newer[byUser]++
+			newer[e.Value.Pool()]++
 		}
 	}
-	passed := func(byUser bool) bool { return newer[byUser] >= state.KeepEvents && newer[byUser] == kept[byUser] }
-	return passed(true) || (passed(false) && !auditOnly)
+	for pool, n := range newer {
+		if isListed := pool != "" || !auditOnly; isListed && n >= state.KeepEvents && n == kept[pool] {
+			return true
+		}
+	}
+	return false
 }
 
 // eventsAfter lists the matching events after a cursor in commit order, preceded by an EventGap
-// if some may be lost. Events without a stack require cluster-wide access.
+// if some may be lost.
 func eventsAfter(v *state.View, c Caller, after eventCursor, q EventQuery) []EventInfo {
 	out := []EventInfo{}
 	for key, e := range v.Events.All() {
-		if after.precedes(e.Version, key) && c.sees(e.Value.Stack) && q.matches(e.Value) {
+		if after.precedes(e.Version, key) && c.seesEvent(&e.Value) && q.matches(e.Value) {
+			e.Value.Reason = c.redact(e.Value.Reason, e.Value.Stack)
+			if e.Value.Kind == string(OpSourceAdd) { // releases up to 0.5.0 stored a token that was the user of the URL
+				e.Value.Reason.Message = manifest.MaskText(e.Value.Reason.Message)
+			}
 			out = append(out, EventInfo{Key: key, Index: e.Version, Event: e.Value})
 		}
 	}
@@ -208,6 +216,6 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) error {
 		if v = s.next(ctx, v.Index); v == nil {
 			return f.end(ctx)
 		}
-		list = eventsAfter(v, CallerOf(ctx), after, q)
+		list = eventsAfter(v, CallerOf(ctx).at(v), after, q)
 	}
 }

@@ -101,10 +101,7 @@ func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 func statusOf(v *state.View, c Caller, stack string) (Status, error) {
 	clocks := calendarOf(v)
 	st := Status{Index: v.Index, At: clocks.wall(v.At), Only: c.Stacks, Sources: []SourceStatus{}, Stacks: []reconcile.StackStatus{}}
-	sources := []SourceStatus{}
-	if len(c.Stacks) == 0 {
-		sources = sourcesOf(v)
-	}
+	sources := c.visibleSources(v)
 	if stack == "" {
 		st.Sources = sources
 		for _, one := range reconcile.Statuses(v) {

@@ -165,13 +165,13 @@ func (s *Server) progress(w http.ResponseWriter, r *http.Request) error {
 			return context.Cause(ctx)
 		}
 	}
-	c := CallerOf(r.Context())
+	c := CallerOf(r.Context()).at(v) // the sync may have added stacks
 	j := journey{source: r.FormValue("source"), stack: r.FormValue("stack"), caller: c}
 	if j.stack != "" {
-		if err := c.reach(j.stack); err != nil {
+		e, ok := v.Stacks.Get(j.stack)
+		if err := c.reach(j.stack); err != nil && (ok || !c.ownsSource(j.source)) {
 			return err
 		}
-		e, ok := v.Stacks.Get(j.stack)
 		switch {
 		case ok:
 			j.source = e.Value.Source
@@ -331,7 +331,7 @@ func (s *Server) auditSession(ctx context.Context, v *state.View, op Operation) 
 	defer cancel()
 	op.From = cmp.Or(nodeName(v, op.From), op.From)
 	if _, err := s.cfg.Backend.Operate(ctx, op); err != nil {
-		s.cfg.Log.Warn("failed to record exec session in the audit trail", "task", op.Task, "actor", op.Actor,
+		s.cfg.Log.Warn("failed to add to the audit trail", "kind", op.Kind, "task", op.Task, "actor", op.Actor,
 			"error", err)
 	}
 }

@@ -100,6 +100,14 @@ func (k OperationKind) authorize(c Caller, stack string) error {
 	return cmp.Or(c.authorize(string(k), o.least, o.scoped), c.reach(stack))
 }
 
+// authorize is [OperationKind.authorize], except that a caller may also sync its own source.
+func (op Operation) authorize(c Caller) error {
+	if op.Kind == OpSync && op.Source != "" && c.ownsSource(op.Source) {
+		c.Stacks = nil
+	}
+	return op.Kind.authorize(c, op.Stack)
+}
+
 // Check validates an operation without consulting the cluster state.
 func (op Operation) Check() error {
 	o, err := op.Kind.definition()

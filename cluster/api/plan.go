@@ -124,6 +124,8 @@ type wireOrigins struct {
 	Dir     string                  `json:"dir"`
 	Files   []string                `json:"files"`
 	Format  string                  `json:"format,omitempty"`
+	// Metadata is sent to daemons from log format 9.
+	Metadata map[string]manifest.Metadata `json:"metadata,omitempty"`
 }
 
 // PlanBundle plans a directory that the caller rendered. It sends the values of secrets, and the mounted files that
@@ -133,18 +135,24 @@ func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, e
 	values := map[string]map[string][]byte{}
 	for i := range b.Stacks {
 		s := &b.Stacks[i]
-		req.Places[s.Name] = wireOrigins{s.Origins, s.Dir, s.Files, s.Format}
+		req.Places[s.Name] = wireOrigins{s.Origins, s.Dir, s.Files, s.Format, s.Metadata}
 		if len(suppliedSecrets(s)) > 0 {
 			values[s.Name] = s.SecretValues
 		}
 	}
-	hasFormat := slices.ContainsFunc(b.Stacks, func(s manifest.Stack) bool { return s.Format != "" })
+	hasFormat := slices.ContainsFunc(b.Stacks, func(s manifest.Stack) bool { return s.Format != "" || len(s.Metadata) > 0 })
 	files := renderedFiles(b)
 	if len(values)+len(files) > 0 || hasFormat || slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" }) {
 		// An older daemon refuses a request with a field that it does not know.
 		v, err := c.Version(ctx)
 		if err != nil || v.Format < state.LifetimesFormat {
 			req.Bundle = withoutLifetimes(b)
+		}
+		if err != nil || v.Format < state.TiesFormat {
+			for name, place := range req.Places {
+				place.Metadata = nil
+				req.Places[name] = place
+			}
 		}
 		if err == nil && v.Format >= state.CausesFormat {
 			req.Secrets, req.Files = values, files
@@ -193,10 +201,18 @@ func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
 		return nil, Invalidf("plan needs a bundle")
 	}
 	caller := CallerOf(ctx)
+	if req.Bundle.Policy != nil { // its rules can quote the settings of every stack
+		if err := caller.authorize("planning a policy", RoleOperator, clusterScope); err != nil {
+			return nil, err
+		}
+		p, err := s.cfg.Planner.PlanBundle(ctx, req.Bundle)
+		return finish(caller, p), err
+	}
 	for i := range req.Bundle.Stacks {
 		st := &req.Bundle.Stacks[i]
 		st.Origins, st.Dir, st.Files = req.Places[st.Name].Origins, req.Places[st.Name].Dir, req.Places[st.Name].Files
 		st.Format = req.Places[st.Name].Format
+		st.Metadata = req.Places[st.Name].Metadata
 		st.SecretValues = caller.comparableValues(s.cfg.Backend.View(), st.Name, req.Secrets[st.Name])
 	}
 	if caller.Role.may(RoleOperator) { // a diff confirms the guess of a masked line

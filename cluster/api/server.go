@@ -56,6 +56,8 @@ type Server struct {
 	routes  []route
 	metrics *metrics
 
+	refusals refusalCounts
+
 	readTimeout  time.Duration // for a body
 	writeTimeout time.Duration
 }
@@ -215,10 +217,10 @@ func (s *Server) handle(rt route) {
 	})
 }
 
-func (s *Server) answer(rt route, w http.ResponseWriter, r *http.Request) error {
+func (s *Server) answer(rt route, w http.ResponseWriter, r *http.Request) (err error) {
 	caller := CallerOf(r.Context())
+	defer func() { s.auditRefusal(r.Context(), r, caller, err) }()
 	if caller.Role == "" {
-		var err error
 		if caller, err = s.identify(r); err != nil {
 			w.Header().Set("Connection", "close") // unauthenticated clients may not keep connections
 			w.Header().Set("WWW-Authenticate", "Bearer")
@@ -397,11 +399,19 @@ func (s *Server) version(*http.Request) (any, error) {
 }
 
 func (s *Server) operate(ctx context.Context, op *Operation) (any, error) {
+	res, err := s.authorizeAndOperate(ctx, op)
+	if err != nil {
+		return nil, refusedOperation{err, op}
+	}
+	return res, nil
+}
+
+func (s *Server) authorizeAndOperate(ctx context.Context, op *Operation) (any, error) {
 	if err := op.Check(); err != nil {
 		return nil, err
 	}
 	v, c := s.cfg.Backend.View(), CallerOf(ctx)
-	if err := op.Kind.authorize(c, op.Stack); err != nil {
+	if err := op.authorize(c); err != nil {
 		return nil, err
 	}
 	mayPrecedeTarget := op.Kind == Stop.Kind || op.Kind == Start.Kind // their handlers check it
@@ -512,7 +522,14 @@ func (s *Server) oneSource(c Caller, name string) (string, error) {
 
 // finish prepares a preview for sending. It masks secrets and removes the stacks outside the caller's scope.
 func finish(c Caller, p Preview) Preview {
-	p.Steps = slices.DeleteFunc(p.Steps, func(st reconcile.Step) bool { return !c.sees(st.Stack) })
+	isOwner := c.ownsSource(p.Source)
+	p.Steps = slices.DeleteFunc(p.Steps, func(st reconcile.Step) bool {
+		isAboutSource := st.Stack == "" || st.Reason.ID == reconcile.ReasonOwned
+		return !c.sees(st.Stack) && (!isOwner || !isAboutSource)
+	})
+	for i := range p.Steps {
+		p.Steps[i].Reason = c.redact(p.Steps[i].Reason, p.Steps[i].Stack)
+	}
 	// A problem of the whole revision has no stack and blocks all of them, so every caller sees it.
 	hidden := func(pr manifest.Problem) bool { return pr.Stack != "" && !c.sees(pr.Stack) }
 	p.Problems = slices.DeleteFunc(p.Problems, hidden)

@@ -35,11 +35,9 @@ func (s *Server) HandlerFor(c Caller) http.Handler {
 		}
 		user := Caller{Name: c.Name, Role: c.Role, Stacks: c.Stacks, access: c.access, session: true}
 		v := s.cfg.Backend.View()
-		if c.access != "" { // the stacks of a source change during a session
-			e, ok := v.Access.Get(c.access)
-			if ok {
-				user.Stacks = grantedStacks(v, e.Value.Stacks)
-			}
+		if e, isKnown := v.Access.Get(c.access); isKnown {
+			user.granted = e.Value.Stacks
+			user = user.at(v)
 		}
 		user.From, _, _ = net.SplitHostPort(r.RemoteAddr)
 		s.mux.ServeHTTP(w, r.WithContext(withCaller(r.Context(), user)))

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -110,6 +111,50 @@ func grantedStacks(v *state.View, entries []string) []string {
 		}
 	}
 	return out
+}
+
+// at returns the caller with the stacks that its sources have in a view.
+func (c Caller) at(v *state.View) Caller {
+	if len(c.granted) > 0 {
+		c.Stacks = grantedStacks(v, c.granted)
+	}
+	return c
+}
+
+// ownsSource reports whether a whole source, or the parent of a preview, is within the caller's scope.
+func (c Caller) ownsSource(source string) bool { return c.sees(sourceGrant + team.Of(source)) }
+
+// hasSources reports whether the caller is limited to sources, and perhaps further stacks.
+func (c Caller) hasSources() bool {
+	return slices.ContainsFunc(c.Stacks, func(e string) bool { return strings.HasPrefix(e, sourceGrant) })
+}
+
+// seesEvent reports whether an event is within the caller's scope. Two sources may have used the name of a stack.
+func (c Caller) seesEvent(e *state.Event) bool {
+	if e.Source != "" && c.hasSources() {
+		return c.ownsSource(e.Source) || slices.Contains(c.granted, e.Stack)
+	}
+	return c.sees(e.Stack)
+}
+
+// redact keeps a caller with a scope from learning which source has a stack.
+func (c Caller) redact(why state.Reason, stack string) state.Reason {
+	if why.ID != reconcile.ReasonOwned || len(c.Stacks) == 0 {
+		return why
+	}
+	return state.Reason{ID: why.ID, Message: "another source has a stack named " + stack}.Advise("rename the stack")
+}
+
+// visibleSources returns the sources within the caller's scope, without what they reveal about others.
+func (c Caller) visibleSources(v *state.View) []SourceStatus {
+	all := slices.DeleteFunc(sourcesOf(v), func(s SourceStatus) bool { return !c.ownsSource(s.Name) })
+	for i := range all {
+		all[i].Problems = slices.Clone(all[i].Problems)
+		for k, p := range all[i].Problems {
+			all[i].Problems[k].Message = c.redact(state.Reason{ID: p.Rule, Message: p.Message}, p.Stack).Message
+		}
+	}
+	return all
 }
 
 // withNewStacks lets a caller with access to a whole source see the stacks that a plan would add to it.

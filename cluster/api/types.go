@@ -287,6 +287,8 @@ type Preview struct {
 	Summary Summary       `json:"summary"`
 	// Compose names the stacks that come from Compose files; see [ComposeKey].
 	Compose []string `json:"compose,omitempty"`
+	// IsPolicy is set for a revision of the policy. Its steps are the stacks that it would block or release.
+	IsPolicy bool `json:"policy,omitempty"`
 }
 
 // ChartChange names the chart and version of a Helm release before and after a plan.
@@ -361,6 +363,9 @@ func Summarize(steps []reconcile.Step) Summary {
 
 // Denied says whether anything of the revision would not be run: a stack that is blocked or does not render.
 func (p Preview) Denied() bool {
+	if p.IsPolicy { // to block a stack is its purpose
+		return manifest.HasErrors(p.Problems)
+	}
 	return p.Summary.Blocked+p.Summary.Failed > 0 || manifest.HasErrors(p.Problems) || manifest.HasErrors(p.Findings)
 }
 

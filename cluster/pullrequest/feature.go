@@ -96,6 +96,18 @@ func New(host feature.Host, repos Repositories, cluster string) feature.Feature 
 	}
 }
 
+// CheckOf returns the state of this cluster's check on a commit of a pull request: [forge.Pending], [forge.Success] or
+// [forge.Failure]. It is empty if the source's pull requests are not reviewed.
+func CheckOf(v *state.View, source string, number int, head string) string {
+	if _, isReviewed := statuses.Get(v, source); !isReviewed {
+		return ""
+	}
+	if e, _ := records.Get(v, api.PreviewSource(source, number)); e.Value.Head == head {
+		return e.Value.Check
+	}
+	return forge.Pending
+}
+
 func notices(v *state.View) (out []api.Notice) {
 	for source, e := range statuses.All(v) {
 		if e.Value.Error != "" {

@@ -139,7 +139,7 @@ func (s *isolation) run(domain string) error {
 	from := s.original
 	s.stack = manifest.Stack{
 		Name: s.stackName(from.Name), Policy: "enforce", Hooks: from.Hooks, SecretValues: map[string][]byte{},
-		Charts: from.Charts, MainContainers: from.MainContainers, ClusterIPs: from.ClusterIPs,
+		Charts: from.Charts, MainContainers: from.MainContainers, ClusterIPs: from.ClusterIPs, Metadata: from.Metadata,
 		Origins: maps.Clone(from.Origins), Exposed: from.Exposed, Dir: from.Dir, Files: from.Files, Format: from.Format,
 	}
 	if err := json.Unmarshal(manifest.Canonical(from.Services), &s.stack.Services); err != nil {

@@ -84,6 +84,9 @@ func resultOf(p api.Progress) result {
 		switch traits := state.TraitsOf(p.Reason.ID); {
 		case traits.EndedBy == state.ByApproval:
 			out.label = "Awaiting approval"
+			if !strings.Contains(out.why, p.Reason.Next) { // it has only names and the commit
+				out.why += "; " + p.Reason.Next
+			}
 		case p.End == api.EndBlocked && traits.Fault == state.NoFault:
 			out.label = "Waiting"
 		default:
@@ -189,6 +192,8 @@ func (r *reviewer) mergeResults(ctx context.Context, v *state.View, p *pull) (re
 	switch {
 	case len(results) > 0:
 		return results, nil
+	case src.Policy:
+		return []result{finalResult("", "In force", "")}, nil
 	case p.Settings:
 		return []result{finalResult("", "Settings applied", "The merge changes gitops.yaml, but no stack's files.")}, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -104,7 +105,7 @@ func (r *reviewer) planMerge(ctx context.Context, v *state.View, base, head stri
 		return api.Preview{}, nil, err
 	}
 	plan, err := r.host.Planner.PlanBundle(ctx, merged)
-	if err != nil {
+	if err != nil || plan.IsPolicy {
 		return plan, nil, err
 	}
 	var basePlan api.Preview
@@ -170,6 +171,9 @@ func stepsByStack(plan api.Preview) map[string][]reconcile.Step {
 	return out
 }
 
+// revisionFlag matches the end of an approval that names a commit.
+var revisionFlag = regexp.MustCompile(" --revision [0-9a-f]+`")
+
 // publicPlan limits a plan to the stacks that a pull request affects, so that a stack that is broken in the base does
 // not fail every check. It also omits what is the same in the base: data that is left behind, unset variables, and the
 // default restrictions of services that exist.
@@ -202,6 +206,9 @@ func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 		if isStanding && step.Stack != "" && !step.Reason.Is(state.ClassHold) {
 			plan.Steps[i].Reason = step.Reason.Restate("%s", publicReason(step.Reason))
 		}
+		why := &plan.Steps[i].Reason // the merge will have another commit
+		why.Message = revisionFlag.ReplaceAllString(why.Message, "`")
+		why.Next = revisionFlag.ReplaceAllString(why.Next, "`")
 	}
 	return plan
 }

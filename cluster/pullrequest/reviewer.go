@@ -93,13 +93,14 @@ func (r *reviewer) run(ctx context.Context) {
 // baseKey identifies the cluster state whose change renews all plans.
 func (r *reviewer) baseKey(v *state.View) string {
 	src, _ := v.Sources.Get(r.source)
-	policy, _ := admission.PolicySource(v)
 	var key strings.Builder
-	fmt.Fprint(&key, src.Value.Seen.Commit, src.Value.Accepted.Commit, policy.PolicyHash,
+	fmt.Fprint(&key, src.Value.Seen.Commit, src.Value.Accepted.Commit, admission.PolicyVersion(v),
 		secrets.ValuesVersion(v, r.source))
 	for name, e := range v.Stacks.All() {
 		if s := &e.Value; s.Source == r.source {
 			fmt.Fprint(&key, name, s.Suspended != nil, s.Pinned != nil, s.Outcome.Release, s.Outcome.Kind)
+		} else if src.Value.Policy {
+			fmt.Fprint(&key, name, s.Wanted.Release, s.Wanted.Decision)
 		}
 	}
 	return key.String()

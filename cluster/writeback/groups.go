@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/pullrequest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -174,7 +175,7 @@ func (c *controller) submitGroup(ctx context.Context, j *job, g group, change Ch
 	return err
 }
 
-// merge merges a group's pull request, unless someone has closed it or pushed to it.
+// merge merges a group's pull request, unless someone has closed it or pushed to it. It waits for the cluster's own check.
 func (c *controller) merge(ctx context.Context, j *job, source string) error {
 	client, err := c.repos.Forge(source)
 	if err != nil {
@@ -186,6 +187,12 @@ func (c *controller) merge(ctx context.Context, j *job, source string) error {
 		return err
 	}
 	if canMerge && p.State == forge.Open && p.Head == j.Automerge {
+		switch pullrequest.CheckOf(c.View(), source, p.Number, p.Head) {
+		case forge.Pending:
+			return nil
+		case forge.Failure:
+			return fmt.Errorf("%s is not merged, because its plan is denied; see its comment", p.URL)
+		}
 		err = merger.Merge(ctx, p.Number, p.Head)
 		if deleter, ok := client.(forge.BranchDeleter); ok && err == nil {
 			_ = deleter.DeleteBranch(ctx, p.Branch) // the forge may have deleted it, and a leftover does no harm

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func (c *cli) diffCmd() *cobra.Command {
@@ -51,6 +52,7 @@ func (c *cli) diff(ctx context.Context, stack string) error {
 	for _, d := range drifts {
 		all = append(all, api.Difference{TaskDrift: d})
 	}
+	refused := c.noteRefusedStacks(ctx, stack)
 	switch {
 	case c.structured():
 		err = c.printData(list(all))
@@ -58,6 +60,7 @@ func (c *cli) diff(ctx context.Context, stack string) error {
 		for _, d := range all {
 			fmt.Fprintln(c.out, cleanLine(d.Task))
 		}
+	case len(all) == 0 && refused:
 	case len(all) == 0:
 		c.noteWrapped(cmp.Or(c.unobserved(ctx, stack), same))
 	default:
@@ -66,10 +69,28 @@ func (c *cli) diff(ctx context.Context, stack string) error {
 			c.writeDrift(d)
 		}
 	}
-	if err == nil && len(all) > 0 {
+	if err == nil && (len(all) > 0 || refused) {
 		return exit(exitDifferent)
 	}
 	return err
+}
+
+// noteRefusedStacks prints why stacks that are in Git do not exist, and reports whether there are any. It does nothing
+// if one stack was asked for.
+func (c *cli) noteRefusedStacks(ctx context.Context, stack string) (found bool) {
+	if stack != "" {
+		return false
+	}
+	st, _ := c.daemon().Status(ctx, "") // the differences have been read
+	for _, s := range st.Sources {
+		for _, p := range s.Problems {
+			if p.Stack != "" && p.Severity == manifest.Error {
+				c.noteWrapped(p.Stack + " is in source " + s.Name + ", but is not deployed: " + p.Message)
+				found = true
+			}
+		}
+	}
+	return found
 }
 
 // unobserved returns a message if a stack may differ from Git where no node can report it.

@@ -135,7 +135,7 @@ func (c *cli) writeExemption(ctx context.Context, rule string) {
 		subjects = []string{"stack: STACK\n      service: SERVICE"}
 	}
 	file := "/etc/gitopsd/policy/" + policy.ExemptionsFile
-	activation := "Then activate it. If the agent already has --policy, use that directory instead:\n\n" +
+	activation := "If the agent has --policy, use that directory: it applies within seconds. Otherwise run:\n\n" +
 		"  sudo gitopsd install --policy /etc/gitopsd/policy"
 	if i := slices.IndexFunc(status.Sources, func(s api.SourceStatus) bool { return s.Policy }); i >= 0 {
 		name := cleanLine(status.Sources[i].Name)

@@ -88,7 +88,7 @@ func (c *cli) get(ctx context.Context, o getOptions) error {
 		}
 		return c.print(taskTable(c, services, true), list(tasks))
 	}
-	if len(st.Only) > 0 {
+	if len(st.Only) > 0 && len(st.Sources) == 0 {
 		c.note("sources need cluster-wide access: this access token is limited to %s", strings.Join(st.Only, ", "))
 	}
 	return c.print(sourceTable(st.Sources), list(st.Sources))

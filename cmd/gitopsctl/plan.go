@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,12 +11,14 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 type planOptions struct {
 	render   renderOptions
 	revision string
 	source   string
+	isPolicy bool
 
 	allContexts bool
 }
@@ -31,6 +34,9 @@ and the policy verdict. Nothing is deployed.
 PATH is a local checkout, or the source's directory within it, including uncommitted changes.
 With --revision, the daemon fetches a branch, tag, pull request ref or commit. With neither, the
 newest commit of the source is planned.
+
+For the policy source, or a PATH with --policy, the plan lists the stacks that the policy would block
+or release. It is denied only if the policy has an error.
 
 Use -o wide to include the default hardening, or -o markdown for a pull request comment.
 
@@ -52,6 +58,7 @@ Exit codes: 0 no changes, 1 changes or secrets that were not compared, 2 error o
 	f := cmd.Flags()
 	f.StringVar(&o.revision, "revision", "", "plan this `ref` or commit of the source")
 	f.StringVar(&o.source, "source", "", "`name` of the source (required if there are several)")
+	f.BoolVar(&o.isPolicy, "policy", false, "plan the policy instead of stacks")
 	f.BoolVar(&o.allContexts, "all-contexts", false, "plan the same commit or PATH in the cluster of each context")
 	o.render.flags(f)
 	names := c.complete(func(_ []string, st api.Status) []string { return sourceNames(st) })
@@ -94,21 +101,25 @@ func planCode(p api.Preview) int {
 }
 
 func (c *cli) preview(ctx context.Context, o planOptions) (api.Preview, error) {
-	if o.render.path == "" {
+	if o.render.path == "" && !o.isPolicy {
 		return c.daemon().PlanRevision(ctx, o.source, o.revision)
 	}
-	if o.source == "" {
-		// The source's name is the name of a stack at the root, so it must be known before the files are read.
-		st, err := c.daemon().Status(ctx, "")
-		if err != nil {
-			return api.Preview{}, err
+	st, err := c.daemon().Status(ctx, "")
+	if err != nil {
+		return api.Preview{}, err
+	}
+	if at := slices.IndexFunc(st.Sources, func(s api.SourceStatus) bool { return s.Policy }); at >= 0 {
+		if name := st.Sources[at].Name; o.isPolicy || o.source == name {
+			return c.previewPolicy(ctx, o, name)
 		}
-		stacks := slices.DeleteFunc(st.Sources, func(s api.SourceStatus) bool {
-			return s.Policy || api.IsPreviewSource(s.Name)
-		})
-		if len(stacks) == 1 {
-			o.source = stacks[0].Name
-		}
+	}
+	if o.isPolicy {
+		return c.previewPolicy(ctx, o, "")
+	}
+	// The source's name is the name of a stack at the root, so it must be known before the files are read.
+	stacks := slices.DeleteFunc(st.Sources, func(s api.SourceStatus) bool { return s.Policy || api.IsPreviewSource(s.Name) })
+	if o.source == "" && len(stacks) == 1 {
+		o.source = stacks[0].Name
 	}
 	o.render.source = o.source
 	b, err := c.loadAsSource(ctx, o.render)
@@ -116,4 +127,19 @@ func (c *cli) preview(ctx context.Context, o planOptions) (api.Preview, error) {
 		return api.Preview{}, err
 	}
 	return c.daemon().PlanBundle(ctx, b)
+}
+
+// previewPolicy plans a directory or a revision of the policy. source is empty if the cluster has no policy source.
+func (c *cli) previewPolicy(ctx context.Context, o planOptions, source string) (api.Preview, error) {
+	switch {
+	case o.render.path == "" && source == "":
+		return api.Preview{}, errors.New("there is no policy source; give the PATH of a policy directory")
+	case o.render.path == "":
+		return c.daemon().PlanRevision(ctx, source, o.revision)
+	}
+	src, err := readPolicy(o.render.path)
+	if err != nil {
+		return api.Preview{}, err
+	}
+	return c.daemon().PlanBundle(ctx, &manifest.Bundle{Source: cmp.Or(source, "policy"), Policy: manifest.Canonical(src)})
 }

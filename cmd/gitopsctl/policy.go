@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -17,12 +18,13 @@ type policyOptions struct {
 	render renderOptions
 	source string
 	sets   []string
+	prints io.Writer // receives what rules print
 }
 
 func (c *cli) policyCmd() *cobra.Command {
-	return parent("policy", "Check files against policy and list rules",
-		`Check files against policy and list its rules. Only learned needs a daemon.`,
-		c.policyCheckCmd(), c.policyRulesCmd(), c.policyLearnedCmd())
+	return parent("policy", "Check files against policy, and list and test rules",
+		`Check files against policy, and list and test its rules. Only learned needs a daemon.`,
+		c.policyCheckCmd(), c.policyTestCmd(), c.policyRulesCmd(), c.policyLearnedCmd())
 }
 
 func (c *cli) policyCheckCmd() *cobra.Command {
@@ -52,29 +54,42 @@ Exit codes: 0 no errors, 1 errors found, 2 policy could not be evaluated.`,
 	return cmd
 }
 
+// readPolicy reads a policy directory.
+func readPolicy(dir string) (policy.Source, error) {
+	if info, err := os.Stat(dir); err != nil {
+		return policy.Source{}, plainPathError("read the policy source", dir, err)
+	} else if !info.IsDir() {
+		return policy.Source{}, fmt.Errorf("read the policy source %s: not a directory", dir)
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return policy.Source{}, plainPathError("read the policy source", dir, err)
+	}
+	defer root.Close()
+	src, err := policy.LoadSource(root.FS())
+	if err != nil {
+		return src, fmt.Errorf("read the policy source %s: %w", dir, err)
+	}
+	return src, nil
+}
+
 // engine compiles the policy that the options name.
 func (o *policyOptions) engine(ctx context.Context) (*policy.Engine, error) {
-	var src policy.Source
-	if o.source != "" {
-		if info, err := os.Stat(o.source); err != nil {
-			return nil, plainPathError("read the policy source", o.source, err)
-		} else if !info.IsDir() {
-			return nil, fmt.Errorf("read the policy source %s: not a directory", o.source)
-		}
-		root, err := os.OpenRoot(o.source)
-		if err != nil {
-			return nil, plainPathError("read the policy source", o.source, err)
-		}
-		defer root.Close()
-		if src, err = policy.LoadSource(root.FS()); err != nil {
-			return nil, fmt.Errorf("read the policy source %s: %w", o.source, err)
-		}
+	if o.source == "" {
+		return policy.New(ctx, policy.Options{})
 	}
-	engine, err := policy.New(ctx, policy.Options{Source: src})
-	if err != nil && o.source != "" {
+	src, err := readPolicy(o.source)
+	if err != nil {
+		return nil, err
+	}
+	engine, err := policy.New(ctx, policy.Options{Source: src, Print: o.prints})
+	if err == nil {
+		err = engine.Unused()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("policy source %s: %w", o.source, err)
 	}
-	return engine, err
+	return engine, nil
 }
 
 func (c *cli) policyCheck(ctx context.Context, o policyOptions) error {
@@ -83,6 +98,7 @@ func (c *cli) policyCheck(ctx context.Context, o policyOptions) error {
 	}
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
+	o.prints = printedLines{c}
 	engine, err := o.engine(ctx)
 	if err != nil {
 		return err

@@ -245,14 +245,22 @@ func (c *cli) askSourceRemove(whole context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	for _, s := range st.Sources {
-		if s.Name == name {
-			return c.ask(whole, fmt.Sprintf("source %s and its %s will be removed", name, plural(s.Stacks, "stack")), "--yes")
-		}
-	}
 	if len(st.Only) > 0 {
 		return fmt.Errorf("removing a source requires a cluster-wide token; this token is limited to %s",
 			strings.Join(st.Only, ", "))
+	}
+	for _, s := range st.Sources {
+		switch {
+		case s.Name != name:
+		case s.Policy:
+			question := "policy source " + name + " will be removed, and the default policy applies"
+			if info, _ := api.GetPolicy.Call(ctx, c.daemon(), struct{}{}); info.Lifts != "" { // an older daemon does not say
+				question += "; that " + info.Lifts
+			}
+			return c.ask(whole, question, "--yes")
+		default:
+			return c.ask(whole, fmt.Sprintf("source %s and its %s will be removed", name, plural(s.Stacks, "stack")), "--yes")
+		}
 	}
 	return api.NotFoundf("source", name, sourceNames(st))
 }

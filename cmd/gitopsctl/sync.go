@@ -121,8 +121,15 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 	if err != nil {
 		return err
 	}
+	isUnknown := o.target != "" && !slices.Contains(slices.Concat(stackNames(st), sourceNames(st)), o.target)
+	if isUnknown && len(st.Only) > 0 && len(st.Sources) > 0 { // a push may add it to the token's scope
+		if st, err = c.syncOwnSources(ctx, st, o); err != nil {
+			return err
+		}
+	}
+	isOfOtherSource := func(s reconcile.StackStatus) bool { return !slices.Contains(sourceNames(st), s.Source) }
 	switch {
-	case len(st.Only) > 0 && o.target == "": // sources are about other stacks, too
+	case len(st.Only) > 0 && o.target == "" && (len(st.Sources) == 0 || slices.ContainsFunc(st.Stacks, isOfOtherSource)):
 		return fmt.Errorf("specify a stack: this access token is limited to %s", strings.Join(st.Only, ", "))
 	case len(st.Only) == 0 && len(st.Sources) == 0:
 		return errors.New("there is no source yet; add one with `gitopsctl source add NAME URL`")
@@ -176,6 +183,33 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 	}
 	return c.await(ctx, sources, stack, results)
 }
+
+// syncOwnSources fetches the sources of a token with a scope, and returns the status once it has the target.
+func (c *cli) syncOwnSources(ctx context.Context, st api.Status, o syncOptions) (api.Status, error) {
+	var index uint64
+	for _, source := range slices.DeleteFunc(sourceNames(st), api.IsPreviewSource) {
+		err := c.patient(ctx, func() error {
+			res, err := c.daemon().Operate(ctx, api.Operation{Kind: api.OpSync, ID: api.NewRequestID(), Actor: c.actor(), Source: source})
+			index = max(index, res.Index)
+			return err
+		})
+		if err != nil {
+			return st, fmt.Errorf("sync %s: %w", source, err)
+		}
+	}
+	for {
+		st, err := c.daemon().Status(ctx, "")
+		switch {
+		case err != nil || slices.Contains(stackNames(st), o.target):
+			return st, err
+		case st.Index >= index:
+			return st, c.unknown(ctx, o)
+		}
+		time.Sleep(replicationPoll) // this node is behind the leader
+	}
+}
+
+const replicationPoll = 100 * time.Millisecond
 
 // await follows the stacks to their ends and chooses the exit code.
 func (c *cli) await(ctx context.Context, sources []string, stack string, results []api.Result) error {
@@ -312,7 +346,8 @@ func (c *cli) unknown(ctx context.Context, o syncOptions) error {
 	}
 	code := exitError
 	for _, s := range st.Sources {
-		if o.wait && len(s.Waiting) > 0 {
+		isRefused := func(p manifest.Problem) bool { return p.Stack == o.target && p.Severity == manifest.Error }
+		if o.wait && (len(s.Waiting) > 0 || slices.ContainsFunc(s.Problems, isRefused)) {
 			code = exitStuck
 		}
 	}

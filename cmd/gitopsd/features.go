@@ -73,6 +73,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		}),
 		hook.New(host, hook.Command{Path: o.hookCommand, Log: inData("hook.log")}),
 		taskops.New(host),
+		o.watchPolicyDir(node),
 		adoption.New(host, d.runtime),
 		monitor.New(host, metricsAddress),
 		selfcheck.New(host, selfcheck.Config{

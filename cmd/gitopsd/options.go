@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -231,20 +230,6 @@ func (o *options) logger() (*slog.Logger, error) {
 		return nil, fmt.Errorf("--log-level %q: must be debug, info, warn or error", o.logLevel)
 	}
 	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})), nil
-}
-
-func (o *options) policy(ctx context.Context) (*policy.Engine, error) {
-	level, err := policy.ParseLevel(o.policyLevel)
-	if err != nil {
-		return nil, fmt.Errorf("--policy-level: %w", err)
-	}
-	opts := policy.Options{Level: level, Private: []string{o.dataDir, o.runDir}}
-	if o.policyDir != "" {
-		if opts.Source, err = policy.LoadSource(os.DirFS(o.policyDir)); err != nil {
-			return nil, fmt.Errorf("read the policy source %s: %w", o.policyDir, err)
-		}
-	}
-	return policy.New(ctx, opts)
 }
 
 // raftProfiles are the values of --raft-profile.

@@ -216,9 +216,26 @@ func EventTime(key string) (at time.Time, ok bool) {
 	return time.Unix(0, n).UTC(), err == nil
 }
 
-// KeepEvents is the number of user events that are kept, and separately of all other events, so
-// that automatic activity cannot push out the audit trail.
+// KeepEvents is the number of events that are kept of each [Event.Pool].
 const KeepEvents = 1000
+
+// The kinds of events that are in the audit trail without being an operation.
+const (
+	EventRefused = "refused" // a request was refused
+	EventPolicy  = "policy"  // another policy came into force
+)
+
+// Pool names the events that may displace each other. Neither automatic activity nor refused requests can push users'
+// operations out of the audit trail.
+func (e Event) Pool() string {
+	switch {
+	case e.Kind == EventRefused, e.Kind == EventPolicy:
+		return e.Kind
+	case e.From != "":
+		return "user"
+	}
+	return ""
+}
 
 // ListSome joins names for a message, and shortens a long list.
 func ListSome(names []string) string {

@@ -3,6 +3,7 @@ package team
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -184,7 +185,7 @@ func (c *Checker) CheckQuota(stacks []*manifest.Stack, freed map[string]bool) ma
 		held, wanted := before[st.Name], asked[st.Name]
 		r := report{stack: st}
 		for _, message := range overQuota(c.tenant, q, Total(after, st.Name), held, wanted) {
-			r.add(RuleQuota, "", "", "%s", message)
+			r.add(RuleQuota, "", "", "%s%s", message, c.describePreviews(after, st.Name))
 		}
 		c.checkUncounted(&r, held, wanted)
 		if len(r.problems) > 0 {
@@ -194,6 +195,21 @@ func (c *Checker) CheckQuota(stacks []*manifest.Stack, freed map[string]bool) ma
 		}
 	}
 	return out
+}
+
+// describePreviews names the previews that take a part of the quota, as a suffix.
+func (c *Checker) describePreviews(holdings map[string]Demand, except string) string {
+	var previews []string
+	for _, name := range state.Keys(holdings) {
+		e, _ := c.v.Stacks.Get(name)
+		if source := e.Value.Source; name != except && source != Of(source) && !slices.Contains(previews, source) {
+			previews = append(previews, source)
+		}
+	}
+	if len(previews) == 0 {
+		return ""
+	}
+	return ", or end the previews " + state.ListSome(previews) + ", which count too"
 }
 
 // checkUncounted refuses more of what a quota cannot count.

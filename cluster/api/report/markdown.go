@@ -123,7 +123,7 @@ func markdownSections(w io.Writer, p api.Preview) {
 		}
 	}
 	markdownFields(w, p) // after the findings, so that a long comment loses these first
-	if len(p.Hardening) > 0 {
+	if len(p.Hardening) > 0 && len(p.Steps) <= maxSteps {
 		fmt.Fprintf(w, "\n<details><summary>%s applied by default</summary>\n\n"+
 			"| Service | Setting | Value | Override with |\n|---|---|---|---|\n",
 			Plural(len(p.Hardening), "restriction"))

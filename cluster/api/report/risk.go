@@ -47,7 +47,7 @@ func losses(p api.Preview) (all []risk) {
 
 // otherRisks lists the data that a plan deletes, what will fail, what starts without its data and what stays down.
 func otherRisks(p api.Preview) []risk {
-	var deleted, failing, empty, down []risk
+	var deleted, removals, failing, empty, down []risk
 	add := func(list *[]risk, text string) { *list = append(*list, risk{text: text}) }
 	for _, text := range missingImages(p) {
 		add(&failing, text)
@@ -65,9 +65,11 @@ func otherRisks(p api.Preview) []risk {
 			add(&deleted, deletionPrefix+s.Volume+" and its data")
 		case s.Action == reconcile.ActRemove && s.Service == "":
 			removed[s.Stack] = true
-			add(&down, "Removes stack "+s.Stack)
+			add(&removals, "Removes stack "+s.Stack)
 		case s.Action == reconcile.ActRemove && !removed[s.Stack]:
 			add(&down, "Removes service "+subject(s))
+		case s.Action == reconcile.ActBlock && p.IsPolicy:
+			add(&failing, "Blocks stack "+s.Stack+" of source "+s.Source)
 		case s.Action == reconcile.ActRefuse:
 			add(&failing, "Cannot start "+s.Stack+"/"+s.Service+": it is unschedulable")
 		case s.Action == reconcile.ActStop:
@@ -92,7 +94,10 @@ func otherRisks(p api.Preview) []risk {
 			add(&empty, "Directory "+d.Name+" "+d.Message)
 		}
 	}
-	all := slices.Compact(slices.Concat(deleted, failing, empty, down))
+	all := slices.Compact(slices.Concat(deleted, failing, empty, removals, down))
+	if len(all) > maxRisks { // a removal must not be among those that are only counted
+		all = slices.Compact(slices.Concat(deleted, removals, failing, empty, down))
+	}
 	if more := len(all) - maxRisks; more > 0 {
 		all = append(all[:maxRisks], risk{text: fmt.Sprintf("And %d more", more)})
 	}

@@ -315,6 +315,9 @@ func countHeld(p api.Preview) (n int) {
 
 // counts sums a plan up in a sentence.
 func counts(p api.Preview) string {
+	if p.IsPolicy {
+		return policyCounts(p)
+	}
 	s, held := p.Summary, countHeld(p)
 	var parts []string
 	for _, n := range []struct {
@@ -337,8 +340,22 @@ func counts(p api.Preview) string {
 	return strings.Join(parts, ", ") + "."
 }
 
+func policyCounts(p api.Preview) string {
+	switch {
+	case p.Denied():
+		return "The last valid policy stays in force."
+	case p.Empty():
+		return "No stack would be blocked or released."
+	}
+	return fmt.Sprintf("%d would be blocked, %d released.", p.Summary.Blocked, len(p.Steps)-p.Summary.Blocked)
+}
+
 func verdictOf(p api.Preview) string {
 	switch {
+	case p.IsPolicy && p.Denied():
+		return "Verdict: invalid."
+	case p.IsPolicy:
+		return "Verdict: valid."
 	case p.Denied():
 		return "Verdict: denied. Blocked and failed stacks are not deployed; running tasks are unaffected."
 	case p.Summary.Waiting > countHeld(p):

@@ -15,6 +15,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -56,11 +57,14 @@ type Reviewer struct {
 	control.State
 	cfg    Config
 	engine atomic.Pointer[policy.Engine] // nil until the policy source has been loaded
+	local  atomic.Pointer[policy.Engine] // applies while there is no policy source
+	latest sync.Map                      // by source, the *revision that this node has admitted last in its term
 }
 
 // NewReviewer returns the reviewer of a node.
 func NewReviewer(s control.State, cfg Config) *Reviewer {
 	rv := &Reviewer{State: s, cfg: cfg}
+	rv.local.Store(cfg.Policy)
 	_, hasPolicySource := PolicySource(s.View())
 	if !hasPolicySource && !slices.ContainsFunc(cfg.Initial, func(s Source) bool { return s.Policy }) {
 		rv.UseLocalPolicy()
@@ -69,7 +73,10 @@ func NewReviewer(s control.State, cfg Config) *Reviewer {
 }
 
 // UseLocalPolicy activates the node's own policy without reviewing any stack again.
-func (rv *Reviewer) UseLocalPolicy() { rv.engine.Store(rv.cfg.Policy) }
+func (rv *Reviewer) UseLocalPolicy() { rv.engine.Store(rv.LocalPolicy()) }
+
+// LocalPolicy returns the node's own policy.
+func (rv *Reviewer) LocalPolicy() *policy.Engine { return rv.local.Load() }
 
 // Pipeline admits revisions during one term. The decision loop owns its fields.
 type Pipeline struct {
@@ -82,6 +89,7 @@ type Pipeline struct {
 	watchedIndex uint64                 // index up to which source changes were applied to watched
 	reviewedAt   time.Time              // last review of all stacks; zero before the first in this term
 	reviewFailed bool                   // that review did not finish and must be repeated
+	filesOf      *policy.Engine         // the policy that [policyFiles] has
 	teamsOf      *policy.Engine         // the policy whose settings for sources are published
 	grantsOf     *policy.Engine         // the policy that grants is from
 	grants       map[string]policy.Grant
@@ -96,6 +104,7 @@ func (rv *Reviewer) NewPipeline(leader control.Leader) *Pipeline {
 	if s, ok := PolicySource(rv.View()); ok && rv.PolicyHash() != s.PolicyHash {
 		rv.engine.Store(nil)
 	}
+	rv.latest.Clear()
 	return &Pipeline{
 		Reviewer:  rv,
 		Leader:    leader,
@@ -116,6 +125,9 @@ func (p *Pipeline) Run(ctx context.Context, _ control.Leader) error {
 // Tick applies source changes and renews expired verdicts. The decision loop calls it on each pass.
 func (p *Pipeline) Tick(ctx context.Context) error {
 	if err := p.updateWatches(); err != nil {
+		return err
+	}
+	if err := p.publishPolicyFiles(ctx); err != nil {
 		return err
 	}
 	if err := p.publishDockerGrants(ctx); err != nil {

@@ -36,7 +36,7 @@ func (in *revision) resolveDockerSockets(engine *policy.Engine) {
 func (in *revision) replaceStack(i int, spec manifest.Stack) {
 	loaded, bundle, hardened := *in.loaded, *in.loaded.Bundle, *in.stacks[spec.Name]
 	bundle.Stacks, in.stacks = slices.Clone(bundle.Stacks), maps.Clone(in.stacks)
-	hardened.spec, hardened.hash = spec, manifest.Hash(&spec)
+	hardened.spec, hardened.hash = spec, reviewHash(&spec)
 	bundle.Stacks[i], in.stacks[spec.Name] = spec, &hardened
 	loaded.Bundle, in.loaded = &bundle, &loaded
 }

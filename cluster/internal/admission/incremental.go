@@ -30,9 +30,12 @@ func harden(rendered manifest.Stack, defaults policy.Defaults) *hardenedStack {
 		manifest.Resolve(&h.spec.Services[i])
 		h.ports = append(h.ports, h.spec.Services[i].Ports)
 	}
-	h.hash = manifest.Hash(&h.spec)
+	h.hash = reviewHash(&h.spec)
 	return h
 }
+
+// reviewHash identifies what policy sees of a stack.
+func reviewHash(spec *manifest.Stack) string { return manifest.Hash([]any{spec, spec.Metadata}) }
 
 // isFrom reports whether a stack is the cached rendering that h was made from. See [Sources].
 func (h *hardenedStack) isFrom(rendered *manifest.Stack) bool {

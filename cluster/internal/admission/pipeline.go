@@ -167,7 +167,7 @@ func (p *Pipeline) prepare(ctx context.Context, s state.Source, rev manifest.Rev
 		return nil, err
 	}
 	if s.Policy {
-		return p.compilePolicy(ctx, loaded)
+		return p.compilePolicy(ctx, s, loaded)
 	}
 	var kept map[string]manifest.BlobRef // already replicated
 	if cached != nil {
@@ -195,6 +195,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 	if in == nil {
 		return nil
 	}
+	p.latest.Store(source, in)
 	bundle, err := p.cfg.Secrets.SealBundle(ctx, p.Leader, source, in.loaded.Bundle)
 	if err != nil {
 		return err
@@ -228,6 +229,9 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 			p.accepted[source] = newAcceptance(view, in, input)
 			p.compared[source] = p.compared[source] || p.accepted[source] != nil
 			if err := p.publishExposedPorts(ctx, bundle); err != nil {
+				return err
+			}
+			if err := p.publishMetadata(ctx, in.loaded.Bundle, input.Unchanged); err != nil {
 				return err
 			}
 			return p.activateIfAccepted(ctx, source, in)

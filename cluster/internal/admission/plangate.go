@@ -117,21 +117,57 @@ func PolicyItems(steps []reconcile.Step, stack string) []policy.Item {
 	return items
 }
 
-// CheckOperation evaluates the plan gate for a user's operation. A denial is an error of kind
+// CheckOperation evaluates what an operation would do to a stack, which then runs spec. A denial is an error of kind
 // Denied.
 func (rv *Reviewer) CheckOperation(ctx context.Context, spec manifest.Stack, items []policy.Item) error {
+	if len(items) == 0 {
+		return nil
+	}
 	engine, err := rv.activePolicy()
 	if err != nil {
 		return api.Deniedf(ReasonNoPolicy, "%v", err)
 	}
-	if !engine.JudgesPlans() || len(items) == 0 {
+	v := rv.View()
+	e, _ := v.Stacks.Get(spec.Name)
+	stack := &e.Value
+	isWanted := stack.Applied != nil && stack.Applied.Release == stack.Wanted.Release
+	isReviewed := isWanted && stack.Wanted.Verdict.Policy == engine.Hash()
+	if isReviewed && !stack.Wanted.Verdict.Deny && !engine.JudgesPlans() {
 		return nil
 	}
-	r, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.PlanGate, Stack: spec, Items: items}, nil)
-	if err != nil || !r.Deny {
+	r, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.PlanGate, Stack: spec, Items: items}, rv.knownImages(spec.Name))
+	if err != nil {
 		return err
 	}
-	return api.Deniedf(reconcile.ReasonPolicy, "denied by policy: %s", firstError(r))
+	for _, problem := range rv.teamChecker(v, stack.Source, nil).CheckNames(&spec) {
+		isStarted := func(i policy.Item) bool {
+			return i.Action != policy.ActionRemove && (problem.Service == "" || problem.Service == i.Service)
+		}
+		if slices.ContainsFunc(items, isStarted) {
+			r.Deny = true
+			r.Findings = append(r.Findings, problem)
+		}
+	}
+	if r.Deny {
+		return api.Deniedf(reconcile.ReasonPolicy, "denied by policy: %s", firstError(r))
+	}
+	return nil
+}
+
+// latestOf returns the revision that this node has admitted last for a source, or nil.
+func (rv *Reviewer) latestOf(source string) *revision {
+	stored, _ := rv.latest.Load(source)
+	in, _ := stored.(*revision)
+	return in
+}
+
+// knownImages returns what the registries have answered about the images of a stack.
+func (rv *Reviewer) knownImages(stack string) map[string]imageInfo {
+	e, _ := rv.View().Stacks.Get(stack)
+	if in := rv.latestOf(e.Value.Source); in != nil {
+		return in.images[stack]
+	}
+	return nil
 }
 
 // AppliedSpec returns the applied release of a stack, or only its name if it has none.

@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -38,7 +41,7 @@ func (rv *Reviewer) activePolicy() (*policy.Engine, error) {
 // CheckMountTarget evaluates policy for the path that a mount resolves to on this node. Only the
 // leader loads the policy source; other nodes use their local policy.
 func (rv *Reviewer) CheckMountTarget(s *manifest.Stack, written, real string, readOnly bool) error {
-	engine := cmp.Or(rv.engine.Load(), rv.cfg.Policy)
+	engine := cmp.Or(rv.engine.Load(), rv.LocalPolicy())
 	if engine == nil {
 		return nil
 	}
@@ -53,27 +56,77 @@ func (rv *Reviewer) PolicyHash() string {
 	return ""
 }
 
-// compilePolicy compiles a revision of the policy source. Errors become problems of the revision,
-// which keeps it from being accepted.
-func (rv *Reviewer) compilePolicy(ctx context.Context, loaded *Loaded) (*revision, error) {
+// compilePolicy compiles a revision of the policy source. Errors become problems of the revision, which keeps it from
+// being accepted. One that has been accepted stays in force, even if a part of it has no effect.
+func (rv *Reviewer) compilePolicy(ctx context.Context, s state.Source, loaded *Loaded) (*revision, error) {
 	in := &revision{loaded: loaded, multiPlatform: true} // no images to look up
 	if loaded.Unsigned != nil || manifest.HasErrors(loaded.Bundle.Problems) {
 		return in, nil
 	}
-	engine, err := rv.cfg.Policy.With(ctx, loaded.Policy)
+	engine, err := rv.compile(ctx, loaded.Policy)
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	if err == nil && !loaded.Policy.Node.IsZero() && rv.View().Readable(rv.cfg.ID) < NodeRulesFormat {
-		err = fmt.Errorf("some nodes would ignore %s and %s; upgrade gitopsd on all nodes, then commit again",
-			policy.ImagesFile, policy.RuntimeFile)
+	isAccepted := s.Accepted == loaded.Bundle.Revision
+	if engine != nil && isAccepted {
+		err = engine.Unused()
 	}
 	if err != nil {
 		loaded.Bundle.Problems = append(loaded.Bundle.Problems, policy.Problems(reconcile.ReasonBadPolicy, err)...)
-		return in, nil
 	}
-	in.engine = engine
+	if err == nil || isAccepted {
+		in.engine = engine
+	}
 	return in, nil
+}
+
+// compile returns the engine of a policy, or nil if it cannot be evaluated, and why it may not come into force.
+func (rv *Reviewer) compile(ctx context.Context, src policy.Source) (*policy.Engine, error) {
+	engine, err := rv.cfg.Policy.With(ctx, src)
+	switch {
+	case err != nil:
+		return nil, err
+	case !src.Node.IsZero() && rv.View().Readable(rv.cfg.ID) < NodeRulesFormat:
+		return nil, fmt.Errorf("some nodes would ignore %s and %s; upgrade gitopsd on all nodes, then commit again",
+			policy.ImagesFile, policy.RuntimeFile)
+	}
+	return engine, errors.Join(engine.Unused(), checkSourceNames(rv.View(), &src))
+}
+
+// checkSourceNames refuses a source that does not exist, if it looks like a misspelling of one that the policy leaves
+// out. Any other may be added later, or belong to another cluster.
+func checkSourceNames(v *state.View, src *policy.Source) error {
+	var errs []error
+	check := func(at, name string, candidates []string) {
+		near := api.Nearest(name, candidates)
+		if v.Sources.Ref(name) == nil && len(near) > 0 {
+			errs = append(errs, fmt.Errorf("%s: there is no source %s; write %s, or add that source first", at, name, near[0]))
+		}
+	}
+	unlisted := slices.DeleteFunc(stackSources(v), func(name string) bool {
+		_, isListed := src.Teams.Sources[name]
+		return isListed
+	})
+	for _, name := range state.Keys(src.Teams.Sources) {
+		if name != team.Others {
+			check(policy.SettingsFile, name, unlisted)
+		}
+	}
+	for _, x := range src.Exemptions {
+		if owner := team.ScopeOfStack(v, x.Stack).Source; owner != "" {
+			check(fmt.Sprintf("%s:%d", x.File, x.Line), x.Source, []string{owner})
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// SetLocalPolicy replaces the node's own policy, unless the new one has an error. The caller then activates it.
+func (rv *Reviewer) SetLocalPolicy(ctx context.Context, src policy.Source) error {
+	engine, err := rv.compile(ctx, src)
+	if err == nil {
+		rv.local.Store(engine)
+	}
+	return err
 }
 
 // reloadPolicy activates the last accepted policy from the local checkout. It contacts Git only if
@@ -81,7 +134,7 @@ func (rv *Reviewer) compilePolicy(ctx context.Context, loaded *Loaded) (*revisio
 func (p *Pipeline) reloadPolicy(ctx context.Context) error {
 	s, ok := PolicySource(p.View())
 	if !ok { // another leader may have removed it
-		return p.Do(ctx, func() error { return p.SetPolicy(ctx, p.cfg.Policy) })
+		return p.Do(ctx, func() error { return p.SetPolicy(ctx, p.LocalPolicy()) })
 	}
 	tip := Tip{Source: s.Name}
 	src, err := p.OpenSource(s)

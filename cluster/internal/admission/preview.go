@@ -19,6 +19,9 @@ import (
 
 // PlanBundle previews a bundle that the caller rendered.
 func (rv *Reviewer) PlanBundle(ctx context.Context, b *manifest.Bundle) (api.Preview, error) {
+	if e := rv.View().Sources.Ref(b.Source); b.Policy != nil || e != nil && e.Value.Policy && len(b.Found) == 0 {
+		return rv.planPolicy(ctx, b)
+	}
 	if b.Source == "" { // default to the only source
 		if names := stackSources(rv.View()); len(names) == 1 {
 			b.Source = names[0]
@@ -49,10 +52,6 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 	if !ok {
 		return api.Preview{}, api.NotFoundf("source", source, stackSources(rv.View()))
 	}
-	if e.Value.Policy {
-		return api.Preview{}, api.Invalidf(
-			"source %s contains policy, not stacks; test it with `gitopsctl policy check PATH --policy DIR`", source)
-	}
 	src, err := rv.OpenSource(e.Value)
 	if err != nil {
 		return api.Preview{}, err
@@ -60,6 +59,12 @@ func (rv *Reviewer) PlanRevision(ctx context.Context, source, ref string) (api.P
 	loaded, err := rv.load(worker.Unreviewed(ctx), src, manifest.Revision{Ref: ref})
 	if err != nil {
 		return api.Preview{}, api.Invalidf("%v", err)
+	}
+	if e.Value.Policy && loaded.Unsigned != nil {
+		return api.Preview{}, api.Deniedf(loaded.Unsigned.ID, "%s", loaded.Unsigned.Message)
+	}
+	if e.Value.Policy {
+		return rv.planPolicy(ctx, loaded.Bundle)
 	}
 	return rv.preview(ctx, loaded)
 }
@@ -77,7 +82,11 @@ func (rv *Reviewer) TestSource(ctx context.Context, s api.SourceSpec) (api.Sourc
 			return api.SourceReport{}, err
 		}
 	}
-	return rv.cfg.Sources.Test(ctx, src)
+	report, err := rv.cfg.Sources.Test(ctx, src)
+	if err == nil && report.OK() && src.Policy {
+		report.Steps = append(report.Steps, rv.testPolicy(ctx, src))
+	}
+	return report, err
 }
 
 func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, error) {

@@ -82,6 +82,9 @@ func (rv *Reviewer) evaluate(
 ) (reconcile.Review, error) {
 	in.Now, in.Grantee = rv.cfg.Now(), granteeOf(rv.View(), in.Stack.Name)
 	in.Source = cmp.Or(team.Of(in.Source), team.ScopeOfStack(rv.View(), in.Stack.Name).Source)
+	if isStored := in.Stack.Origins == nil; isStored {
+		in.Stack.Metadata = storedMetadata(rv.View(), in.Stack.Name)
+	}
 	in.Deployed = func() (manifest.Stack, bool) {
 		v := rv.View()
 		e, _ := v.Stacks.Get(in.Stack.Name)
@@ -120,7 +123,7 @@ func (rv *Reviewer) DenialOf(ctx context.Context, spec manifest.Stack, what stri
 	if err != nil {
 		return &state.Reason{ID: ReasonNoPolicy, Message: err.Error()}, nil
 	}
-	r, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: spec}, nil)
+	r, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: spec}, rv.knownImages(spec.Name))
 	if err != nil || !r.Deny {
 		return nil, err
 	}

@@ -90,12 +90,13 @@ func SourceOf(s api.SourceSpec) Source {
 	if verify == "none" {
 		verify = ""
 	}
-	// A password in the URL would be stored in clear text, and shown in the audit trail.
-	if u, err := url.Parse(s.URL); err == nil && (u.Scheme == "https" || u.Scheme == "http") {
-		if password, _ := u.User.Password(); password != "" {
-			u.User = url.User(u.User.Username())
-			s.URL, s.Token = u.String(), cmp.Or(s.Token, password)
-		}
+	// Credentials in the URL would be stored in clear text. A user name may be a token.
+	if u, err := url.Parse(s.URL); err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.User != nil {
+		password, _ := u.User.Password()
+		s.Username = cmp.Or(s.Username, u.User.Username())
+		s.Token = cmp.Or(s.Token, password)
+		u.User = nil
+		s.URL = u.String()
 	}
 	return Source{
 		Source: state.Source{
@@ -211,12 +212,17 @@ func (p *Pipeline) updateWatches() error {
 func (p *Pipeline) Forget(source string) {
 	delete(p.revisions, source)
 	delete(p.accepted, source)
+	p.latest.Delete(source)
 }
 
 // Reload has a source fetched and verified again after it was rewritten. It must run in the
 // decision loop.
 func (p *Pipeline) Reload(s state.Source, credentials Credentials) {
 	p.Forget(s.Name)
+	if rules, exists := PolicySource(p.View()); exists && rules.Trouble != nil && !s.Policy { // it may name this source
+		p.Forget(rules.Name)
+		p.cfg.Sources.Trigger(rules.Name)
+	}
 	src := Source{Source: settingsOf(s), Credentials: credentials}
 	// The watcher polls a source with new settings by itself.
 	if slices.ContainsFunc(p.watched, func(w Source) bool { return reflect.DeepEqual(w, src) }) {

@@ -86,8 +86,10 @@ func checkForge(src cluster.Source) error {
 		return errors.New(`invalid --commit-author; use "Name <address>"`)
 	case settings == api.ForgeSpec{Author: settings.Author, SigningKey: settings.SigningKey}:
 		return nil
-	case src.Tag != "" || src.Policy:
-		return errors.New("--forge needs a source of stacks that follows a branch; remove --tag or --policy")
+	case src.Tag != "":
+		return errors.New("--forge needs a source that follows a branch; remove --tag")
+	case src.Policy && previews != api.PreviewSpec{}:
+		return errors.New("a policy source has no previews; remove --previews")
 	case previews != api.PreviewSpec{} && (previews.Max < 1 || previews.Max > maxPreviews):
 		return fmt.Errorf("set --previews to a number from 1 to %d", maxPreviews)
 	case min(int64(previews.TTL), int64(quota.Tasks), int64(quota.CPU), int64(quota.Memory)) < 0:

@@ -299,7 +299,7 @@ func fingerprints(b *manifest.Bundle) map[string]string {
 		out[found.Name] = found.Dir
 	}
 	for i := range b.Stacks {
-		out[b.Stacks[i].Name] += manifest.Hash([]any{&b.Stacks[i], b.Stacks[i].SecretValues})
+		out[b.Stacks[i].Name] += manifest.Hash([]any{&b.Stacks[i], b.Stacks[i].SecretValues, b.Stacks[i].Metadata})
 	}
 	for _, p := range b.Problems {
 		if p.Stack != "" && p.Severity == manifest.Error {

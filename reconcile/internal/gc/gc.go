@@ -119,14 +119,14 @@ func Collect(v *state.View) plan.Plan {
 			p.Items = append(p.Items, state.Item{state.Put(name, n.Version, next)})
 		}
 	}
-	left := map[bool]int{true: -state.KeepEvents, false: -state.KeepEvents} // user events are counted separately
+	left := map[string]int{} // by pool
 	for _, e := range v.Events.All() {
-		left[e.Value.From != ""]++
+		left[e.Value.Pool()]++
 	}
 	deleteUnused(&p, v.Events, func(key string) bool {
 		e, _ := v.Events.Get(key)
-		left[e.Value.From != ""]--
-		return left[e.Value.From != ""] >= 0
+		left[e.Value.Pool()]--
+		return left[e.Value.Pool()] >= state.KeepEvents
 	})
 	return p
 }

@@ -442,6 +442,24 @@ export interface VolumeSize {
   error?: string;
 }
 
+export interface Exemption {
+  rule: string;
+  source?: string;
+  stack: string;
+  service?: string;
+  path?: string;
+  reason: string;
+  until: string;
+}
+
+export interface Policy {
+  source?: string;
+  revision?: Revision;
+  sets: Record<string, string>;
+  rules: { id: string; set: string; title: string; wayOut?: string; file?: string }[];
+  exemptions: Exemption[];
+}
+
 /** The responses of GET /v1/NAME. */
 export interface Responses {
   whoami: Identity;
@@ -473,6 +491,7 @@ export interface Responses {
   "volumes/operations": VolumeOperation[];
   events: ClusterEvent[];
   explain: { title: string; text: string };
+  policy: Policy;
   routes: Route[];
   traffic: Traffic[];
   stats: Stats;

@@ -13,6 +13,7 @@ const paths = {
   routes: `${circle}M3 12h18M12 3c-5 5-5 13 0 18c5-5 5-13 0-18`,
   images: "M3 8h18v12H3zM3 8l3-4h12l3 4M10 12h4",
   secrets: "M5 11h14v9H5zM8 11V7a4 4 0 0 1 8 0v4",
+  policy: "M6 3h12v18H6zM9 8h6M9 12h6M9 16h3",
   search: "M4 11a7 7 0 1 0 14 0a7 7 0 1 0-14 0M16 16l5 5",
   theme: "M20 14A8 8 0 1 1 10 4a7 7 0 0 0 10 10",
   exit: "M10 4H5v16h5M10 12h10M16 8l4 4-4 4",

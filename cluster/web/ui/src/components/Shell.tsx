@@ -11,6 +11,7 @@ import { JobsPage } from "../pages/Jobs";
 import { NodePage } from "../pages/Node";
 import { NodesPage } from "../pages/Nodes";
 import { OverviewPage } from "../pages/Overview";
+import { PolicyPage } from "../pages/Policy";
 import { RoutesPage } from "../pages/Routes";
 import { SecretsPage } from "../pages/Secrets";
 import { ServicePage } from "../pages/Service";
@@ -23,7 +24,18 @@ import { Icon } from "./Icon";
 import { Empty, Loaded, NotFound } from "./layout";
 import { Dialog, dialog, Overlays } from "./overlay";
 
-const sections = ["overview", "nodes", "routes", "jobs", "volumes", "images", "secrets", "events", "audit"] as const;
+const sections = [
+  "overview",
+  "nodes",
+  "routes",
+  "jobs",
+  "volumes",
+  "images",
+  "secrets",
+  "policy",
+  "events",
+  "audit",
+] as const;
 /** The sections that a user who is limited to stacks may not read. */
 const clusterSections: string[] = ["nodes", "images", "secrets"];
 
@@ -53,6 +65,8 @@ function Page({ path }: { path: string[] }) {
       return <ImagesPage />;
     case "secrets":
       return <SecretsPage />;
+    case "policy":
+      return <PolicyPage />;
     case "jobs":
       return <JobsPage />;
     case "volumes":

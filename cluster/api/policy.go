@@ -1,0 +1,36 @@
+package api
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// GetPolicy describes the policy that is in force.
+var GetPolicy = newEndpoint[struct{}, PolicyInfo]("GET /v1/policy", RoleViewer, stackScope,
+	"List the rules and exemptions that are in force")
+
+// MetricExemptionExpiry is the metric of exemptions.
+var MetricExemptionExpiry = newGauge("gitopsd_policy_exemption_expiry_timestamp_seconds",
+	"Unix time at which the first exemption that a stack needs ends.", "stack")
+
+// PolicyInfo is the policy that is in force.
+type PolicyInfo struct {
+	policy.Overview
+	Source   string            `json:"source,omitempty"` // empty for a directory or the default policy
+	Revision manifest.Revision `json:"revision,omitzero"`
+}
+
+// VisiblePolicy removes what a policy says about the stacks outside the caller's scope.
+func (r Reader) VisiblePolicy(info PolicyInfo) PolicyInfo {
+	if len(r.caller.Stacks) == 0 {
+		return info
+	}
+	info.Lifts = ""
+	info.Exemptions = slices.DeleteFunc(info.Exemptions, func(x policy.Exemption) bool {
+		isForOther := x.Source != "" && r.caller.hasSources() && !r.caller.ownsSource(x.Source)
+		return isForOther || !r.caller.sees(x.Stack) && !r.caller.ownsSource(x.Source)
+	})
+	return info
+}

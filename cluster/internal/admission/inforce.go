@@ -1,0 +1,123 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file reports on the policy that is in force.
+
+// policyFiles holds [policy.Engine.Files] of the active policy under the empty name.
+const policyFiles state.Records[string] = "policy-files"
+
+func init() { state.Declare(policyFiles) }
+
+// Reason IDs of the notices about policy.
+const (
+	reasonExemptionEnds = "policy.exemption-ends"
+	reasonOtherPolicy   = "policy.differs"
+)
+
+// exemptionWarning is how long before its end an exemption is announced.
+const exemptionWarning = 14 * 24 * time.Hour
+
+// PolicyVersion returns a text that changes with the policy.
+func PolicyVersion(v *state.View) string {
+	source, _ := PolicySource(v)
+	files, _ := policyFiles.Get(v, "")
+	return source.PolicyHash + files.Value
+}
+
+// publishPolicyFiles keeps [policyFiles] equal to the active policy, and adds each change to the audit trail.
+func (p *Pipeline) publishPolicyFiles(ctx context.Context) error {
+	v, engine := p.View(), p.engine.Load()
+	if engine == nil || engine == p.filesOf || v.Format < policyRecordsFormat {
+		return nil
+	}
+	if stored, _ := policyFiles.Get(v, ""); stored.Value == engine.Files() {
+		p.filesOf = engine
+		return nil
+	}
+	source, hasSource := PolicySource(v)
+	event := state.Event{
+		Time: p.cfg.Now().UTC(), Kind: state.EventPolicy, Actor: "policy", Source: source.Name, Revision: source.Accepted,
+		Reason: state.Reason{ID: ReasonNewPolicy, Message: "the policy directory of " + v.NodeName(p.cfg.ID) + " is in force"},
+	}
+	switch {
+	case hasSource:
+		event.Reason.Message = fmt.Sprintf("%s of source %s is in force", source.Accepted, source.Name)
+	case engine.Files() == "":
+		event.Reason.Message = "the default policy is in force"
+	}
+	item := state.Item{policyFiles.Set("", engine.Files()), state.Set(state.EventKey(p.Now().Log, 0), event)}
+	return control.ProposeAll(ctx, p.Leader, "leader", []state.Item{item})
+}
+
+// Describe returns the policy that is in force on this node.
+func (rv *Reviewer) Describe() (api.PolicyInfo, error) {
+	engine, err := rv.activePolicy()
+	if err != nil {
+		return api.PolicyInfo{}, api.Conflictf("%v", err)
+	}
+	source, _ := PolicySource(rv.View())
+	return api.PolicyInfo{Overview: engine.Overview(), Source: source.Name, Revision: source.Accepted}, nil
+}
+
+// Notices announces the exemptions that end soon, and reports a policy directory that is not the one in force.
+func (rv *Reviewer) Notices(v *state.View) (notices []api.Notice) {
+	now := rv.cfg.Now()
+	for name, e := range v.Stacks.All() {
+		until := e.Value.Wanted.Verdict.Until
+		if !until.After(now) || until.After(now.Add(exemptionWarning)) || api.IsPreviewSource(e.Value.Source) {
+			continue
+		}
+		lastDay := until.Add(-time.Second).UTC().Format(time.DateOnly)
+		message := fmt.Sprintf("the exemption of %s from %s ends after %s; the stack then keeps running, but can start nothing new",
+			name, state.ListSome(exemptedRules(&e.Value.Wanted, lastDay)), lastDay)
+		notices = append(notices, api.Notice{
+			Stack: name, Reason: state.Reason{ID: reasonExemptionEnds, Message: message},
+			Action: "change the stack, or extend until in " + policy.ExemptionsFile,
+		})
+	}
+	inForce, isPublished := policyFiles.Get(v, "")
+	if local := rv.LocalPolicy(); isPublished && local != nil && local.Files() != "" && local.Files() != inForce.Value {
+		node := v.NodeName(rv.cfg.ID)
+		notices = append(notices, api.Notice{
+			Node: node, Action: "give every server the same files, or use `gitopsctl source add --policy`",
+			Reason: state.Reason{
+				ID: reasonOtherPolicy, Message: "the policy directory of " + node + " differs from the leader's, which is in force",
+			},
+		})
+	}
+	return notices
+}
+
+// exemptedRules returns the rules of the findings that name the last day of an exemption.
+func exemptedRules(wanted *state.Wanted, lastDay string) (rules []string) {
+	for _, p := range wanted.Problems {
+		if strings.Contains(p.Message, lastDay) && !slices.Contains(rules, p.Rule) {
+			rules = append(rules, p.Rule)
+		}
+	}
+	if len(rules) == 0 { // the stored findings are limited
+		return []string{"a rule"}
+	}
+	return rules
+}
+
+// Metrics reports when the first exemption of each stack ends.
+func (rv *Reviewer) Metrics(emit api.Emit) {
+	for name, e := range rv.View().Stacks.All() {
+		if until := e.Value.Wanted.Verdict.Until; !until.IsZero() {
+			emit(api.MetricExemptionExpiry, float64(until.Unix()), name)
+		}
+	}
+}

@@ -1,0 +1,143 @@
+package admission
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// planPolicy previews a revision of the policy: the stacks that it would block or release, and its new findings.
+func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Preview, error) {
+	out := api.Preview{Source: b.Source, Revision: b.Revision, Problems: b.Problems, IsPolicy: true}
+	next, problems := rv.compileBundle(ctx, b)
+	if out.Problems = append(out.Problems, problems...); manifest.HasErrors(out.Problems) {
+		return out, ctx.Err()
+	}
+	ctx = worker.Unreviewed(ctx)
+	v := rv.View()
+	for _, source := range stackSources(v) {
+		current, err := rv.currentRevision(ctx, v, source)
+		if err != nil {
+			return out, err
+		}
+		before, err := rv.reviewWith(ctx, rv.engine.Load(), v, current)
+		if err != nil {
+			return out, err
+		}
+		after, err := rv.reviewWith(ctx, next, v, current)
+		if err != nil {
+			return out, err
+		}
+		for _, stack := range state.Keys(after) {
+			if e := v.Stacks.Ref(stack); e != nil && e.Value.Source == source {
+				addPolicyEffect(&out, &e.Value, before[stack], after[stack])
+			}
+		}
+	}
+	out.Summary = api.Summarize(out.Steps)
+	return out, nil
+}
+
+// compileBundle returns the engine of a bundle's policy, or why it may not come into force.
+func (rv *Reviewer) compileBundle(ctx context.Context, b *manifest.Bundle) (*policy.Engine, []manifest.Problem) {
+	if manifest.HasErrors(b.Problems) {
+		return nil, nil
+	}
+	var src policy.Source
+	var engine *policy.Engine
+	err := json.Unmarshal(b.Policy, &src)
+	if err == nil {
+		engine, err = rv.compile(ctx, src)
+	}
+	if err != nil {
+		return nil, policy.Problems(reconcile.ReasonBadPolicy, err)
+	}
+	return engine, nil
+}
+
+// currentRevision returns the accepted revision of a source. If this node has not rendered it, the stored releases
+// stand in for it.
+func (rv *Reviewer) currentRevision(ctx context.Context, v *state.View, source string) (*revision, error) {
+	src, _ := v.Sources.Get(source)
+	if in := rv.latestOf(source); in != nil && in.loaded.Bundle.Revision == src.Value.Accepted {
+		return in, nil
+	}
+	b := &manifest.Bundle{Source: source, Revision: src.Value.Accepted}
+	for name, e := range v.Stacks.All() {
+		if e.Value.Source != source {
+			continue
+		}
+		if spec, isStored := reconcile.Rendered(v, e.Value.Wanted.Release); isStored {
+			b.Stacks = append(b.Stacks, spec)
+			b.Found = append(b.Found, manifest.FoundStack{Name: name})
+		}
+	}
+	return rv.withPolicy(rv.cfg.Policy).review(ctx, &Loaded{Bundle: b}, nil)
+}
+
+// withPolicy returns a reviewer for a policy that is not in force.
+func (rv *Reviewer) withPolicy(engine *policy.Engine) *Reviewer {
+	trial := &Reviewer{State: rv.State, cfg: rv.cfg}
+	trial.engine.Store(engine)
+	return trial
+}
+
+// reviewWith returns the verdicts of a policy on a revision. Without a policy, there are none.
+func (rv *Reviewer) reviewWith(
+	ctx context.Context, engine *policy.Engine, v *state.View, current *revision,
+) (map[string]reconcile.Review, error) {
+	if engine == nil {
+		return map[string]reconcile.Review{}, nil
+	}
+	trial := rv.withPolicy(engine)
+	in := *current
+	if err := trial.reviewHardened(ctx, &in, current); err != nil {
+		return nil, err
+	}
+	b := in.loaded.Bundle
+	input := reconcile.Intake{Source: b.Source, Bundle: b, Reviews: in.reviews, Relation: reconcile.RelationSame}
+	return trial.reviewTeam(v, input, &in), nil
+}
+
+func addPolicyEffect(out *api.Preview, stack *state.Stack, before, after reconcile.Review) {
+	step := reconcile.Step{Cause: reconcile.CauseRevision, Source: stack.Source, Stack: stack.Name}
+	switch {
+	case after.Deny && !before.Deny:
+		step.Action = reconcile.ActBlock
+		step.Reason = state.Reason{ID: reconcile.ReasonPolicy, Message: "it keeps running, but can start nothing new"}
+		out.Steps = append(out.Steps, step)
+	case before.Deny && !after.Deny:
+		step.Action = reconcile.ActAccept
+		step.Reason = state.Reason{ID: ReasonNewPolicy, Message: "policy no longer blocks it"}
+		out.Steps = append(out.Steps, step)
+	}
+	for _, finding := range after.Findings {
+		if finding.Severity != manifest.Notice && !slices.Contains(before.Findings, finding) {
+			out.Findings = append(out.Findings, finding)
+		}
+	}
+}
+
+// testPolicy is the step of a source test that reads the policy.
+func (rv *Reviewer) testPolicy(ctx context.Context, src Source) api.SourceStep {
+	step := api.SourceStep{Name: "policy", OK: true, Detail: "it is valid"}
+	loaded, err := rv.cfg.Sources.Load(ctx, src, manifest.Revision{})
+	if err != nil {
+		return api.SourceStep{Name: step.Name, Detail: err.Error()}
+	}
+	if loaded.Unsigned != nil {
+		return api.SourceStep{Name: step.Name, Detail: loaded.Unsigned.Message}
+	}
+	_, problems := rv.compileBundle(ctx, loaded.Bundle)
+	if problems = slices.Concat(loaded.Bundle.Problems, problems); len(problems) > 0 {
+		return api.SourceStep{Name: step.Name, Detail: problems[0].String()}
+	}
+	return step
+}
