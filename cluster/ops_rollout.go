@@ -101,6 +101,9 @@ func (l *leader) retry(ctx context.Context, op api.Operation) (api.Result, error
 	r, err := reconcile.Retry(v, reconcile.RetryRequest{
 		Stack: op.Stack, Service: op.Service, ID: originalID(op), Why: requestedBy(op),
 	}, l.Now().Log)
+	if err != nil && st.Value.Wanted.Verdict.Deny {
+		return api.Result{}, api.Deniedf(reconcile.ReasonPolicy, "%v", err)
+	}
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}

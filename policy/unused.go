@@ -34,6 +34,12 @@ var settingsFiles = map[string]*regexp.Regexp{
 	RuntimeFile:    regexp.MustCompile(`(?i)^runtime\.(ya?ml|json)$`),
 }
 
+var (
+	likeRego    = regexp.MustCompile(`(?i)^\.(rego|rgo|reg|reog|rgeo|regoo)$`)
+	findingHead = regexp.MustCompile(`(?m)^(deny|warn)\b`)
+	testHead    = regexp.MustCompile(`(?m)^test_`)
+)
+
 // findUnread describes the settings files in another directory or under a similar name, and the links to directories.
 func findUnread(fsys fs.FS) (lines []string) {
 	_ = fs.WalkDir(fsys, ".", func(name string, d fs.DirEntry, err error) error { // LoadModules has reported its errors
@@ -48,6 +54,14 @@ func findUnread(fsys fs.FS) (lines []string) {
 		if d.Type()&fs.ModeSymlink != 0 && !isSkipped(name) {
 			if info, err := fs.Stat(fsys, name); err == nil && info.IsDir() {
 				lines = append(lines, name+":1: links are not followed; replace it with the directory itself")
+			}
+		}
+		if ext := path.Ext(name); ext != ".rego" && likeRego.MatchString(ext) {
+			lines = append(lines, name+":1: this file is not read; end its name with .rego")
+		}
+		if strings.HasSuffix(name, "_test.rego") {
+			if text, _ := readLimited(fsys, name, MaxModuleSize); findingHead.Match(text) && !testHead.Match(text) {
+				lines = append(lines, name+":1: this file is read only for tests, and has none; remove _test from its name")
 			}
 		}
 		for wanted, pattern := range settingsFiles {
@@ -89,6 +103,9 @@ func findDeadRules(compiler *ast.Compiler) (lines []string) {
 			if hasFindings && !isUsed[r] && len(r.Head.Args) == 0 {
 				lines = append(lines, at+headName(r)+" is never evaluated; write `deny contains …` or `warn contains …`")
 			}
+			if gate := unknownGate(r); gate != "" {
+				lines = append(lines, fmt.Sprintf("%sinput.gate is never %s; use %q or %q", at, gate, RevisionGate, PlanGate))
+			}
 			if ref := undefinedData(compiler, r); ref != "" {
 				lines = append(lines, at+ref+" is never defined, because no data files are read; define it in a Rego file")
 			}
@@ -120,6 +137,23 @@ func usedRules(compiler *ast.Compiler) map[*ast.Rule]bool {
 		}
 	}
 	return isUsed
+}
+
+// unknownGate returns a constant that a rule requires input.gate to equal, and that is no gate, or "".
+func unknownGate(r *ast.Rule) (found string) {
+	gate := ast.MustParseTerm("input.gate")
+	ast.WalkExprs(r, func(e *ast.Expr) bool {
+		if !e.IsEquality() || len(e.Operands()) != 2 || !slices.ContainsFunc(e.Operands(), gate.Equal) {
+			return false
+		}
+		for _, operand := range e.Operands() {
+			if text, isString := operand.Value.(ast.String); isString && Gate(text) != RevisionGate && Gate(text) != PlanGate {
+				found = text.String()
+			}
+		}
+		return false
+	})
+	return found
 }
 
 // undefinedData returns a reference of a rule to data that no rule provides, or "".

@@ -41,6 +41,9 @@ func TestUnusedInputIsReported(t *testing.T) {
 		"another head":            {map[string]string{"a.rego": head + strings.Replace(deny, "deny", "violation", 1)}, "a.rego:5: violation"},
 		"any other set":           {map[string]string{"a.rego": head + strings.Replace(deny, "deny", "dney", 1)}, "a.rego:5: dney"},
 		"beside a rule":           {map[string]string{"a.rego": head + deny + strings.Replace(deny, "deny", "deny_x", 1)}, "a.rego:6: deny_x"},
+		"a misspelled extension":  {map[string]string{"a.rgo": head + deny}, "a.rgo:1: this file is not read"},
+		"a rule among the tests":  {map[string]string{"a_test.rego": head + deny}, "a_test.rego:1: this file is read only for tests"},
+		"another gate":            {map[string]string{"a.rego": head + `deny contains "no" if input.gate == "commit"`}, `never "commit"`},
 		"a data file": {
 			map[string]string{"a.rego": head + `deny contains "no" if input.stack.name in data.banned`, "data.yaml": "banned: [x]"},
 			"a.rego:5: data.banned is never defined",

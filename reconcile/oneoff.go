@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -50,9 +49,6 @@ func BeginOneOff(v *state.View, stack, service, request string, now Now) (state.
 	key := state.ServiceKey(stack, service)
 	if release == nil || e.Value.Removing {
 		return nil, fmt.Errorf("%s is not deployed", key)
-	}
-	if why := deployment.PolicyDenial(&e.Value); why.ID != "" {
-		return nil, errors.New("denied by policy: " + why.Message)
 	}
 	svc, _ := v.Services.Get(key)
 	hash := cmp.Or(svc.Value.Target, release.Services[service]) // it may still wait for its turn

@@ -260,7 +260,9 @@ func (s *serviceRun) assignTask(
 		svc.Reason = state.Reason{}
 	}
 	svc.Gen++
+	adopted, _ := state.Hostnames.Get(s.v, state.SlotKey(s.key, m.Slot))
 	t := &state.Task{
+		Hostname: adopted.Value,
 		ID:       id,
 		Stack:    s.name,
 		Service:  s.service,

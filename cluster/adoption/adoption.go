@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,6 +23,9 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
+
+// hostnameFormat is the first log format with [state.Task.Hostname].
+const hostnameFormat = 9
 
 type handlers struct {
 	feature.Host
@@ -66,6 +70,7 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 	stack, isComplete := reconcile.Rendered(v, stored.Value.Applied.Release)
 	out.Current, out.DependsOn, out.Containers = isComplete, stack.DependsOn, map[string]api.ContainerLayout{}
 	out.Networks = networkLayouts(v, &stack)
+	out.KeepsHostnames = v.Format >= hostnameFormat
 	for i := range stack.Services {
 		for _, c := range stack.Services[i].StartOrder() {
 			mounts, err := h.mountsOf(ctx, out.DataRoot, &stack, c)
@@ -127,7 +132,7 @@ func (h handlers) mountsOf(
 			out[use.Target] = api.MountLayout{Secret: use.Secret}
 		}
 	}
-	for _, m := range c.Mounts {
+	for _, m := range c.AllMounts() {
 		switch {
 		case m.Kind == manifest.MountAnonymous:
 		case m.Checkout && m.Digest == "":
@@ -178,8 +183,35 @@ func dataLayout(root string, stack *manifest.Stack, m manifest.Mount) (out api.M
 
 func adopt(ctx context.Context, r feature.Request, data api.AdoptedData) (api.Result, error) {
 	return commitInLoop(ctx, r, "started "+r.Stack+" with data from Docker", func() (state.Item, error) {
-		return adoptionChanges(r.Leader, r.Operation, data.Volumes)
+		changes, err := adoptionChanges(r.Leader, r.Operation, data.Volumes)
+		if err != nil {
+			return nil, err
+		}
+		names, err := keepHostnames(r.Leader.View(), r.Stack, data.Hostnames)
+		return append(changes, names...), err
 	})
+}
+
+var validHostname = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+
+// keepHostnames returns the changes that replace the host names of a stack's slots.
+func keepHostnames(v *state.View, stack string, names []api.AdoptedHostname) (changes state.Item, err error) {
+	wanted := map[string]string{}
+	for _, h := range names {
+		if !validHostname.MatchString(h.Name) {
+			return nil, api.Invalidf("invalid host name %.80q", h.Name)
+		}
+		wanted[state.SlotKey(state.ServiceKey(stack, h.Service), h.Slot)] = h.Name
+	}
+	for slot, e := range state.Hostnames.Below(v, stack+"/") { // of an adoption that was undone
+		if wanted[slot] == "" {
+			changes = append(changes, state.Hostnames.Delete(slot, e.Version))
+		}
+	}
+	for _, slot := range state.Keys(wanted) {
+		changes = append(changes, state.Hostnames.Set(slot, wanted[slot]))
+	}
+	return changes, nil
 }
 
 // commitInLoop computes and commits changes in the decision loop, because they touch services and tasks.

@@ -25,6 +25,15 @@ var (
 // AdoptedData is the payload of [Adopt].
 type AdoptedData struct {
 	Volumes []state.Volume `json:"volumes,omitempty"`
+	// Hostnames are kept by the tasks that continue containers with data.
+	Hostnames []AdoptedHostname `json:"hostnames,omitempty"`
+}
+
+// AdoptedHostname is the host name of one replica.
+type AdoptedHostname struct {
+	Service string `json:"service"`
+	Slot    int    `json:"slot"`
+	Name    string `json:"name"`
 }
 
 // Layout is the response of [GetLayout].
@@ -43,6 +52,8 @@ type Layout struct {
 	Current    bool                       `json:"current"`
 	DependsOn  []string                   `json:"dependsOn,omitempty"`
 	Containers map[string]ContainerLayout `json:"containers,omitempty"` // by Compose service
+	// KeepsHostnames reports whether all nodes honor [AdoptedData.Hostnames].
+	KeepsHostnames bool `json:"keepsHostnames,omitempty"`
 	// Networks has the stack's networks by name, each with the subnet that a new task would get.
 	Networks map[string]manifest.Network `json:"networks,omitempty"`
 }

@@ -61,8 +61,9 @@ type Concern struct {
 	Since    time.Time `json:"since,omitzero"`   // the last change of the evidence, if known
 	Stack    string    `json:"stack,omitempty"`
 	Source   string    `json:"source,omitempty"`
-	Node     string    `json:"node,omitempty"` // its name
-	Task     string    `json:"task,omitempty"` // ID of the task that is at fault
+	Node     string    `json:"node,omitempty"`   // its name
+	Task     string    `json:"task,omitempty"`   // ID of the task that is at fault
+	Volume   string    `json:"volume,omitempty"` // ID of the volume whose data is missing
 
 	// These say the same as Message and Action, in parts for people.
 	Title string `json:"title,omitempty"` // a headline that quotes no program
@@ -211,6 +212,7 @@ type Notice struct {
 	state.Reason
 	Service  string    // of Stack, if the notice is about one
 	Node     string    // the name of the node, for a notice about a node and not a stack
+	Volume   string    // the ID of a volume whose data is missing
 	Severity Severity  // empty means SeverityWarning
 	Action   string    // the next step, such as "run `gitopsctl ...`"
 	Since    time.Time // wall time; optional
@@ -219,6 +221,7 @@ type Notice struct {
 func (n Notice) concern() Concern {
 	c := newConcern(ConcernFeature, cmp.Or(n.Stack, "cluster"), cmp.Or(n.Severity, SeverityWarning), n.Reason)
 	c.Stack, c.Task, c.Action, c.Since = n.Stack, n.Task(n.Stack), n.Action, n.Since
+	c.Volume = n.Volume
 	switch {
 	case n.Service != "":
 		c.Subject = state.ServiceKey(n.Stack, n.Service)

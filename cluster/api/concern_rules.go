@@ -84,7 +84,9 @@ func sourceConcerns(s SourceStatus) (out []Concern) {
 }
 
 // rulesOfConcerns are the warnings of a stack that also concern those who did not read its plan.
-var rulesOfConcerns = []string{manifest.RuleExposed, manifest.RuleClosed, manifest.RuleSecretPending, manifest.RuleNameLost}
+var rulesOfConcerns = []string{
+	manifest.RuleExposed, manifest.RuleClosed, manifest.RuleSecretPending, manifest.RuleNameLost, manifest.RuleDataUnseen,
+}
 
 func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Concern) {
 	var stated []state.Reason // the reasons of services that have a concern

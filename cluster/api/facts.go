@@ -232,6 +232,7 @@ func volumesOf(v *state.View, c Caller) []VolumeInfo {
 		out = append(out, VolumeInfo{
 			Key: k, Copy: reconcile.RoleOf(v, e.Value), Volume: e.Value, Path: volumePath(v, e.Value), NodeName: nodeName(v, e.Value.Node),
 			Since: clocks.wall(e.At), PerTask: e.Value.Kind == manifest.MountAnonymous && spec.Value.Service.Stateful,
+			Edited: strings.Join(editedFiles(v, e.Value), ", "),
 		})
 	}
 	slices.SortStableFunc(out, func(a, b VolumeInfo) int { return strings.Compare(a.Stack+"\x00"+a.Name, b.Stack+"\x00"+b.Name) })

@@ -524,6 +524,8 @@ type VolumeInfo struct {
 	PerTask bool `json:"perTask,omitempty"`
 	// Copy is set if the volume has separate copies on several nodes: split, chosen or rejected.
 	Copy reconcile.CopyRole `json:"copy,omitempty"`
+	// Edited names a few of the committed files that were changed in a repository mount, binary ones first.
+	Edited string `json:"edited,omitempty"`
 }
 
 // SecretInfo says that there is a secret of that name. Its value never leaves the node that uses it.

@@ -65,7 +65,7 @@ var (
 	MetricBackupSize = newGauge("gitopsd_backup_size_bytes",
 		"Size of the data in the last successful backup.", "stack", "service", "replica")
 	MetricBackupSuspect = newGauge("gitopsd_backup_suspect",
-		"1 if the last backup is an implausibly small dump or a live copy of a database.",
+		"1 if the last backup has no file, or is an implausibly small dump or a live copy of a database.",
 		"stack", "service", "replica")
 	MetricRetentionFailing = newGauge("gitopsd_backup_retention_failing",
 		"1 if old snapshots could not be deleted after the last backup.", "stack", "service", "replica")
@@ -229,6 +229,8 @@ type VolumeBackup struct {
 	RejectedNodes []string `json:"rejectedNodes,omitempty"`
 	// SnapshotMissing is set if the repository lacks the last snapshot, which the result then omits.
 	SnapshotMissing bool `json:"snapshotMissing,omitempty"`
+	// Incomplete says why a restore of the last snapshot would not bring back all of Volumes.
+	Incomplete string `json:"incomplete,omitempty"`
 	BackupResult
 }
 
@@ -277,6 +279,8 @@ type Snapshot struct {
 	Volumes     map[string]string    `json:"volumes,omitempty"` // path by SnapshotVolumeName
 	// DiskBytes is the space that each volume took on disk, by SnapshotVolumeName. Older snapshots lack it.
 	DiskBytes map[string]int64 `json:"diskBytes,omitempty"`
+	// Suspect says why the snapshot seems to lack the data: it has no file, or is an implausibly small dump.
+	Suspect string `json:"suspect,omitempty"`
 	// Foreign is set unless this cluster took the snapshot, or the one whose state it was restored from.
 	Foreign bool `json:"foreign,omitempty"`
 }

@@ -52,6 +52,16 @@ func FindVolume(all []VolumeInfo, ref string) (VolumeInfo, error) {
 	return VolumeInfo{}, e
 }
 
+func editedFiles(v *state.View, vol state.Volume) []string {
+	if !vol.Kind.IsWorkCopy() {
+		return nil
+	}
+	source := strings.TrimPrefix(vol.Name, vol.Stack+"/")
+	e, _ := reconcile.Written.OnNode(vol.Node).Get(v, reconcile.WrittenName(vol.Stack, source))
+	isBinary := func(name string) bool { return slices.Contains(e.Value.EditedBinary, name) }
+	return slices.Concat(e.Value.EditedBinary, slices.DeleteFunc(slices.Clone(e.Value.Edited), isBinary))
+}
+
 // volumePath returns the path of a volume on its node, or "" if that is unknown, as for a removed node.
 func volumePath(v *state.View, vol state.Volume) string {
 	node, here := v.Nodes.Get(vol.Node)

@@ -410,11 +410,11 @@ func (s *Store) GC(keep map[string]bool, grace time.Duration) (int, error) {
 	for _, dir := range []string{treesDir, filesDir, blobsDir} {
 		names, err := s.kept(dir)
 		errs = errors.Join(errs, err)
-		for digest, p := range names {
-			if keep[digest] {
+		for _, l := range names {
+			if keep[l.digest] {
 				continue
 			}
-			gone, err := s.expire(digest, p, before)
+			gone, err := s.expire(l.digest, l.dir(), before)
 			if gone {
 				removed++
 			}
@@ -425,18 +425,6 @@ func (s *Store) GC(keep map[string]bool, grace time.Duration) (int, error) {
 		return removed, fmt.Errorf("remove unused blobs: %w", errs)
 	}
 	return removed, nil
-}
-
-// kept lists blobs, or what was laid out, by digest.
-func (s *Store) kept(dir string) (map[string]string, error) {
-	list, err := fs.ReadDir(s.root.FS(), dir)
-	found := map[string]string{}
-	for _, d := range list {
-		if digest := prefix + d.Name(); Valid(digest) {
-			found[digest] = dir + "/" + d.Name()
-		}
-	}
-	return found, err
 }
 
 // expire removes a path that was last asked for before the time given. Lock and look go together: whoever was told that it is here keeps it.

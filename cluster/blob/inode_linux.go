@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// allocationOf returns a file's inode, its number of hard links and the bytes that it takes on disk.
-func allocationOf(info fs.FileInfo) (inode uint64, links int, size int64) {
+// allocatedSize returns the bytes that a file takes on disk.
+func allocatedSize(info fs.FileInfo) int64 {
 	stat, _ := info.Sys().(*syscall.Stat_t)
-	return stat.Ino, int(stat.Nlink), stat.Blocks * 512
+	return stat.Blocks * 512
 }

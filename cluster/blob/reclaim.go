@@ -16,73 +16,62 @@ func (s *Store) TrackUse(mounted func() map[string]bool) {
 	s.mounted = mounted
 }
 
-// unusedLayouts returns a test that holds while s.trees stays locked, because a new task has to wait for that lock.
-func (s *Store) unusedLayouts() func(digest string) bool {
+// layoutsByUse lists what was laid out. The answer holds while s.trees stays locked, because a new task has to wait for
+// that lock.
+func (s *Store) layoutsByUse() (used, unused []layout, errs error) {
 	var mounted map[string]bool
 	if s.mounted != nil {
 		mounted = s.mounted()
 	}
-	return func(digest string) bool { return mounted != nil && !mounted[digest] }
+	for _, kind := range []string{treesDir, filesDir} {
+		all, err := s.kept(kind)
+		errs = errors.Join(errs, err)
+		for _, l := range all {
+			if mounted == nil || mounted[l.digest] {
+				used = append(used, l)
+			} else {
+				unused = append(unused, l)
+			}
+		}
+	}
+	return used, unused, errs
 }
 
 // Reclaimable returns how many bytes [Store.Reclaim] frees if it keeps no spares.
-func (s *Store) Reclaimable() (int64, error) {
+func (s *Store) Reclaimable() (size int64, err error) {
 	s.trees.Lock()
-	unused, err := s.listUnused()
+	_, unused, err := s.layoutsByUse()
 	s.trees.Unlock()
-	own, _ := s.measure(unused...)
-	return own, err
+	for _, l := range unused {
+		// What cannot be read counts as nothing.
+		_ = filepath.Walk(filepath.Join(s.opts.Dir, l.dir()), func(_ string, info fs.FileInfo, err error) error {
+			if err == nil && !info.IsDir() {
+				size += allocatedSize(info)
+			}
+			return err
+		})
+	}
+	return size, err
 }
 
-// Reclaim removes the layouts that no task needs. With keepSpares, a directory stays if it shares most of its bytes with
-// another, because it makes the next change cheap.
+// Reclaim removes the layouts that no task needs. With keepSpares, one earlier version of each mounted directory stays,
+// because it makes the next change cheap.
 func (s *Store) Reclaim(keepSpares bool) error {
 	s.trees.Lock()
 	defer s.trees.Unlock()
-	unused, err := s.listUnused()
-	for _, dir := range unused {
-		if own, shared := s.measure(dir); !keepSpares || own >= shared {
-			err = errors.Join(err, s.removeAll(dir)) // what remains after a failure is repaired before its next use
+	used, unused, err := s.layoutsByUse()
+	isSpare := map[layout]bool{}
+	for _, l := range used {
+		if keepSpares && l.kind == treesDir && len(unused) > 0 {
+			list, _ := s.ReadListing(l.digest) // without one, nothing resembles it
+			spare, found := s.findSpare(unused, l, list)
+			isSpare[spare] = found
+		}
+	}
+	for _, l := range unused {
+		if !isSpare[l] {
+			err = errors.Join(err, s.removeAll(l.dir())) // what remains after a failure is repaired before its next use
 		}
 	}
 	return err
-}
-
-func (s *Store) listUnused() (unused []string, errs error) {
-	isUnused := s.unusedLayouts()
-	for _, kind := range []string{treesDir, filesDir} {
-		dirs, err := s.kept(kind)
-		errs = errors.Join(errs, err)
-		for digest, dir := range dirs {
-			if isUnused(digest) {
-				unused = append(unused, dir)
-			}
-		}
-	}
-	return unused, errs
-}
-
-// measure returns the allocated bytes of the files that only these directories have, and of those with further links.
-func (s *Store) measure(dirs ...string) (own, shared int64) {
-	links := map[uint64]int{}
-	for _, dir := range dirs {
-		// What cannot be read counts as nothing.
-		_ = filepath.Walk(filepath.Join(s.opts.Dir, dir), func(_ string, info fs.FileInfo, err error) error {
-			if err != nil || info.IsDir() {
-				return err
-			}
-			inode, linkCount, size := allocationOf(info)
-			links[inode]++
-			if links[inode] == 1 {
-				shared += size
-			}
-			if links[inode] == linkCount {
-				shared -= size
-				own += size
-				delete(links, inode)
-			}
-			return nil
-		})
-	}
-	return own, shared
 }

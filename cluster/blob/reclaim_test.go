@@ -122,14 +122,14 @@ func TestUnusedVersionsAreRecycledAndReclaimed(t *testing.T) {
 		oldDir = dir
 	}
 	check(2, s.Reclaim(true))
-	if size, _ := s.Reclaimable(); size == 0 || size >= 1<<20 {
-		t.Errorf("%d bytes are reclaimable; want only those that the mounted version does not share", size)
+	if size, _ := s.Reclaimable(); size < 1<<20 || size >= 2<<20 {
+		t.Errorf("%d bytes are reclaimable; want those of the spare", size)
 	}
 	mounted = nil
 	check(2, s.Reclaim(false))
 	mounted = map[string]bool{}
-	if size, _ := s.Reclaimable(); size < 1<<20 || size >= 2<<20 {
-		t.Errorf("%d bytes are reclaimable; want the shared file once", size)
+	if size, _ := s.Reclaimable(); size < 2<<20 || size >= 3<<20 {
+		t.Errorf("%d bytes are reclaimable; want those of both versions", size)
 	}
 	mounted[old] = true
 	check(1, s.Reclaim(false))

@@ -84,62 +84,70 @@ func checkEntry(e manifest.ListingEntry) error {
 // already is verified and used again. Files have mode 0644 or 0755, as in a Git checkout.
 // A missing or damaged blob is reported with its path.
 func (s *Store) Materialise(listing string) (string, error) {
-	list, err := s.ReadListing(listing)
-	if err != nil {
-		return "", fmt.Errorf("prepare mounted content: %w", err)
-	}
-	dir, err := s.layout(treesDir, listing, list)
-	if err != nil {
-		return "", fmt.Errorf("prepare mounted content %s: %w", listing, err)
-	}
-	return dir, nil
+	return s.MaterialiseFor("", listing, true, false)
 }
 
 // MaterialiseFile lays out one file and returns its path, for read-only mounting.
 func (s *Store) MaterialiseFile(digest string, exec bool) (string, error) {
-	if _, err := place(digest); err != nil {
-		return "", fmt.Errorf("prepare mounted content: %w", err)
-	}
-	// The same bytes may be mounted with both modes.
-	list := []manifest.ListingEntry{{Path: "file", Digest: digest}, {Path: "program", Digest: digest, Exec: true}}
-	if _, err := s.layout(filesDir, digest, list); err != nil {
-		return "", fmt.Errorf("prepare mounted content %s: %w", digest, err)
-	}
-	return s.LaidOut(digest, false, exec), nil
+	return s.MaterialiseFor("", digest, false, exec)
 }
 
-// layout fills a folder in tmp/ and moves it to its place. If the folder exists, it undoes any edits instead.
-func (s *Store) layout(kind, digest string, list []manifest.ListingEntry) (string, error) {
+// MaterialiseFor is Materialise or MaterialiseFile for one stack, which shares the result with no other.
+func (s *Store) MaterialiseFor(stack, digest string, isDir, exec bool) (string, error) {
+	// The same bytes may be mounted with both modes.
+	list := []manifest.ListingEntry{{Path: "file", Digest: digest}, {Path: "program", Digest: digest, Exec: true}}
+	_, err := place(digest)
+	if isDir {
+		list, err = s.ReadListing(digest)
+	}
+	if err != nil {
+		return "", fmt.Errorf("prepare mounted content: %w", err)
+	}
+	l := layoutOf(stack, digest, isDir)
+	if err := s.layOut(l, list); err != nil {
+		return "", fmt.Errorf("prepare mounted content %s: %w", digest, err)
+	}
+	return filepath.Join(s.opts.Dir, l.mounted(exec)), nil
+}
+
+// layOut fills a folder in tmp/ and moves it to its place. If the folder exists, it undoes any edits instead.
+func (s *Store) layOut(l layout, list []manifest.ListingEntry) error {
 	s.trees.Lock()
 	defer s.trees.Unlock()
-	at := kind + "/" + strings.TrimPrefix(digest, prefix)
-	full := filepath.Join(s.opts.Dir, at)
+	at := l.dir()
 	now := s.opts.Now()
 	if info, err := s.root.Lstat(at); err == nil && info.IsDir() {
-		return full, errors.Join(s.repair(full, list), s.root.Chtimes(at, now, now))
-	}
-	var earlier earlierTree
-	if kind == treesDir {
-		earlier = s.findEarlierTree(digest, list)
+		return errors.Join(s.repair(filepath.Join(s.opts.Dir, at), list), s.root.Chtimes(at, now, now))
 	}
 	tmp := tmpDir + "/" + tempName()
-	err := s.fill(tmp, list, earlier)
+	err := s.fill(tmp, l, list)
 	if err == nil {
 		err = s.root.Rename(tmp, at)
 	}
 	if err != nil {
-		return "", errors.Join(err, s.removeAll(tmp))
+		return errors.Join(err, s.removeAll(tmp))
 	}
-	return full, errors.Join(s.syncDir(kind), s.root.Chtimes(at, now, now))
+	return errors.Join(s.syncDir(l.kind), s.root.Chtimes(at, now, now))
 }
 
 // fill creates the directory tmp with the entries of a listing. A missing blob is reported before a spare is taken.
-func (s *Store) fill(tmp string, list []manifest.ListingEntry, earlier earlierTree) (err error) {
+func (s *Store) fill(tmp string, l layout, list []manifest.ListingEntry) (err error) {
+	var spare layout
+	var hasSpare bool
+	if l.kind == treesDir {
+		_, unused, _ := s.layoutsByUse() // without a spare, every file is copied
+		spare, hasSpare = s.findSpare(unused, l, list)
+	}
+	entries, _ := s.ReadListing(spare.digest)
+	earlier := make(map[string]manifest.ListingEntry, len(entries))
+	for _, e := range entries {
+		earlier[e.Path] = e
+	}
 	var pending []manifest.ListingEntry
-	unchanged := make(map[string]manifest.ListingEntry, len(earlier.entries))
+	unchanged := make(map[string]manifest.ListingEntry, len(earlier))
 	for _, e := range list {
 		switch {
-		case earlier.entries[e.Path] == e:
+		case earlier[e.Path] == e:
 			unchanged[e.Path] = e
 		case e.Link == "" && !s.Has(e.Digest):
 			return fmt.Errorf("%s: %w", e.Path, ErrMissing)
@@ -147,8 +155,8 @@ func (s *Store) fill(tmp string, list []manifest.ListingEntry, earlier earlierTr
 			pending = append(pending, e)
 		}
 	}
-	if earlier.isSpare {
-		err = s.root.Rename(earlier.dir, tmp)
+	if hasSpare {
+		err = s.root.Rename(spare.dir(), tmp)
 	} else {
 		err = s.root.Mkdir(tmp, 0o755)
 	}
@@ -166,7 +174,7 @@ func (s *Store) fill(tmp string, list []manifest.ListingEntry, earlier earlierTr
 	}
 	for _, e := range slices.AppendSeq(pending, maps.Values(unchanged)) {
 		err := makeDir(root, path.Dir(e.Path), changed)
-		if err == nil && !s.share(earlier, tmp, e) {
+		if err == nil {
 			err = s.place(root, e)
 			if e.Link == "" {
 				changed[e.Path] = true

@@ -8,10 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -22,18 +22,6 @@ const maxHashed = 16 << 20
 type Edit struct {
 	Path   string // relative to the mounted directory; empty for a mounted file
 	Digest string // of its content in Git; empty for a link or an added file
-}
-
-// LaidOut returns the path that Materialise or MaterialiseFile returns, without creating anything.
-func (s *Store) LaidOut(digest string, isDir, exec bool) string {
-	hex := strings.TrimPrefix(digest, prefix)
-	switch {
-	case isDir:
-		return filepath.Join(s.opts.Dir, treesDir, hex)
-	case exec:
-		return filepath.Join(s.opts.Dir, filesDir, hex, "program")
-	}
-	return filepath.Join(s.opts.Dir, filesDir, hex, "file")
 }
 
 // Edits compares the file or directory at path with the content that it was laid out from.
@@ -104,8 +92,14 @@ func stamped(written time.Time, digest string) time.Time {
 	return time.Unix(written.Unix(), bits+1) // never 0, which a file system with whole seconds has
 }
 
+// stampDelay is the longest time from the second of a stamp until it is set. A file whose inode changed later may have
+// been edited by a program that restores modification times.
+const stampDelay = 2 * time.Second
+
 func hasStamp(info fs.FileInfo, e manifest.ListingEntry) bool {
-	return e.Size > 0 && info.Size() == e.Size && info.ModTime().Equal(stamped(info.ModTime(), e.Digest))
+	second := info.ModTime().Truncate(time.Second)
+	isUntouched := fileinfo.Changed(info).Sub(second) < stampDelay
+	return e.Size > 0 && info.Size() == e.Size && isUntouched && info.ModTime().Equal(stamped(second, e.Digest))
 }
 
 // isAsWritten reports whether a file still has the content and mode that it was laid out with. One without a stamp, as
@@ -117,7 +111,7 @@ func isAsWritten(path string, info fs.FileInfo, e manifest.ListingEntry) bool {
 	case hasStamp(info, e):
 		return true
 	}
-	return hasContent(path, e.Digest, info.Size()) && os.Chtimes(path, time.Time{}, stamped(info.ModTime(), e.Digest)) == nil
+	return hasContent(path, e.Digest, info.Size()) && os.Chtimes(path, time.Time{}, stamped(time.Now(), e.Digest)) == nil
 }
 
 // hasContent reports whether a file of a known size has a digest.

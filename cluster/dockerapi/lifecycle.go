@@ -60,6 +60,14 @@ func (c *client) call(ctx context.Context, target *instance, call api.DockerCall
 	ctx, cancel := context.WithTimeout(ctx, ioTimeout)
 	defer cancel()
 	_, err := c.Backend.Operate(ctx, op)
+	if api.KindOf(err) == api.Denied {
+		record := api.Operation{Kind: api.RecordRefusal.Kind, Stack: t.Stack, Actor: op.Actor}
+		record.Reason = "Docker API " + call.Verb + " " + t.Key() + ": denied by policy"
+		record.ID = manifest.Hash([]any{auditSalt, record, time.Now().Truncate(auditWindow)})
+		if _, err := c.Backend.Operate(ctx, record); err != nil {
+			c.Logger.Warn("failed to add to the audit trail", "task", c.task, "err", err)
+		}
+	}
 	return err
 }
 

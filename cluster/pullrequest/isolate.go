@@ -313,6 +313,10 @@ func (s *isolation) isolateContainer(c *manifest.Container) {
 	for i := range c.Secrets {
 		c.Secrets[i].Secret = s.secretName(c.Secrets[i].Secret)
 	}
+	c.Nested = slices.Clone(c.Nested)
+	for i := range c.Nested {
+		c.Nested[i].Shared = false
+	}
 	for i := range c.Mounts {
 		m := &c.Mounts[i]
 		m.Shared = false

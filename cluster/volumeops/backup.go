@@ -90,45 +90,48 @@ func (j *job) backUp(ctx context.Context, index int, part workflow.Part) (taken 
 	if len(j.op.Stopped) > 0 || (!j.op.HeldAt.IsZero() && j.op.Trigger != workflow.Prune) {
 		repo.LockWait, repo.StallLimit = stoppedLockWait, stoppedStallLimit
 	}
-	disk, database := measure(ctx, &s, part)
+	found := measure(ctx, &s, part)
 	dump := s.Consistency == manifest.ConsistencyDump
 	switch {
 	case part.Replica == workflow.ClusterState:
-		err = j.backUpStream(ctx, repo, &s, stateFile, func(ctx context.Context, w io.Writer) error {
+		err = j.backUpStream(ctx, repo, &s, stateFile, func(ctx context.Context, w *spool) error {
 			return j.writeState(ctx, repo, w)
 		})
 	case dump:
-		err = j.backUpStream(ctx, repo, &s, dumpFile, func(ctx context.Context, w io.Writer) error {
-			return j.exec(ctx, part, "dump", worker.ExecRequest{Command: part.Policy.Dump, Stdout: w})
+		err = j.backUpStream(ctx, repo, &s, dumpFile, func(ctx context.Context, w *spool) error {
+			err := j.exec(ctx, part, "dump", worker.ExecRequest{Command: part.Policy.Dump, Stdout: w})
+			s.Suspect = workflow.CheckDumpSize(j.View(), j.op.Stack, part, w.size, found.bytes)
+			return err
 		})
 	default:
+		if found.files == 0 {
+			s.Suspect = "it has no file; check that the program writes to the mounted path"
+		}
 		err = j.backUpFiles(ctx, repo, &s, part)
 	}
 	if errors.Is(err, restic.ErrIncomplete) && s.ID != "" { // it must not pass for a good one
 		err = errors.Join(err, repo.Forget(ctx, []string{s.ID}, false))
 	}
-	taken = workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump}
-	if dump {
-		taken.Suspect = workflow.CheckDumpSize(j.View(), j.op.Stack, part, s.Bytes, disk)
-	} else if s.Consistency == manifest.ConsistencyLive && database != "" {
+	taken = workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump, Suspect: s.Suspect}
+	if s.Consistency == manifest.ConsistencyLive && found.database != "" {
 		taken.Suspect = fmt.Sprintf("it is a live copy of a database (%.100q), which may be corrupt; "+
-			"use consistency: stopped, or dump and restore commands", database)
+			"use consistency: stopped, or dump and restore commands", found.database)
 	}
 	return taken, err
 }
 
-// measure records the disk space of each volume in s. It returns their total, and a database file if it
-// finds one.
-func measure(ctx context.Context, s *api.Snapshot, part workflow.Part) (total int64, database string) {
+// measure records the disk space of each volume in s, and returns the sum of what it finds.
+func measure(ctx context.Context, s *api.Snapshot, part workflow.Part) (total survey) {
 	s.DiskBytes = map[string]int64{}
 	for _, vol := range part.Outermost() {
 		name := api.SnapshotVolumeName(vol)
 		if path := s.Volumes[name]; filepath.IsAbs(path) {
 			found := surveyPath(ctx, path)
-			s.DiskBytes[name], total, database = found.bytes, total+found.bytes, cmp.Or(database, found.database)
+			s.DiskBytes[name] = found.bytes
+			total = survey{total.bytes + found.bytes, total.files + found.files, cmp.Or(total.database, found.database)}
 		}
 	}
-	return total, database
+	return total
 }
 
 func (j *job) backUpFiles(ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part) error {
@@ -172,7 +175,7 @@ func (j *job) addPaths(s *api.Snapshot, part workflow.Part) error {
 // backUpStream stores what write produces. It spools the data, so that a failure leaves no snapshot.
 func (j *job) backUpStream(
 	ctx context.Context, repo *restic.Repository, s *api.Snapshot, name string,
-	write func(context.Context, io.Writer) error,
+	write func(context.Context, *spool) error,
 ) error {
 	f, err := os.CreateTemp(j.cfg.DataRoot, ".spool-")
 	if err != nil {
@@ -266,14 +269,14 @@ func (t *tail) String() string {
 	return string(bytes.TrimSpace(t.data))
 }
 
-// expire deletes temporary and expired snapshots, but only after a successful backup. A suspect dump
-// must not displace good ones.
+// expire deletes temporary and expired snapshots, but only after a successful backup. A small dump or an empty
+// snapshot must not displace good ones.
 func (j *job) expire(ctx context.Context, part workflow.Part) error {
 	policy, succeeded := part.Policy, j.op.Error == "" && part.Snapshot.ID != ""
 	hasRules := policy.KeepLast > 0 || policy.KeepWithin > 0
 	preuploaded := policy.Consistency == manifest.ConsistencyStopped && !j.op.Cold
-	isSmall := part.Snapshot.Dump && part.Snapshot.Suspect != ""
-	if !succeeded || isSmall || (!hasRules && !preuploaded) {
+	isSmall := part.Snapshot.Suspect != "" && (part.Snapshot.Dump || part.Snapshot.Bytes == 0)
+	if !succeeded || (isSmall || !hasRules) && !preuploaded {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, expireTimeout)
@@ -289,7 +292,7 @@ func (j *job) expire(ctx context.Context, part workflow.Part) error {
 	latest := j.describe(part)
 	needed := workflow.NeededSnapshots(j.View(), j.op.Stack)
 	expired := slices.DeleteFunc(workflow.Expired(all, latest, policy), func(id string) bool {
-		return slices.ContainsFunc(needed, func(prefix string) bool { return strings.HasPrefix(id, prefix) })
+		return isSmall || slices.ContainsFunc(needed, func(prefix string) bool { return strings.HasPrefix(id, prefix) })
 	})
 	var unusable []string
 	for _, s := range all {

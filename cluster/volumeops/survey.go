@@ -13,7 +13,8 @@ import (
 
 // survey is what a walk over a volume finds.
 type survey struct {
-	bytes    int64  // of disk space
+	bytes    int64 // of disk space
+	files    int
 	database string // a file that belongs to a database, if there is one
 }
 
@@ -33,6 +34,7 @@ func surveyPath(ctx context.Context, at string) (s survey) {
 		if err != nil || !entry.Type().IsRegular() {
 			return ctx.Err()
 		}
+		s.files++
 		if info, err := entry.Info(); err == nil {
 			if st := info.Sys().(*syscall.Stat_t); !linked[st.Ino] {
 				s.bytes += st.Blocks * 512

@@ -103,8 +103,16 @@ func (w *Worker) MountedContent() map[string]bool {
 	return digests
 }
 
+// stackContent is a [Content] that gives each stack files of its own.
+type stackContent interface {
+	MaterialiseFor(ctx context.Context, stack, digest string, dir, exec bool) (path string, err error)
+}
+
 func (j *job) fetchContent(ctx context.Context, m manifest.Mount) (string, error) {
 	beginCall(ctx, ReasonPreparing, "fetching repository files for %s", m.Target)
+	if content, ok := j.cfg.Content.(stackContent); ok {
+		return content.MaterialiseFor(ctx, j.task.Stack, m.Digest, m.Dir, m.Mode&0o111 != 0)
+	}
 	return j.cfg.Content.Materialise(ctx, m.Digest, m.Dir, m.Mode&0o111 != 0)
 }
 
@@ -140,26 +148,55 @@ func (j *job) resolveContent(
 	return h, writeOwned(h.Source, f, m.UID, m.GID, m.Mode)
 }
 
-// ensureSeeded copies a seed to its data path, owned by the container's user, unless the path exists.
-func (j *job) ensureSeeded(ctx context.Context, c *manifest.Container, img Image, m manifest.Mount) error {
+// ensureSeeded copies a seed to its data path, unless the path exists. The files belong to the user of the first
+// container that declares the mount.
+func (j *job) ensureSeeded(ctx context.Context, c *manifest.Container, img Image, m manifest.Mount, isOwn bool) error {
 	dst, err := j.dataDir(c, m)
 	if err != nil {
 		return err
 	}
-	if _, err := os.Lstat(dst); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	src, err := j.fetchContent(ctx, m)
-	if err != nil {
-		return err
+	unclaimed := dst + ".gitopsd-unclaimed" // exists while only nested mounts have used the seed
+	_, absent := os.Lstat(dst)
+	_, claimed := os.Lstat(unclaimed)
+	needsSeed := errors.Is(absent, fs.ErrNotExist)
+	if !needsSeed && (claimed != nil || !isOwn) {
+		return absent
 	}
 	uid, gid := -1, -1
-	if users, ok := j.cfg.Runtime.(UserResolver); ok {
+	if users, ok := j.cfg.Runtime.(UserResolver); ok && isOwn {
 		if uid, gid, err = users.ResolveUser(ctx, c, img.Digest); err != nil {
 			return err
 		}
 	}
-	return seed(src, dst, uid, gid)
+	if needsSeed {
+		src, err := j.fetchContent(ctx, m)
+		if err != nil {
+			return err
+		}
+		if !isOwn { // it fails if another task was first, or else like the seed
+			_ = errors.Join(os.MkdirAll(filepath.Dir(dst), 0o755), os.Mkdir(unclaimed, 0o700))
+		}
+		if err := seed(src, dst, uid, gid); err != nil || !isOwn {
+			return err
+		}
+	}
+	if os.Remove(unclaimed) == nil {
+		return chownTree(dst, uid, gid)
+	}
+	return nil
+}
+
+// chownTree changes owners without following links, as far as the file system allows.
+func chownTree(dst string, uid, gid int) error {
+	root, err := openRoot(filepath.Dir(dst))
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return fs.WalkDir(root.FS(), filepath.Base(dst), func(name string, _ fs.DirEntry, err error) error {
+		_ = root.Lchown(name, uid, gid)
+		return err
+	})
 }
 
 // claimEmptyDir gives a data directory to the container's user, if it is empty and belongs to root.

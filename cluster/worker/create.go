@@ -160,7 +160,7 @@ func (j *job) hostname() string {
 		h, _ := os.Hostname()
 		return h
 	}
-	return fmt.Sprintf("%s-%d", j.task.Service, j.task.Slot)
+	return cmp.Or(j.task.Hostname, fmt.Sprintf("%s-%d", j.task.Service, j.task.Slot))
 }
 
 // attachNetworks creates the task's network namespace and returns its path, or "" for the host's.

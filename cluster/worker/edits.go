@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/blob"
+	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -59,7 +60,7 @@ func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []Mounted
 			if m.Checkout {
 				path = w.workCopies.Path(workCopyKey(task.Stack, m), task.ID)
 			} else if path == "" {
-				path = w.cfg.Originals.LaidOut(m.Digest, m.Dir, m.Mode&0o111 != 0)
+				path = w.laidOut(task.Stack, m)
 			}
 			if path != "" {
 				out = append(out, MountedFile{c.Name, m, path})
@@ -67,6 +68,18 @@ func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []Mounted
 		}
 	}
 	return out
+}
+
+// stackOriginals are [Originals] that give each stack files of its own.
+type stackOriginals interface {
+	LaidOutFor(stack, digest string, isDir, exec bool) string
+}
+
+func (w *Worker) laidOut(stack string, m manifest.Mount) string {
+	if originals, ok := w.cfg.Originals.(stackOriginals); ok {
+		return originals.LaidOutFor(stack, m.Digest, m.Dir, m.Mode&0o111 != 0)
+	}
+	return w.cfg.Originals.LaidOut(m.Digest, m.Dir, m.Mode&0o111 != 0)
 }
 
 // editState belongs to the loop.
@@ -87,7 +100,7 @@ type attemptKey struct {
 type editVerdicts map[[2]string]editVerdict
 
 type editVerdict struct {
-	stamp    uint64 // of the names, sizes and modification times
+	stamp    uint64 // of the names, sizes and change times
 	isEdited bool
 }
 
@@ -146,7 +159,7 @@ func (c *editCheck) isEdited(f MountedFile) bool {
 	_ = filepath.WalkDir(f.Path, func(name string, d fs.DirEntry, err error) error {
 		if err == nil {
 			if info, err := d.Info(); err == nil {
-				fmt.Fprintln(stamp, name, info.Size(), info.ModTime().UnixNano())
+				fmt.Fprintln(stamp, name, info.Size(), fileinfo.Changed(info).UnixNano())
 			}
 		}
 		return nil

@@ -36,7 +36,9 @@ const maintainRetry = 5 * time.Second
 func (w *Worker) maintain(
 	ctx context.Context, group *sync.WaitGroup, view *state.View, assigned []converge.Assignment,
 ) {
-	needsIt := func(c manifest.Container) bool { return c.ReloadSignal != "" || len(c.PostStart)+len(c.Templates) > 0 }
+	needsIt := func(c manifest.Container) bool {
+		return slices.ContainsFunc(c.Mounts, c.Reloads) || len(c.PostStart)+len(c.Templates) > 0
+	}
 	for i := range assigned {
 		a, m := &assigned[i], w.memoryOf(assigned[i].ID)
 		isRetry := m.Trouble != nil && m.Trouble.Reason.ID == ReasonReload && time.Since(m.Trouble.At) > maintainRetry

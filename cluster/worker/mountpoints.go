@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -22,7 +23,7 @@ type mountPoint struct {
 // createMountPoints prepares read-only relative mounts for the mounts nested in them and for the working
 // directory, which runc cannot create there. It updates the sources in mounts, which is sorted by target.
 func (j *job) createMountPoints(c *manifest.Container, workingDir string, mounts []HostMount) error {
-	for _, m := range c.Mounts {
+	for _, m := range c.AllMounts() {
 		isShared := m.Kind == manifest.MountContent && !m.Seed && !m.Checkout
 		isReadOnlyData := m.ReadOnly && (m.Kind == manifest.MountData || m.Seed || m.Checkout)
 		if !isShared && !isReadOnlyData {
@@ -37,7 +38,7 @@ func (j *job) createMountPoints(c *manifest.Container, workingDir string, mounts
 			continue
 		}
 		if isShared && !c.Reloads(m) { // other tasks mount the same tree and must not see the additions
-			parent.Source, err = linkTree(parent.Source, j.privateCopy(c, m))
+			parent.Source, err = copyTree(parent.Source, j.privateCopy(c, m))
 		}
 		if err == nil {
 			err = addMountPoints(parent.Source, missing)
@@ -78,9 +79,8 @@ func missingMountPoints(parent *HostMount, mounts []HostMount, workingDir string
 	return missing, nil
 }
 
-// linkTree recreates a directory tree at dst with hard links, or with copies across file systems. It
-// returns dst with symbolic links resolved.
-func linkTree(src, dst string) (string, error) {
+// copyTree recreates a laid-out directory at dst, and returns dst with symbolic links resolved.
+func copyTree(src, dst string) (string, error) {
 	if err := errors.Join(os.RemoveAll(dst), os.MkdirAll(dst, 0o700), os.Chmod(dst, 0o755)); err != nil {
 		return "", err
 	}
@@ -93,16 +93,35 @@ func linkTree(src, dst string) (string, error) {
 		if err != nil {
 			return err
 		}
-		rel := "." + strings.TrimPrefix(from, src)
-		if e.Type().IsRegular() && os.Link(from, filepath.Join(dst, rel)) == nil {
-			return nil
-		}
-		return copyEntry(root, rel, from, e)
+		return copyStamped(root, "."+strings.TrimPrefix(from, src), from, e)
 	})
 	if err != nil {
 		return "", err
 	}
 	return filepath.EvalSymlinks(dst)
+}
+
+// copyStamped is copyEntry for a laid-out file. The copy keeps the nanoseconds of the modification time, which package
+// blob derives from the content.
+func copyStamped(root *os.Root, to, from string, e fs.DirEntry) error {
+	if err := copyEntry(root, to, from, e); err != nil || !e.Type().IsRegular() {
+		return err
+	}
+	info, err := e.Info()
+	if err != nil {
+		return err
+	}
+	return root.Chtimes(to, time.Time{}, time.Unix(time.Now().Unix(), int64(info.ModTime().Nanosecond())))
+}
+
+// isCopyOf reports whether copyStamped made one file from the content of the other.
+func isCopyOf(original, copied fs.FileInfo) bool {
+	if original == nil || copied == nil || !original.Mode().IsRegular() {
+		return false
+	}
+	stamp := original.ModTime().Nanosecond()
+	hasStamp := stamp != 0 && stamp == copied.ModTime().Nanosecond()
+	return hasStamp && original.Size() == copied.Size() && original.Mode() == copied.Mode()
 }
 
 func addMountPoints(dir string, points []mountPoint) error {

@@ -26,19 +26,21 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 		return nil, fmt.Errorf("write /etc files: %w", err)
 	}
 	// Seeds come first: a data path below one would create its directory, and it would count as seeded.
-	for _, m := range c.Mounts {
+	all := c.AllMounts()
+	isOwn := func(i int) bool { return i < len(c.Mounts) }
+	for i, m := range all {
 		if m.Kind == manifest.MountContent && m.Seed {
-			if err := j.ensureSeeded(ctx, c, img, m); err != nil {
+			if err := j.ensureSeeded(ctx, c, img, m, isOwn(i)); err != nil {
 				return nil, fmt.Errorf("mount %s: %w", m.Target, err)
 			}
 		}
 	}
 	first := len(out)
 	taken := map[string]bool{}
-	for _, m := range c.Mounts {
+	for i, m := range all {
 		taken[m.Target] = true
 		h, err := j.resolveMount(ctx, c, m)
-		if err == nil && m.Kind == manifest.MountData && !m.ReadOnly {
+		if err == nil && m.Kind == manifest.MountData && !m.ReadOnly && isOwn(i) {
 			err = j.claimEmptyDir(ctx, c, img, h.Source)
 		}
 		if err != nil {
@@ -92,7 +94,7 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 		}
 		out = append(out, h)
 	}
-	for i, m := range c.Mounts { // last, because a work copy must know the mount points inside it
+	for i, m := range all { // last, because a work copy must know the mount points inside it
 		if m.Checkout {
 			if out[first+i].Source, err = j.acquireWorkCopy(ctx, c, img, m, out); err != nil {
 				return nil, fmt.Errorf("mount %s: %w", m.Target, err)
@@ -161,6 +163,9 @@ func (j *job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 			return h, err
 		}
 		h.Real = true
+		if err := j.awaitDisk(m.Source, h.Source); err != nil {
+			return h, err
+		}
 		_, err = os.Stat(h.Source)
 		if errors.Is(err, os.ErrNotExist) && m.CreatesFile {
 			err = os.WriteFile(h.Source, nil, 0o644) //nolint:gosec // the kubelet's mode

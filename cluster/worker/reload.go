@@ -35,7 +35,7 @@ func (j *job) reloadableCopy(ctx context.Context, c *manifest.Container, m manif
 	}
 	dst := j.privateCopy(c, m)
 	if m.Dir {
-		dst, err = linkTree(src, dst)
+		dst, err = copyTree(src, dst)
 	} else if err = writeOwned(dst, strings.NewReader(""), m.UID, m.GID, cmp.Or(m.Mode, 0o644)); err == nil {
 		err = overwriteFile(src, dst)
 	}
@@ -45,7 +45,7 @@ func (j *job) reloadableCopy(ctx context.Context, c *manifest.Container, m manif
 	return dst, renameio.WriteFile(j.loadedMark(c, m), []byte(m.Digest), 0o600)
 }
 
-// reload updates the changed mounts of a container and then signals it once.
+// reload updates the changed mounts of a container and then signals it once, if one of them needs that.
 func (j *job) reload(ctx context.Context, c *manifest.Container, now Container) error {
 	var changed []manifest.Mount
 	for _, m := range c.Mounts {
@@ -57,7 +57,8 @@ func (j *job) reload(ctx context.Context, c *manifest.Container, now Container) 
 		}
 		changed = append(changed, m)
 	}
-	if len(changed) > 0 && now.Phase != Created {
+	needsSignal := slices.ContainsFunc(changed, func(m manifest.Mount) bool { return !m.InPlace })
+	if needsSignal && now.Phase != Created {
 		signaler, ok := j.cfg.Runtime.(Signaler)
 		if !ok {
 			return errors.ErrUnsupported
@@ -86,7 +87,7 @@ func (j *job) updateMount(ctx context.Context, c *manifest.Container, m manifest
 		return overwriteFile(src, j.privateCopy(c, m))
 	}
 	targets := volumePaths(j.images[c.Name])
-	for _, other := range c.Mounts {
+	for _, other := range c.AllMounts() {
 		targets = append(targets, other.Target)
 	}
 	for _, secret := range c.Secrets {
@@ -157,10 +158,10 @@ func syncTree(src, dst string, pinned []string) error {
 		from := filepath.Join(src, name)
 		next, _ := os.Lstat(from)
 		current, _ := root.Lstat(name)
-		if os.SameFile(next, current) {
+		if isCopyOf(next, current) {
 			return nil
 		}
-		if err := copyEntry(root, incoming, from, e); err != nil {
+		if err := copyStamped(root, incoming, from, e); err != nil {
 			return err
 		}
 		return root.Rename(incoming, name)

@@ -109,6 +109,7 @@ func isolate(spec manifest.Service) manifest.Service {
 	c.Privileged, c.Devices, c.CDIDevices, c.CgroupRules = false, nil, nil, nil
 	c.PIDFrom, c.IPCFrom, c.SharesIPC, c.VolumesFrom = manifest.ContainerRef{}, manifest.ContainerRef{}, false, nil
 	c.DependsOn, c.Logging = nil, manifest.Logging{}
+	c.Nested = nil
 	c.Mounts = slices.DeleteFunc(slices.Clone(c.Mounts), func(m manifest.Mount) bool {
 		writable := manifest.Mount{Kind: m.Kind, Source: m.Source}
 		isSocketOrKernel := m.Kind == manifest.MountBind && !writable.Local()

@@ -75,7 +75,7 @@ func (w *Worker) versionOf(ctx context.Context, c *manifest.Container, m manifes
 			v.MountPoints = append(v.MountPoints, rel)
 		}
 	}
-	for _, other := range c.Mounts {
+	for _, other := range c.AllMounts() {
 		add(other.Target)
 	}
 	for _, secret := range c.Secrets {
@@ -112,7 +112,7 @@ func (w *Worker) workCopyTasks(ctx context.Context, key workcopy.Key, leaving st
 		svc, _ := view.Services.Get(last.Key())
 		stack, _ := view.Stacks.Get(last.Stack)
 		for _, c := range spec.Value.Service.StartOrder() {
-			for _, m := range c.Mounts {
+			for _, m := range c.AllMounts() {
 				if m.Checkout && workCopyKey(last.Stack, m) == key {
 					v, found = w.versionOf(ctx, c, m), true
 					v.IsRollback = svc.Value.Bad != "" && svc.Value.Bad != last.Spec || stack.Value.Pinned != nil
@@ -132,7 +132,7 @@ func (j *job) settleWorkCopies(ctx context.Context, isStarting bool) error {
 	}
 	var errs []error
 	for i := range j.task.Spec.Containers {
-		for _, m := range j.task.Spec.Containers[i].Mounts {
+		for _, m := range j.task.Spec.Containers[i].AllMounts() {
 			if key := workCopyKey(j.task.Stack, m); m.Checkout {
 				if err := j.workCopies.Settle(key, starting, j.workCopyTasks(ctx, key, leaving)); err != nil {
 					errs = append(errs, fmt.Errorf("mount %s: %w", m.Target, err))
@@ -229,12 +229,19 @@ func (w *Worker) SweepWorkCopies(ctx context.Context) (out []reconcile.WrittenFi
 		}
 		files := reconcile.WrittenFiles{Stack: s.Stack, Source: s.Source, Path: s.Path, Replaced: s.Replaced}
 		files.Edited = s.Edited[:min(len(s.Edited), maxEdited)]
+		isText := func(name string) bool { return !slices.Contains(s.Binary, name) }
+		files.EditedBinary = slices.DeleteFunc(slices.Clone(s.Edited), isText)
+		files.EditedBinary = files.EditedBinary[:min(len(files.EditedBinary), maxEdited)]
 		mounts := mountsOfStack(view, s.Stack)
 		for _, name := range s.Written {
+			isBinary := !isText(name)
 			if name = path.Join(s.Source, name); !s.IsDir {
 				name = s.Source
 			}
 			files.Files = append(files.Files, reconcile.WrittenFileID(name))
+			if isBinary {
+				files.Binary = append(files.Binary, reconcile.WrittenFileID(name))
+			}
 			for _, m := range mounts {
 				isRelative := m.Kind == manifest.MountContent || m.Kind == manifest.MountData
 				if isRelative && len(m.Source) > len(s.Source) && strings.HasPrefix(name+"/", m.Source+"/") {
@@ -243,6 +250,11 @@ func (w *Worker) SweepWorkCopies(ctx context.Context) (out []reconcile.WrittenFi
 			}
 		}
 		slices.Sort(files.Files)
+		slices.Sort(files.Binary)
+		if state.NewerField(&files, view.Format) != "" { // the record would never equal it
+			files.Binary = nil
+			files.EditedBinary = nil
+		}
 		out = append(out, files)
 	}
 	return out, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,7 +13,7 @@ import (
 )
 
 func (c *cli) volumeAcceptCmd() *cobra.Command {
-	var yes bool
+	var yes, all bool
 	cmd := &cobra.Command{
 		Use:   "accept VOLUME",
 		Short: "Start without the missing data of a volume",
@@ -20,27 +21,69 @@ func (c *cli) volumeAcceptCmd() *cobra.Command {
 data that you have put there. Standby passes and backups then resume, and in time replace their
 copies of the old data. To get the old data back, use failover or volume restore instead.
 
+With --all, accept every such volume, as after a machine was restored from a backup of its files.
+
 Exit codes: 0 success, 2 error.`,
-		Example:           "  gitopsctl volume accept shop/cache",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: c.completeFirst(c.volumeNames),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			vol, err := c.findVolume(cmd.Context(), args[0])
-			if err != nil {
-				return err
+		Example: "  gitopsctl volume accept shop/cache",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if all {
+				return cobra.NoArgs(cmd, args)
 			}
-			if !yes {
-				question := fmt.Sprintf("volume %s will start empty, or with what is at its path on %s now",
-					vol.Name, cmp.Or(vol.NodeName, vol.Node))
-				if err := c.ask(cmd.Context(), question, "--yes"); err != nil {
+			return cobra.ExactArgs(1)(cmd, args)
+		},
+		ValidArgsFunction: c.completeFirst(c.volumeNames),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if all {
+				if args, err = c.missingVolumes(cmd.Context()); err != nil {
 					return err
 				}
 			}
-			return c.giveUpVolume(cmd.Context(), api.AcceptVolume.With(api.Operation{Volume: vol.Key}, struct{}{}), yes)
+			return c.acceptVolumes(cmd.Context(), args, yes)
 		},
 	}
+	cmd.Flags().BoolVar(&all, "all", false, "accept every volume whose data is reported as missing")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompts")
 	return cmd
+}
+
+// missingVolumes returns the IDs of the volumes whose data is missing, and prints why.
+func (c *cli) missingVolumes(ctx context.Context) (keys []string, err error) {
+	status, err := c.statusOf(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, concern := range status.Concerns {
+		if concern.Volume != "" {
+			c.note("%s", cleanLine(concern.Message))
+			keys = append(keys, concern.Volume)
+		}
+	}
+	if len(keys) == 0 {
+		return nil, errors.New("no volume is reported as missing; see `gitopsctl status`")
+	}
+	return keys, nil
+}
+
+func (c *cli) acceptVolumes(ctx context.Context, refs []string, yes bool) (err error) {
+	var keys, questions []string
+	for _, ref := range refs {
+		vol, err := c.findVolume(ctx, ref)
+		if err != nil {
+			return err
+		}
+		keys = append(keys, vol.Key)
+		questions = append(questions, fmt.Sprintf("volume %s will start empty, or with what is at its path on %s now",
+			vol.Name, cmp.Or(vol.NodeName, vol.Node)))
+	}
+	if !yes {
+		if err := c.ask(ctx, strings.Join(questions, "; "), "--yes"); err != nil {
+			return err
+		}
+	}
+	for _, key := range keys {
+		err = errors.Join(err, c.giveUpVolume(ctx, api.AcceptVolume.With(api.Operation{Volume: key}, struct{}{}), yes))
+	}
+	return err
 }
 
 // giveUpVolume is operate, and asks first if the operation would also give up the last reachable copy of the data.

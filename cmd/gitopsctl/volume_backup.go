@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const backupTargetHelp = `
@@ -154,6 +155,7 @@ type snapshotChoice struct {
 	from, repository string // overrides that need an admin
 	nodeLost         bool   // select only the volumes of lost nodes
 	node             string // if set, only those of this lost node
+	takesNewest      bool   // even a suspect one, which a rehearsal can confirm
 
 	stack     string
 	selection api.SnapshotSelection
@@ -214,11 +216,17 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 
 // addNewest selects the newest snapshot of each volume, and returns the volumes without one. Unless
 // anyNode is set, a replica of a global service gets only the snapshots of its node, and no volume those
-// of a separate copy. Another cluster's snapshot is selected only if this cluster has none.
+// of a separate copy. Another cluster's snapshot is selected only if this cluster has none, and a suspect
+// one only if there is no other.
 func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, anyNode bool) []state.Volume {
 	node := b.Volumes[0].Node
 	own := slices.DeleteFunc(slices.Clone(all), func(s api.Snapshot) bool { return s.Foreign })
-	for _, s := range slices.Backward(slices.Concat(all, own)) {
+	isSuspect := func(s api.Snapshot) bool {
+		isConfirmed := s.ID == b.Snapshot && b.Suspect == ""
+		return s.Suspect != "" && !isConfirmed && !choice.takesNewest
+	}
+	good := slices.DeleteFunc(slices.Clone(own), isSuspect)
+	for _, s := range slices.Backward(slices.Concat(all, slices.DeleteFunc(slices.Clone(all), isSuspect), own, good)) {
 		volumes := volumesIn(s, b)
 		isSeparate := b.Replica == node || s.Replica == s.NodeID || slices.Contains(b.RejectedNodes, s.NodeID)
 		otherNode := !anyNode && isSeparate && s.NodeID != node
@@ -231,9 +239,20 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 		if s.Foreign {
 			origin = cleanLine(fmt.Sprintf(", taken by ANOTHER CLUSTER, %s, on node %s", s.Cluster, s.Node))
 		}
+		isSkipped := func(o api.Snapshot) bool { return o.Time.After(s.Time) && isSuspect(o) && len(volumesIn(o, b)) > 0 }
+		if at := slices.IndexFunc(own, isSkipped); at >= 0 {
+			origin += fmt.Sprintf("; the newer %.8s is suspect", own[at].ID)
+		}
+		var names []string
 		for _, vol := range volumes {
+			names = append(names, vol.Name)
+		}
+		if s.Consistency == manifest.ConsistencyDump && len(names) > 1 {
+			names = []string{strings.Join(names, " and ") + " are emptied, and what the dump contains"}
+		}
+		for _, name := range names {
 			choice.described = append(choice.described, fmt.Sprintf("%s returns to %s (snapshot %.8s, revision %s%s)",
-				vol.Name, s.Time.UTC().Format(time.RFC3339), s.ID, revision(s.Revision), origin))
+				name, s.Time.UTC().Format(time.RFC3339), s.ID, revision(s.Revision), origin))
 		}
 		b.Volumes = slices.DeleteFunc(slices.Clone(b.Volumes), func(v state.Volume) bool {
 			return slices.Contains(volumes, v)
@@ -264,7 +283,7 @@ is not touched.` + backupTargetHelp,
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			args, command := splitAtDash(cmd, args)
-			var choice snapshotChoice
+			choice := snapshotChoice{takesNewest: true}
 			if err := c.chooseSnapshots(cmd.Context(), args, &choice); err != nil {
 				return err
 			}
@@ -295,9 +314,9 @@ func (c *cli) volumeRestoreCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore TARGET [SNAPSHOT]",
 		Short: "Restore volumes from a snapshot",
-		Long: `Download a snapshot, by default the newest one, into a new directory. Then stop the services that
-use the volumes, swap the directories, and start the services. The old data is kept until you run
-volume discard. A dump of a host path is loaded over the current data instead.
+		Long: `Download a snapshot, by default the newest one that is not suspect, into a new directory. Then stop
+the services that use the volumes, swap the directories, and start the services. The old data is kept
+until you run volume discard. A dump of a host path is loaded over the current data instead.
 
 With --node-lost, an admin restores the volumes of a lost node on another node. The services start
 only after their data is in place. --all instead of TARGET does so for every stack.` + backupTargetHelp,
@@ -402,6 +421,8 @@ func (c *cli) writeBackups(ctx context.Context, stack string) {
 			result = cell{"none yet", warn}
 		case b.VerifyError != "":
 			result = cell{"rehearsal failed", bad}
+		case b.Incomplete != "":
+			result = cell{"incomplete", warn}
 		case b.Suspect != "":
 			result = cell{"suspect", warn}
 		case b.RetentionError != "":

@@ -9,11 +9,13 @@ import (
 )
 
 func (c *cli) volumeResetCmd() *cobra.Command {
-	return &cobra.Command{
+	var yes bool
+	cmd := &cobra.Command{
 		Use:   "reset VOLUME",
 		Short: "Undo the edits to committed files in a writable repository mount",
 		Long: `Give the committed files of a volume of the kind checkout their content from Git again. The edited
-versions are kept on the node, and files that Git does not have stay. No task restarts.
+versions are kept on the node, and files that Git does not have stay. No task restarts. On a
+terminal, it asks first.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl volume reset shop/html",
@@ -25,9 +27,21 @@ Exit codes: 0 success, 2 error.`,
 			if err != nil {
 				return err
 			}
+			loss := "everything that was written to the committed files of " + vol.Name + " is discarded"
+			if vol.Edited != "" {
+				loss += ", including " + vol.Edited
+			}
+			canAsk := c.inTTY && c.errTTY
+			if vol.Kind.IsWorkCopy() { // the daemon refuses other kinds
+				if err := c.confirmDataLoss(cmd.Context(), cleanLine(loss), yes || !canAsk); err != nil {
+					return err
+				}
+			}
 			return c.operate(cmd.Context(), api.ResetVolume.With(api.Operation{Volume: vol.Key}, struct{}{}))
 		},
 	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	return cmd
 }
 
 // scanWorkCopies makes the next list of volumes include the repository mounts that were written a moment ago.

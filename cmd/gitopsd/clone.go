@@ -46,17 +46,55 @@ func (d *daemon) refuseClone(ctx context.Context) error {
 	text, err := os.ReadFile(file)
 	original := strings.TrimSpace(string(text))
 	if err != nil {
+		// A clone may advertise the original's address. If the address is this machine's, nothing listens there yet.
 		original = cmp.Or(d.queryOwnAddress(ctx, port), stored.Value.Port)
-		if original == "" || original == config.Record.Port || !respondsAt(ctx, port, config.ID, original) {
+		if original == "" || !respondsAt(ctx, port, config.ID, original) {
 			return nil
 		}
 		err = replaceFile(file, []byte(original+"\n"))
 	}
-	d.reportClone(ctx, port)
+	own := config.Record.Port
+	if own == original {
+		own = localAddressToward(ctx, original)
+	}
+	d.reportClone(ctx, port, own)
 	return errors.Join(fmt.Errorf("this machine at %s is a clone of node %s, which was running at %s; "+
 		"to join it as a new node, run `gitopsd teardown` and move %s away; "+
 		"to use it instead, shut the other one down for good and delete %s",
-		config.Record.Port, stored.Value.Name, original, d.opts.dataDir, file), err)
+		own, stored.Value.Name, original, d.opts.dataDir, file), err)
+}
+
+// localAddressToward returns the IP address from which this machine reaches another. It sends nothing.
+func localAddressToward(ctx context.Context, address string) string {
+	c, err := (&net.Dialer{Timeout: cloneTimeout}).DialContext(ctx, "udp", address)
+	if err != nil {
+		return "an unknown address"
+	}
+	defer c.Close()
+	host, _, _ := net.SplitHostPort(c.LocalAddr().String())
+	return host
+}
+
+// errOutbid ends the agent so that it starts again, with a higher incarnation.
+var errOutbid = errors.New("a clone of this node has taken its place, and is gone")
+
+// watchIncarnation returns errOutbid once the cluster has declared a later run of this node gone. The other nodes ignore
+// this run from then on.
+func (d *daemon) watchIncarnation(ctx context.Context) error {
+	tick := time.NewTicker(addressCheckInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+		e, _ := d.config.Store.View().Nodes.Get(d.config.ID)
+		gone := e.Value.Gone
+		if gone != nil && gone.Incarnation > d.config.Member.Incarnation && gone.Incarnation < uint64(max(0, time.Now().Unix())) {
+			return errOutbid
+		}
+	}
 }
 
 func dialServer(port *trust.Port, id string, server state.Node) *api.Client {
@@ -104,8 +142,8 @@ func respondsAt(ctx context.Context, port *trust.Port, node, address string) boo
 }
 
 // reportClone tries each server until one has recorded this clone.
-func (d *daemon) reportClone(ctx context.Context, port *trust.Port) {
-	report := datasafety.ReportClone(d.config.ID, d.config.Record.Port, time.Now())
+func (d *daemon) reportClone(ctx context.Context, port *trust.Port, address string) {
+	report := datasafety.ReportClone(d.config.ID, address, time.Now())
 	for id, e := range d.config.Store.View().Nodes.All() {
 		if e.Value.Role == state.RoleWorker {
 			continue

@@ -54,8 +54,13 @@ func run(ctx context.Context, o *options, version string) error {
 	if err != nil {
 		return err
 	}
-	if err = runDaemon(ctx, o, version, log); errors.Is(err, errAddressChanged) && ctx.Err() == nil {
+	switch err = runDaemon(ctx, o, version, log); {
+	case ctx.Err() != nil:
+	case errors.Is(err, errAddressChanged):
 		log.Warn("restarting the agent to announce its new address", "cause", err)
+		return restartAgent()
+	case errors.Is(err, errOutbid):
+		log.Warn("restarting the agent to take its place again", "cause", err)
 		return restartAgent()
 	}
 	return err
@@ -139,7 +144,7 @@ func (d *daemon) wire() (*cluster.Node, *api.Server) {
 func (d *daemon) serve(ctx context.Context, node *cluster.Node, server *api.Server) error {
 	d.log.Info("starting gitopsd", "version", d.config.Version, "node", d.config.ID,
 		"name", d.config.Record.Name, "data", d.opts.dataDir, "block", d.config.Record.Block)
-	parts := []func(context.Context) error{node.Run, server.Run, d.webhook.Run, d.vouchers.Run, d.serveUI}
+	parts := []func(context.Context) error{node.Run, server.Run, d.webhook.Run, d.vouchers.Run, d.serveUI, d.watchIncarnation}
 	for _, keeper := range d.opts.lastingKeepers(d.nets, d.log) {
 		parts = append(parts, keeper.Run)
 	}

@@ -36,4 +36,13 @@ type Directories struct {
 	IsPartial bool            `json:"isPartial,omitempty"`
 }
 
-func init() { Declare(VolumeHomes, SlotPins, PrunedVolumes, FormerOwners, FoundVolumes) }
+// Hostnames hold, by [SlotKey], the host names of containers that were adopted with their data. A program such as
+// RabbitMQ finds its data by that name.
+const Hostnames Records[string] = "hostname"
+
+// Rebuilt marks, by name, the sources that have accepted no revision since the state was restored from a backup.
+const Rebuilt Records[bool] = "source-rebuilt"
+
+func init() {
+	Declare(Hostnames, Rebuilt, VolumeHomes, SlotPins, PrunedVolumes, FormerOwners, FoundVolumes)
+}

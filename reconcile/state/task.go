@@ -50,6 +50,8 @@ type Task struct {
 	AwaitsImage bool `json:"awaitsImage,omitempty" since:"8"`
 	// MayStartEmpty records the approval of an image that does not find the data of the previous one.
 	MayStartEmpty bool `json:"mayStartEmpty,omitempty" since:"8"`
+	// Hostname is the slot's entry in [Hostnames]. That of the spec takes precedence.
+	Hostname string `json:"hostname,omitempty" since:"9"`
 }
 
 // TaskID derives the id of a task.

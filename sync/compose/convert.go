@@ -29,6 +29,7 @@ type converter struct {
 	former   []manifest.FormerMount
 
 	committed  map[[2]string]bool         // mounts of repository paths, by service and target; true without :ro
+	relative   map[[2]string]string       // the repository path of each relative mount, by service and target
 	shared     map[string]bool            // names of the volumes with storage: shared
 	perTask    map[string]bool            // keys of the volumes that exist once per task
 	perService map[string]manifest.Volume // volumes that exist once per service, by key; their names are templates
@@ -40,7 +41,7 @@ func newConverter(r *stackReader, project *types.Project, vars *variables.Set) *
 		scanner: r.scanner, Converter: r.in.NewStack(document{r.scanner, project}, project.Extensions),
 		input: r.in, plan: r.plan, settings: r.in.Settings, project: project, vars: vars, blobs: r.result.Blobs,
 		shared: map[string]bool{}, perTask: map[string]bool{}, perService: map[string]manifest.Volume{},
-		used: map[string]bool{}, committed: map[[2]string]bool{},
+		used: map[string]bool{}, committed: map[[2]string]bool{}, relative: map[[2]string]string{},
 	}
 }
 
@@ -91,7 +92,8 @@ func (c *converter) convertStack() bool {
 		SecretFile: func(key string) (string, bool) { return c.Tree.Rel(c.project.Secrets[key].File) },
 	}
 	sealer.Seal()
-	c.markWorkCopies() // after Finish, like the next three, so that an upgrade does not run the hooks again
+	c.markWorkCopies() // after Finish, like the next four, so that an upgrade does not run the hooks again
+	c.nestWrittenPaths()
 	c.applyDefaultOrder()
 	c.markContainerFiles(parts)
 	c.bridgePools()

@@ -1,6 +1,8 @@
 package compose
 
 import (
+	"path"
+
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/sys/signal"
 
@@ -19,6 +21,23 @@ func (c *converter) lifecycle(in types.ServiceConfig, x *extension.Service, k *m
 	k.ReloadSignal = x.Reload
 	if _, err := signal.ParseSignal(x.Reload); x.Reload != "" && err != nil {
 		c.Refuse(in.Name, extension.Key+".reload", "unknown signal %q; use a name such as SIGHUP", x.Reload)
+	}
+}
+
+// markInPlace converts x-gitops updateInPlace.
+func (c *converter) markInPlace(service string, sources []string, mounts []manifest.Mount) {
+	for _, source := range sources {
+		isMounted := false
+		for i := range mounts {
+			if m := &mounts[i]; m.Kind == manifest.MountContent && !m.Seed && m.Source == path.Clean(source) {
+				m.InPlace = true
+				isMounted = true
+			}
+		}
+		if !isMounted {
+			c.Refuse(service, extension.Key+".updateInPlace",
+				"no mount of committed files has the source %q; use a source from the service's volumes", source)
+		}
 	}
 }
 

@@ -163,6 +163,7 @@ func (c *converter) mounts(in types.ServiceConfig, x *extension.Service) []manif
 		c.Refuse(in.Name, extension.Key+".seed",
 			"no mount has the source %q; use a source from the service's volumes", s)
 	}
+	c.markInPlace(in.Name, x.UpdateInPlace, out)
 	for _, t := range in.Tmpfs {
 		if m, ok := c.tmpfs(in.Name, t); ok {
 			c.recordOrigin(in.Name+".mounts["+m.Target+"]", "services", in.Name, "tmpfs", m.Target)
@@ -274,6 +275,7 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 		}
 		return m, true
 	}
+	c.relative[[2]string{in.Name, m.Target}] = name
 	fromStack := c.fromStack(name)
 	if seeds[fromStack] {
 		delete(seeds, fromStack)

@@ -26,7 +26,7 @@ func (c *converter) markWorkCopies() {
 					isWritten[m.Source] = isWritten[m.Source] || mayWrite
 				case mayWrite:
 					c.Add(manifest.Notice, "reload-read-only", c.Out.Origin(k.Name+".mounts["+m.Target+"]"), k.Name,
-						"%s is read-only, because x-gitops reload updates it; add :ro", m.Target)
+						"%s is read-only, because it is updated while the task runs; add :ro", m.Target)
 				}
 			}
 		}

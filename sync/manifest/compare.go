@@ -104,6 +104,27 @@ func Compare(old, new *Service) (Effect, []Change) {
 	return effect, slices.DeleteFunc(changes, func(c Change) bool { return strings.HasPrefix(c.Path, "sensitive") })
 }
 
+// MovedMounts yields the former and the new path of the writable data that a service mounts elsewhere than before, where
+// no mount has taken its place.
+func MovedMounts(old, next *Service) iter.Seq2[string, string] {
+	var mounts []Mount
+	for i := range next.Containers {
+		mounts = append(mounts, next.Containers[i].Mounts...)
+	}
+	return func(yield func(string, string) bool) {
+		for i := range old.Containers {
+			for _, was := range old.Containers[i].Mounts {
+				isData := (was.Local() || was.Shared || was.Checkout) && !was.ReadOnly && was.Source != ""
+				at := slices.IndexFunc(mounts, func(m Mount) bool { return m.Kind == was.Kind && m.Source == was.Source })
+				isCovered := slices.ContainsFunc(mounts, func(m Mount) bool { return isWithin(was.Target, m.Target) })
+				if isData && at >= 0 && !isCovered && !yield(was.Target, mounts[at].Target) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // ChangedSeeds yields the container and target of each seeded mount whose files differ between two specs.
 func ChangedSeeds(old, new *Service) iter.Seq2[string, string] {
 	return func(yield func(container, target string) bool) {

@@ -53,7 +53,10 @@ type Container struct {
 	Groups        []string `json:"groups,omitempty"`        // group_add
 	ContainerName string   `json:"containerName,omitempty"` // container_name, an additional DNS name
 
-	Mounts  []Mount     `json:"mounts,omitempty"`  // sorted by target
+	Mounts []Mount `json:"mounts,omitempty"` // sorted by target
+	// Nested shows the stack's data below a mounted repository directory, as a checkout would. It is sorted by target.
+	// The data belongs to the containers that have it among their Mounts, so guards and backups ignore these.
+	Nested  []Mount     `json:"nested,omitempty" since:"9"`
 	Secrets []SecretUse `json:"secrets,omitempty"` // sorted by target
 
 	Health *Health `json:"health,omitempty"` // nil = the image's; Disabled turns it off

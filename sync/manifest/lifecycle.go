@@ -97,7 +97,7 @@ func (s *Service) preStopLimit() (limit Duration) {
 
 // Reloads reports whether the files of a mount are updated in the running container.
 func (c *Container) Reloads(m Mount) bool {
-	return c.ReloadSignal != "" && m.Kind == MountContent && !m.Seed
+	return (c.ReloadSignal != "" || m.InPlace) && m.Kind == MountContent && !m.Seed && !m.Checkout
 }
 
 // reloadedPaths returns the fields whose change is applied by a reload.

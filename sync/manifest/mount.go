@@ -81,6 +81,8 @@ type Mount struct {
 	// Checkout mounts content from the node's work copy, which the stack's mounts of the same source share.
 	// It has no Digest after Git has removed the last file from a written directory.
 	Checkout bool `json:"checkout,omitzero" since:"7"`
+	// InPlace updates the content in the running container, without a signal (x-gitops: updateInPlace).
+	InPlace bool `json:"inPlace,omitzero" since:"9"`
 
 	UID  string `json:"uid,omitempty"` // configs: owner and mode of the file
 	GID  string `json:"gid,omitempty"`
@@ -101,6 +103,17 @@ type Mount struct {
 	Options   string `json:"options,omitempty"` // tmpfs: further mount options
 	Shared    bool   `json:"shared,omitzero"`   // x-gitops: storage: shared; not local data
 }
+
+// AllMounts returns the declared and the nested mounts of a container. The caller must not modify them.
+func (c *Container) AllMounts() []Mount {
+	if len(c.Nested) == 0 {
+		return c.Mounts
+	}
+	return slices.Concat(c.Mounts, c.Nested)
+}
+
+// RuleDataUnseen is the rule of a warning that a mounted directory does not show data that is below it in a checkout.
+const RuleDataUnseen = "data-unseen"
 
 // Local reports whether the mount holds local data, which ties a slot to its node. For a named volume, [Volume.Local]
 // must hold too.

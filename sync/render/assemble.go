@@ -40,6 +40,7 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 	}
 	problems = append(problems, checkSharedPorts(b)...)
 	problems = append(problems, checkSharedVolumes(b)...)
+	problems = append(problems, checkDataOfOtherStacks(b)...)
 	problems = append(problems, checkTemplateServices(b)...)
 	orderWaves(b, plans, rendered)
 	problems = append(problems, checkDependencies(b)...)

@@ -96,8 +96,8 @@ func markdownSections(w io.Writer, p api.Preview) {
 			for _, line := range placesOf(s) {
 				why += "<br>" + md(line)
 			}
-			if hasPause(s) {
-				why += "<br>" + pauseNote
+			if note := describePause(s); note != "" {
+				why += "<br>" + md(note)
 			}
 			for _, warning := range otherWarnings(s) {
 				why += "<br>**Warning:** " + md(warning.Message)

@@ -136,10 +136,15 @@ func otherProblems(p api.Preview) []manifest.Problem {
 
 const pauseNote = "down until its new tasks are ready"
 
-// hasPause reports whether a step takes a service down only while it replaces its tasks. That is usual for a single
-// replica, and so no risk.
-func hasPause(s reconcile.Step) bool {
-	return slices.ContainsFunc(s.Warnings, func(w state.Reason) bool { return isPause(s, w) })
+// describePause returns a note if a step takes a service down only while it replaces its tasks. That is usual for a
+// single replica, and so no risk.
+func describePause(s reconcile.Step) string {
+	i := slices.IndexFunc(s.Warnings, func(w state.Reason) bool { return isPause(s, w) })
+	if i < 0 {
+		return ""
+	}
+	_, advice, _ := strings.Cut(s.Warnings[i].Message, pauseNote)
+	return pauseNote + advice
 }
 
 // isPause reports whether a warning of the step is about such a pause, and involves no other service.

@@ -112,8 +112,8 @@ func (t Text) Plan(p api.Preview) {
 		for _, line := range placesOf(s) {
 			fmt.Fprintln(t.Out, "    "+CleanLine(line))
 		}
-		if hasPause(s) {
-			fmt.Fprintln(t.Out, "    "+pauseNote)
+		if note := describePause(s); note != "" {
+			fmt.Fprintln(t.Out, "    "+CleanLine(note))
 		}
 		for _, warning := range otherWarnings(s) {
 			fmt.Fprintln(t.Out, "    "+t.paint(Warn, "warning: ")+Reason(warning))

@@ -19,7 +19,13 @@ func New(host feature.Host) feature.Feature {
 	layers := &layerWatch{node: host.ID, worker: host.Worker, log: host.Logger}
 	return feature.Feature{
 		Controllers: []control.Controller{
-			control.OnNode("writable-layers", layers.run), watchScratch(host.ID, host.Worker.WrittenImageScratch),
+			control.OnNode("writable-layers", layers.run),
+			watchPaths(host.ID, writtenScratch, tickInterval, func(*state.View) map[string]string {
+				return host.Worker.WrittenImageScratch()
+			}),
+			watchPaths(host.ID, formerPaths, formerPathInterval, func(v *state.View) map[string]string {
+				return findFormerPaths(v, host.Worker)
+			}),
 		},
 		Operations: []feature.Operation{feature.On(api.ChooseVolume, choose)},
 		Notices:    notices,
@@ -48,7 +54,7 @@ func notices(v *state.View) (out []api.Notice) {
 	for _, split := range reconcile.Splits(v) {
 		out = append(out, api.Notice{Stack: split.Stack, Reason: split.Reason})
 	}
-	return slices.Concat(out, layerNotices(v), scratchNotices(v))
+	return slices.Concat(out, layerNotices(v), scratchNotices(v), formerPathNotices(v))
 }
 
 // choose runs in the decision loop, so that no task is placed on a copy while it is being rejected.

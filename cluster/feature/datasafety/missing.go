@@ -39,7 +39,7 @@ func missingNotices(v *state.View, now reconcile.Now) (out []api.Notice) {
 }
 
 func missingNotice(v *state.View, now reconcile.Now, vol state.Volume, problem string, services []string) api.Notice {
-	n := api.Notice{Severity: api.SeverityInfo}
+	n := api.Notice{Severity: api.SeverityInfo, Volume: workflow.Key(vol)}
 	n.Stack, n.Service, _ = strings.Cut(services[0], "/")
 	n.Reason = state.Reason{ID: ReasonDataMissing, Message: fmt.Sprintf(
 		"the data of volume %s is missing on %s, so %s cannot start: %s",
@@ -51,9 +51,10 @@ func missingNotice(v *state.View, now reconcile.Now, vol state.Volume, problem s
 	}
 	n.Action = "mount its disk" + waysBack(v, now, vol, "") + ", or run `gitopsctl volume accept " +
 		workflow.Key(vol) + "` to continue with what is there, even an older copy or nothing"
-	if e, _ := volumeid.Get(v, vol); e.Value.Elsewhere != "" {
+	if e, _ := volumeid.Get(v, vol); e.Value.IsCopiedInUse() {
 		n.Action = "put the original directory back, or stop the service, copy the directory again and run " +
-			"`gitopsctl volume accept " + workflow.Key(vol) + "`" + waysBack(v, now, vol, "")
+			"`gitopsctl volume accept " + workflow.Key(vol) + "`" + waysBack(v, now, vol, "") +
+			"; if the whole machine was restored from a backup, run `gitopsctl volume accept --all`"
 	}
 	return n
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -21,13 +22,17 @@ const writtenScratch = state.Records[map[string]string]("image-volumes")
 
 func init() { state.Declare(writtenScratch) }
 
-func watchScratch(node string, written func() map[string]string) control.Controller {
-	return control.OnNode("image-volumes", func(ctx context.Context, s control.State) error {
-		for records := writtenScratch.OnNode(node); ; {
-			if !ctxtime.Sleep(ctx, tickInterval) {
+// watchPaths keeps a record with the path of each task of the node that find returns.
+func watchPaths(
+	node string, kind state.Records[map[string]string], interval time.Duration, find func(*state.View) map[string]string,
+) control.Controller {
+	return control.OnNode(string(kind), func(ctx context.Context, s control.State) error {
+		for records := kind.OnNode(node); ; {
+			if !ctxtime.Sleep(ctx, interval) {
 				return nil
 			}
-			paths, view := written(), s.View()
+			view := s.View()
+			paths := find(view)
 			stored, _ := records.Get(view, recordName)
 			if maps.Equal(paths, stored.Value) || view.Format < state.CausesFormat {
 				continue
@@ -41,24 +46,32 @@ func watchScratch(node string, written func() map[string]string) control.Control
 	})
 }
 
-// scratchNotices returns one notice for each service that has such a task.
-func scratchNotices(v *state.View) (out []api.Notice) {
+// pathNotices returns one notice for each service that has a task in such a record. The message of the template is a
+// format for the service and the path.
+func pathNotices(v *state.View, kind state.Records[map[string]string], template api.Notice) (out []api.Notice) {
 	reported := map[string]bool{}
 	for node := range v.Nodes.All() {
-		paths, _ := writtenScratch.OnNode(node).Get(v, recordName)
+		paths, _ := kind.OnNode(node).Get(v, recordName)
 		for _, id := range state.Keys(paths.Value) {
 			e := v.Tasks.Ref(id)
 			if e == nil || e.Value.Node != node || e.Value.Desired == state.DesiredStop || reported[e.Value.Key()] {
 				continue
 			}
 			reported[e.Value.Key()] = true
-			message := fmt.Sprintf("%s keeps data in %s, which its image declares as VOLUME, but nothing is mounted there; "+
-				"the next update deletes it", e.Value.Key(), paths.Value[id])
-			out = append(out, api.Notice{
-				Stack: e.Value.Stack, Service: e.Value.Service, Reason: state.Reason{ID: ReasonImageVolume, Message: message},
-				Action: "save it with `gitopsctl cp`, and mount a volume there, or scratch space if it may be lost",
-			})
+			n := template
+			n.Stack = e.Value.Stack
+			n.Service = e.Value.Service
+			n.Reason.Message = fmt.Sprintf(template.Reason.Message, e.Value.Key(), paths.Value[id])
+			out = append(out, n)
 		}
 	}
 	return out
+}
+
+func scratchNotices(v *state.View) []api.Notice {
+	return pathNotices(v, writtenScratch, api.Notice{
+		Reason: state.Reason{ID: ReasonImageVolume, Message: "%s keeps data in %s, which its image declares as VOLUME, " +
+			"but nothing is mounted there; the next update deletes it"},
+		Action: "save it with `gitopsctl cp`, and mount a volume there, or scratch space if it may be lost",
+	})
 }

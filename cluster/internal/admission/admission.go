@@ -58,7 +58,9 @@ type Reviewer struct {
 	cfg    Config
 	engine atomic.Pointer[policy.Engine] // nil until the policy source has been loaded
 	local  atomic.Pointer[policy.Engine] // applies while there is no policy source
-	latest sync.Map                      // by source, the *revision that this node has admitted last in its term
+	// localSince is when local was last replaced, in Unix seconds.
+	localSince atomic.Int64
+	latest     sync.Map // by source, the *revision that this node has admitted last in its term
 }
 
 // NewReviewer returns the reviewer of a node.

@@ -89,6 +89,7 @@ func newAcceptance(v *state.View, in *revision, input reconcile.Intake) *accepta
 		return nil
 	}
 	input.MountedFiles = nil // it holds the texts that were read
+	input.ChangedFiles = nil
 	return &acceptance{revision: in, input: input, stacks: v.Stacks}
 }
 

@@ -29,6 +29,9 @@ const (
 // exemptionWarning is how long before its end an exemption is announced.
 const exemptionWarning = 14 * 24 * time.Hour
 
+// publishTime is how long an edited policy directory may take to come into force.
+const publishTime = 15 * time.Second
+
 // PolicyVersion returns a text that changes with the policy.
 func PolicyVersion(v *state.View) string {
 	source, _ := PolicySource(v)
@@ -88,7 +91,8 @@ func (rv *Reviewer) Notices(v *state.View) (notices []api.Notice) {
 		})
 	}
 	inForce, isPublished := policyFiles.Get(v, "")
-	if local := rv.LocalPolicy(); isPublished && local != nil && local.Files() != "" && local.Files() != inForce.Value {
+	isSettled := now.Sub(time.Unix(rv.localSince.Load(), 0)) > publishTime
+	if local := rv.LocalPolicy(); isPublished && isSettled && local != nil && local.Files() != "" && local.Files() != inForce.Value {
 		node := v.NodeName(rv.cfg.ID)
 		notices = append(notices, api.Notice{
 			Node: node, Action: "give every server the same files, or use `gitopsctl source add --policy`",

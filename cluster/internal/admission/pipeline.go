@@ -213,6 +213,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 		Format:    p.View().Readable(p.cfg.ID),
 
 		MountedFiles: p.blobOpener(in.loaded).Texts(),
+		ChangedFiles: p.blobOpener(in.loaded).ChangedFiles,
 		CarriedOver:  true,
 		Compared:     true,
 	}

@@ -101,8 +101,18 @@ func (rv *Reviewer) reviewWith(
 	if err := trial.reviewHardened(ctx, &in, current); err != nil {
 		return nil, err
 	}
-	b := in.loaded.Bundle
-	input := reconcile.Intake{Source: b.Source, Bundle: b, Reviews: in.reviews, Relation: reconcile.RelationSame}
+	b, err := rv.cfg.Secrets.PreviewBundle(ctx, v, in.loaded.Bundle)
+	if err != nil {
+		return nil, err
+	}
+	format := v.Readable(rv.cfg.ID)
+	input := reconcile.Intake{
+		Source: b.Source, Bundle: reconcile.CarryOver(v, b, format), Reviews: in.reviews, Relation: reconcile.RelationSame,
+		Now: rv.Now().Log, Platforms: in.platforms, Format: format,
+	}
+	if input.Reviews, err = trial.reviewPlan(ctx, v, input, in.images); err != nil {
+		return nil, err
+	}
 	return trial.reviewTeam(v, input, &in), nil
 }
 

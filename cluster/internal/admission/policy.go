@@ -124,6 +124,7 @@ func checkSourceNames(v *state.View, src *policy.Source) error {
 func (rv *Reviewer) SetLocalPolicy(ctx context.Context, src policy.Source) error {
 	engine, err := rv.compile(ctx, src)
 	if err == nil {
+		rv.localSince.Store(rv.cfg.Now().Unix())
 		rv.local.Store(engine)
 	}
 	return err

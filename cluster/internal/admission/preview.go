@@ -117,6 +117,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 		Format:    rv.View().Readable(rv.cfg.ID),
 
 		MountedFiles: rv.blobOpener(in.loaded).Texts(),
+		ChangedFiles: rv.blobOpener(in.loaded).ChangedFiles,
 	}
 	if input.Reviews, err = rv.reviewPlan(ctx, v, input, in.images); err != nil {
 		return api.Preview{}, err

@@ -89,6 +89,9 @@ func (to Restoring) restore(r io.Reader) (Restored, error) {
 	for id, e := range v.Tokens.All() { // join tokens do not survive a restore
 		items = append(items, state.Item{state.Delete[state.Token](id, e.Version)})
 	}
+	for name := range v.Sources.All() {
+		items = append(items, state.Item{state.Rebuilt.Set(name, true)})
+	}
 	if item := cancelVolumeRemovals(v); len(item) > 0 {
 		items = append(items, item)
 	}

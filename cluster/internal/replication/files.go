@@ -196,18 +196,20 @@ func (f *Files) Blob(ctx context.Context, digest string) (io.ReadCloser, error) 
 
 // Materialise fetches a file or directory if necessary and returns a path that can be mounted.
 func (f *Files) Materialise(ctx context.Context, digest string, dir, exec bool) (string, error) {
+	return f.MaterialiseFor(ctx, "", digest, dir, exec)
+}
+
+// MaterialiseFor is Materialise for one stack, which shares the result with no other.
+func (f *Files) MaterialiseFor(ctx context.Context, stack, digest string, dir, exec bool) (string, error) {
 	if dir {
-		if path, err := f.cfg.Blobs.Materialise(digest); err == nil { // it needs only the files that changed
+		if path, err := f.cfg.Blobs.MaterialiseFor(stack, digest, dir, exec); err == nil { // it needs only the files that changed
 			return path, nil
 		}
 	}
 	if err := f.fetchMount(ctx, digest, dir); err != nil {
 		return "", err
 	}
-	if dir {
-		return f.cfg.Blobs.Materialise(digest)
-	}
-	return f.cfg.Blobs.MaterialiseFile(digest, exec)
+	return f.cfg.Blobs.MaterialiseFor(stack, digest, dir, exec)
 }
 
 // fetchMount fetches a file, or a directory listing and all files in it.

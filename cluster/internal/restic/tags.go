@@ -39,6 +39,7 @@ func taggedFields(s *api.Snapshot) (scalars map[string]*string, tables map[strin
 		"operation":   &s.Operation,
 		"trigger":     &s.Trigger,
 		"consistency": (*string)(&s.Consistency),
+		"suspect":     &s.Suspect,
 		"ref":         &s.Revision.Ref,
 		"commit":      &s.Revision.Commit,
 	}, map[string]map[string]string{"image": s.Images, "volume": s.Volumes}

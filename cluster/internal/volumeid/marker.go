@@ -11,6 +11,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -132,6 +133,9 @@ func Stamp(nodeRoot, stackRoot string, vol state.Volume) (id string, err error) 
 	if !isEmpty {
 		id = m.ID
 	}
+	if err := m.forgetStop(nodeRoot, file); err != nil {
+		return "", err
+	}
 	isCurrent := m.Inode == inode && m.IsEmpty == isEmpty
 	if isCurrent || isEmpty && m.Inode != inode { // an empty stand-in must not become the volume
 		return id, nil
@@ -172,11 +176,14 @@ func Verify(nodeRoot string, vol state.Volume, id Identity) (problem string) {
 		return data + " holds an older copy, from " + m.Advanced.UTC().Format(time.RFC3339) + " or later" + olderCopyCauses
 	case m.Generation.IsBehind(id.Generation), m.isAbandoned(data, inode):
 		return data + " holds an older copy" + olderCopyCauses
-	case m.isCopiedInUse(inode):
+	case m.isCopiedInUse(inode), m.predatesStop(nodeRoot):
 		return data + copiedInUse
 	}
 	return ""
 }
+
+// IsCopiedInUse reports whether the problem of an identity is a copy that was made under a running task.
+func (id Identity) IsCopiedInUse() bool { return strings.HasSuffix(id.Problem, copiedInUse) }
 
 // RemoveMarker deletes the marker of a volume below the node's data root, so that its next data gets another ID.
 func RemoveMarker(nodeRoot string, vol state.Volume) error {

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -22,7 +23,8 @@ func (d Dir) Inode(vol state.Volume, id Identity) string {
 func (d Dir) MountedElsewhere(vol state.Volume, id Identity, pids []int) (other string) {
 	data, _ := locate(string(d), id.Root, vol)
 	own := d.Inode(vol, id)
-	if info, err := os.Stat(data); err != nil || !info.IsDir() || own == "" { // editors replace single files
+	info, err := os.Stat(data)
+	if err != nil || !info.IsDir() || own == "" { // editors replace single files
 		return ""
 	}
 	suffix := strings.TrimPrefix(data, string(d))
@@ -32,7 +34,11 @@ func (d Dir) MountedElsewhere(vol state.Volume, id Identity, pids []int) (other 
 			if !strings.HasSuffix(source, suffix) && !isOnVolumeDisk {
 				continue
 			}
-			inode, _, err := inspect(fmt.Sprintf("/proc/%d/root%s", pid, target))
+			mounted := fmt.Sprintf("/proc/%d/root%s", pid, target)
+			inode, _, err := inspect(mounted)
+			if theirs, err := os.Stat(mounted); err == nil && inode == own && fileinfo.Device(theirs) != fileinfo.Device(info) {
+				inode += " on another disk" // a snapshot keeps inode numbers
+			}
 			if inode == own {
 				return ""
 			}

@@ -98,11 +98,15 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 				"files written through the mount of %s do not reach the separate mount of %s", files.Source, files.Unshared)
 		}
 		here, away := usersOf(v, node, files)
-		if len(files.Edited) > 0 && len(here) > 0 {
-			add(ReasonEdited, api.SeverityInfo, here[0], "see `gitopsctl diff "+files.Stack+"`; to discard all that was written there, "+
-				"including any database, and return to the commit, run "+
-				"`gitopsctl volume reset "+volume+"`", "committed files of %s were edited on %s, including %s",
-				files.Source, name, strings.Join(files.Edited, ", "))
+		// A binary file is most likely a database, which is meant to change.
+		texts := slices.DeleteFunc(slices.Clone(files.Edited), func(n string) bool { return slices.Contains(files.EditedBinary, n) })
+		if len(texts) > 0 && len(here) > 0 {
+			action := "see `gitopsctl diff " + files.Stack + "`"
+			if len(files.EditedBinary) == 0 {
+				action += "; to discard the edits, run `gitopsctl volume reset " + volume + "`"
+			}
+			add(ReasonEdited, api.SeverityInfo, here[0], action, "committed files of %s were edited on %s, including %s",
+				files.Source, name, strings.Join(texts, ", "))
 		}
 		switch {
 		case len(here)+len(away) == 0 && !mountsSource(v, files):

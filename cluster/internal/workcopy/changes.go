@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/go-git/go-git/v5/utils/binary"
+
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -150,6 +152,27 @@ func (c *workCopy) editedAmong(written []string) []string {
 		_, isCommitted := c.Files[name]
 		return !isCommitted || c.Digest == ""
 	})
+}
+
+// isBinary reports whether a path is a file that Git would not show as text, such as a database.
+func isBinary(root *os.Root, name string) bool {
+	f, err := openRegular(root, name, os.O_RDONLY)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	is, _ := binary.IsBinary(f)
+	return is
+}
+
+// binaryAmong returns those of the written paths that are binary files.
+func (c *workCopy) binaryAmong(written []string) []string {
+	root, err := c.openFiles()
+	if err != nil {
+		return nil
+	}
+	defer root.Close()
+	return slices.DeleteFunc(slices.Clone(written), func(name string) bool { return !isBinary(root, name) })
 }
 
 // walkBatch is how many entries of a directory are read at once.

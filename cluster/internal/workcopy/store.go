@@ -102,6 +102,9 @@ type index struct {
 	OwnerService string `json:"ownerService,omitempty"`
 	// MountPoints are the paths that the runtime may have created. It is nil in a copy of release 0.4.0.
 	MountPoints map[string]bool `json:"mountPoints"`
+	// Displaced locates the binary files that a commit has replaced, so that they return with the committed file that
+	// they began as, whatever else has changed. It maps the path, and then the sum of that file, to the version.
+	Displaced map[string]map[string]string `json:"displaced,omitempty"`
 }
 
 type workCopy struct {
@@ -236,10 +239,21 @@ func choose(copies []*workCopy, r Request, tasks Tasks) (same *workCopy, err err
 		}
 	}
 	// Only an update brings back the writes that were set aside, so a new copy would start without them.
-	if last := len(copies) - 1; same == nil && last >= 0 && hasFiles(copies[last].asideDir(r.Version.Digest)) {
+	if last := len(copies) - 1; same == nil && last >= 0 && copies[last].mayRestore(r.Version) {
 		return copies[last], nil
 	}
 	return same, nil
+}
+
+func (c *workCopy) mayRestore(v Version) bool {
+	for name, versions := range c.Displaced {
+		for _, digest := range versions {
+			if hasFiles(filepath.Join(c.asideDir(digest), name)) {
+				return true
+			}
+		}
+	}
+	return hasFiles(c.asideDir(v.Digest))
 }
 
 // create makes a copy. It gets its number only when it is complete.
@@ -362,6 +376,7 @@ type Status struct {
 	Written  []string // committed files first; for a mounted file, its name
 	Replaced string   // the directory of the files that were set aside, or "" if there are none
 	Edited   []string // the committed files among Written
+	Binary   []string // the binary files among Written
 	// WasRecorded is set if the directory has been a volume, on this node or another.
 	WasRecorded bool
 }
@@ -428,6 +443,7 @@ func describe(copies []*workCopy, limit int) (status Status, err error) {
 		status.Path = c.mountPath()
 		status.Written = append(status.Written, written...)
 		status.Edited = append(status.Edited, c.editedAmong(written)...)
+		status.Binary = append(status.Binary, c.binaryAmong(written)...)
 	}
 	if hasFiles(filepath.Join(dir, replacedDir)) {
 		status.Replaced = filepath.Join(dir, replacedDir)

@@ -54,8 +54,13 @@ func (c *workCopy) update(v Version) error {
 			want.ModTime = info.ModTime().UnixNano()
 			next[name] = want
 		}
-		if v.IsRollback {
-			if err := c.restore(root, name, v); err != nil {
+		from := c.Displaced[name][want.Sum]
+		delete(c.Displaced[name], want.Sum)
+		if v.IsRollback && from == "" {
+			from = v.Digest
+		}
+		if from != "" {
+			if err := c.restore(root, name, from, v); err != nil {
 				return fmt.Errorf("restore %s: %w", path.Join(c.Source, name), err)
 			}
 		}
@@ -178,6 +183,9 @@ func (c *workCopy) replace(root *os.Root, name string, was, want entry, src sour
 		return nil
 	case info.IsDir() || len(c.journalsOf(root, name)) > 0 ||
 		!was.matches(root, name) && !want.matches(root, name) && !isBlank(root, name):
+		if was.Sum != "" && v.Digest != c.Digest && isBinary(root, name) {
+			c.noteDisplaced(name, was)
+		}
 		if err := c.setAside(root, name, slices.Contains(v.MountPoints, name)); err != nil {
 			return err
 		}
@@ -207,6 +215,16 @@ func (c *workCopy) replace(root *os.Root, name string, was, want entry, src sour
 		return root.Chmod(name, 0o755)
 	}
 	return root.Chmod(name, 0o644)
+}
+
+func (c *workCopy) noteDisplaced(name string, was entry) {
+	if c.Displaced == nil {
+		c.Displaced = map[string]map[string]string{}
+	}
+	if c.Displaced[name] == nil {
+		c.Displaced[name] = map[string]string{}
+	}
+	c.Displaced[name][was.Sum] = c.Digest
 }
 
 // overwrite keeps the inode of an existing file, because it may be mounted. It replaces anything else, and a program
@@ -358,9 +376,9 @@ func (c *workCopy) moveWithJournals(from, to *os.Root, name string) error {
 	return nil
 }
 
-// restore brings back the file that was set aside when the copy left a version, if there is one.
-func (c *workCopy) restore(root *os.Root, name string, v Version) error {
-	aside, err := c.openAside(v.Digest, false)
+// restore brings back the file that was set aside when the copy left the version from, if there is one.
+func (c *workCopy) restore(root *os.Root, name, from string, v Version) error {
+	aside, err := c.openAside(from, false)
 	if err != nil {
 		return nil //nolint:nilerr // nothing was set aside
 	}

@@ -60,6 +60,7 @@ func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBa
 			Repository: p.Policy.Repository, Consistency: p.Policy.Consistency,
 			Next: e.Value.next(now, e.Value.Tick), BackupResult: result,
 			InPlace: p.InPlace, NodeLost: !IsReachable(v, p.Node), RejectedNodes: rejected, SnapshotMissing: isMissing,
+			Incomplete: e.Value.incompleteness(p, result),
 		})
 	}
 	return all
@@ -108,6 +109,7 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 		}
 		notices = append(notices, e.Value.absentNotice(v, stack, service, policy.Repository)...)
 		notices = append(notices, e.Value.doubts(stack, service)...)
+		notices = append(notices, e.Value.incompleteNotices(v, stack, service)...)
 	}
 	for stack, e := range failedRollbacks.All(v) {
 		if e.Value.IsRolledBack(v) {

@@ -301,8 +301,15 @@ func (op *Operation) nextPhase() Phase {
 func (op *Operation) Summary(v *state.View) string {
 	var names []string
 	for _, vol := range op.volumes() {
-		names = append(names, vol.Name)
+		name := vol.Name
+		for _, p := range op.Parts {
+			if p.isJointDump() && slices.Contains(p.Volumes, vol) { // it may not contain each of them
+				name = "the dump of " + state.ServiceKey(op.Stack, p.Service)
+			}
+		}
+		names = append(names, name)
 	}
+	names = slices.Compact(names)
 	if limit := 4; len(names) > limit {
 		names = append(names[:limit], "...")
 	}

@@ -124,7 +124,11 @@ func (p *plan) markOwnVolumes() error {
 func (a *Adoption) start(ctx context.Context) error {
 	for _, m := range a.moves {
 		a.Logf("starting stack %s", m.stack)
-		op := api.Adopt.With(api.Operation{Stack: m.stack, Node: a.node}, api.AdoptedData{Volumes: m.plan.volumes})
+		for _, h := range m.plan.hostnames {
+			a.Logf("%s keeps its host name %s, unless the file sets one", state.ServiceKey(m.stack, h.Service), h.Name)
+		}
+		data := api.AdoptedData{Volumes: m.plan.volumes, Hostnames: m.plan.hostnames}
+		op := api.Adopt.With(api.Operation{Stack: m.stack, Node: a.node}, data)
 		if err := a.operate(context.WithoutCancel(ctx), op); err != nil { // an undo must not overtake it
 			return err
 		}

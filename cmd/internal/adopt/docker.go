@@ -87,6 +87,7 @@ type container struct {
 
 // config is that of a container or an image.
 type config struct {
+	Hostname                string
 	Image, User, WorkingDir string
 	Labels                  map[string]string
 	Env, Entrypoint, Cmd    []string

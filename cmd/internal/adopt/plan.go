@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/distribution/reference"
+	"github.com/go-git/go-git/v5/utils/binary"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/volume"
@@ -32,6 +33,7 @@ type plan struct {
 
 	copies      []transfer
 	volumes     []state.Volume
+	hostnames   []api.AdoptedHostname
 	images      map[string]string // reference to the ID that Docker runs
 	secrets     map[string]string // name to file
 	checkouts   map[string]string // the path in Docker of each writable repository mount
@@ -54,6 +56,7 @@ func newPlan(stack string, from *project, layout api.Layout) (*plan, error) {
 			continue
 		}
 		p.addImage(c, target.Image)
+		p.addHostname(c, target)
 		if target.Process == nil {
 			p.differ("the daemon is too old to compare commands, variables and addresses; upgrade it")
 		} else {
@@ -109,6 +112,20 @@ func (p *plan) addImage(c container, wanted string) {
 		p.differ("service %s runs %s, but the commit has %s", c.service(), c.Config.Image, wanted)
 	case !strings.Contains(running, "@"): // docker save does not keep a registry's digest
 		p.images[running] = c.Image
+	}
+}
+
+// addHostname keeps the name that Docker gave a container with data, because its program may find the data by it.
+func (p *plan) addHostname(c container, target api.ContainerLayout) {
+	hasData := slices.ContainsFunc(c.Mounts, func(m mount) bool { return m.RW && !m.isDockerSocket() })
+	isGenerated := c.Config.Hostname != "" && strings.HasPrefix(c.ID, c.Config.Hostname)
+	switch {
+	case !hasData || !isGenerated || target.Service != c.service():
+	case p.layout.KeepsHostnames:
+		p.hostnames = append(p.hostnames, api.AdoptedHostname{Service: c.service(), Slot: c.slot(), Name: c.Config.Hostname})
+	default:
+		p.differ("service %s would get another host name, by which a program may find its data; "+
+			"upgrade all nodes, or commit `hostname: %s`", c.service(), c.Config.Hostname)
 	}
 }
 
@@ -176,6 +193,7 @@ func (p *plan) addCopy(source, destination string) error {
 		}
 	}
 	p.checkInPlaceMounts(source)
+	p.checkOuterMounts(resolved)
 	p.copies = append(p.copies, transfer{resolved, destination})
 	return nil
 }
@@ -209,6 +227,25 @@ func (p *plan) checkInPlaceMounts(source string) {
 			if to.Path != "" && m.overlaps(source) && isSameFile(m.Source, to.Path) {
 				p.differ("service %s mounts %s and would keep using the old copy of %s; "+
 					"mount that data the same way in all services", c.service(), m.Source, source)
+			}
+		}
+	}
+}
+
+// checkOuterMounts reports the project's services that see copied data below a mounted directory, and would no longer.
+func (p *plan) checkOuterMounts(source string) {
+	for _, c := range p.project.containers {
+		declared := p.layout.Containers[c.service()].Mounts
+		for _, m := range c.Mounts {
+			outer := filepath.Clean(m.Destination)
+			rest, isBelow := strings.CutPrefix(source, resolve(m.Source)+"/")
+			target := filepath.Join(outer, rest)
+			isMounted := slices.ContainsFunc(state.Keys(declared), func(at string) bool {
+				return len(at) > len(outer) && isWithin(target, at)
+			})
+			if isBelow && declared[outer].Committed != "" && !isMounted {
+				p.differ("service %s sees %s at %s, and would no longer; mount it there, and let both services run on "+
+					"one node", c.service(), source, target)
 			}
 		}
 	}
@@ -262,8 +299,12 @@ func (p *plan) compareWithCommit(source, committed string) error {
 		if isSeparate || !entry.Type().IsRegular() || hasSameContent(name, committed+name[len(source):]) {
 			return nil
 		}
-		p.differ("%s is not in the commit, or differs from it; commit it, or list the mount's path under "+
-			"`seed` in the stack's entry in gitops.yaml", name)
+		advice := "commit it, or list"
+		if isBinary(name) { // a commit would take the place of a live database
+			advice = "if the program writes it, list"
+		}
+		p.differ("%s is not in the commit, or differs from it; %s the mount's path under "+
+			"`seed` in the stack's entry in gitops.yaml", name, advice)
 		return fs.SkipAll
 	})
 }
@@ -284,6 +325,16 @@ func (p *project) mounts(source string) bool {
 	return slices.ContainsFunc(p.containers, func(c container) bool {
 		return slices.ContainsFunc(c.Mounts, func(m mount) bool { return m.Source == source })
 	})
+}
+
+func isBinary(name string) bool {
+	f, err := os.Open(name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	is, _ := binary.IsBinary(f)
+	return is
 }
 
 func hasSameContent(name, committed string) bool {

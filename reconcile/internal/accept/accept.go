@@ -63,6 +63,9 @@ type Intake struct {
 	// MountedFiles returns the text files of a mount from the repository, by their paths in the container. Without it,
 	// only variables and commands show which names a service calls.
 	MountedFiles func(m manifest.Mount) map[string]string
+	// ChangedFiles returns the files that a mount's next version adds or changes, by their paths from the stack's
+	// directory. Without it, or after an error, any file may have changed.
+	ChangedFiles func(was, next manifest.Mount) ([]string, error)
 
 	approved bool // set for a preview, which assumes approval
 }
@@ -113,6 +116,9 @@ func Revision(v *state.View, in Intake) plan.Plan {
 		a.tieOtherStacks()
 		a.plan.Items = append(a.plan.Items, a.origins...)
 		a.recordSubmoduleStacks()
+		if e, isRebuilt := state.Rebuilt.Get(v, in.Source); isRebuilt {
+			a.plan.Items = append(a.plan.Items, state.Item{state.Rebuilt.Delete(in.Source, e.Version)})
+		}
 	}
 	if manifest.Hash(state.ForFormat(&next, v.Format)) != manifest.Hash(src.Value) {
 		a.plan.Items = append(a.plan.Items, state.Item{state.Put(in.Source, src.Version, next)})

@@ -17,7 +17,7 @@ const seedChangedRule = "seed-changed"
 // log format that all nodes read; 0 means that of this build. CarryOver is idempotent and does not
 // modify b.
 func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
-	b = keepWorkCopies(v, b)
+	b = limitNestedMounts(v, keepWorkCopies(v, b), format)
 	plain, changed := compat.WithoutWrites(v, b, format)
 	return compat.RestoreWrites(v, adaptStacks(v, compat.AdaptBundle(v, plain, format), format), b, changed, format)
 }
@@ -108,7 +108,7 @@ func keepWorkCopy(v *state.View, spec manifest.Service, vol state.Volume) (_ man
 	source := strings.TrimPrefix(vol.Name, vol.Stack+"/")
 	asData := strings.ReplaceAll(source, "../", "up/") // data stays below its stack's directory
 	for i := range spec.Containers {
-		for k, m := range spec.Containers[i].Mounts {
+		for k, m := range spec.Containers[i].AllMounts() {
 			if !data.IsPathKind(m.Kind) || !m.Local() || m.Source != asData || hasDataDirectory(v, vol.Stack, asData) {
 				continue
 			}
@@ -122,8 +122,14 @@ func keepWorkCopy(v *state.View, spec manifest.Service, vol state.Volume) (_ man
 				kept.Mode = frozen.Mode
 			}
 			spec.Containers = slices.Clone(spec.Containers)
-			spec.Containers[i].Mounts = slices.Clone(spec.Containers[i].Mounts)
-			spec.Containers[i].Mounts[k] = kept
+			c := &spec.Containers[i]
+			if k < len(c.Mounts) {
+				c.Mounts = slices.Clone(c.Mounts)
+				c.Mounts[k] = kept
+			} else {
+				c.Nested = slices.Clone(c.Nested)
+				c.Nested[k-len(c.Mounts)] = kept
+			}
 			isChanged = true
 		}
 	}

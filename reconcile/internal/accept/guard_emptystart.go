@@ -84,3 +84,35 @@ func (a *acceptance) locator() *data.Locator {
 	}
 	return a.located
 }
+
+// reasonUnknown is given after a rebuild for data that the saved state does not know.
+const reasonUnknown = "data.unknown"
+
+// checkUnknownData holds each stack that mounts such data in the first revision after a rebuild. The lost cluster may
+// have deployed that revision, and its programs may have written there.
+func (a *acceptance) checkUnknownData() []hold {
+	const format = "the saved state is older than the data at %s, so that would start empty: " +
+		"if the lost cluster had data there, restore it after the approval"
+	_, isFirst := state.Rebuilt.Get(a.v, a.in.Source)
+	return a.holdEach(reasonUnknown, format, func(next *manifest.Stack, found *findings) {
+		e, _ := a.v.Stacks.Get(next.Name)
+		isUnknown := func(why state.Reason) bool { return why.ID == reasonUnknown }
+		if !isFirst && !slices.ContainsFunc(e.Value.Wanted.Reasons, isUnknown) {
+			return
+		}
+		var known []data.Mount
+		if e.Value.Applied != nil {
+			applied, _ := a.v.Rendered(e.Value.Applied.Release)
+			for i := range applied.Services {
+				known = append(known, data.Mounts(&applied, &applied.Services[i], nil)...)
+			}
+		}
+		for i := range next.Services {
+			for _, m := range data.Mounts(next, &next.Services[i], nil) {
+				if !m.Remote && !slices.ContainsFunc(known, m.Overlaps) {
+					found.add(m.Target+" in "+state.ServiceKey(next.Name, next.Services[i].Name), "")
+				}
+			}
+		}
+	})
+}

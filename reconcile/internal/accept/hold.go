@@ -21,6 +21,8 @@ var stackGuards = []func(a *acceptance) []hold{
 	(*acceptance).checkRenames,
 	(*acceptance).checkHiddenData,
 	(*acceptance).checkEmptyStarts,
+	(*acceptance).checkUnknownData,
+	(*acceptance).checkReplacedFiles,
 	(*acceptance).checkSecondReplicas,
 	(*acceptance).checkCopiedWriters,
 	(*acceptance).checkEmptyReplicas,

@@ -285,11 +285,12 @@ func (r *Revision) BlockedSuccessors(
 ) (names []string) {
 	for _, f := range r.Bundle.Found {
 		next := r.Rendered(f.Name)
-		if isDeployable := next != nil && !isDenied(f.Name); isDeployable {
+		e, isKnown := r.View.Stacks.Get(f.Name)
+		isTaken := isKnown && e.Value.Source != r.Source && !e.Value.Removing
+		if isDeployable := next != nil && !isDenied(f.Name) && !isTaken; isDeployable {
 			continue
 		}
-		e, isKnown := r.View.Stacks.Get(f.Name)
-		hasNeverRun := e.Value.Applied == nil
+		hasNeverRun := e.Value.Applied == nil || isTaken
 		var isRelated bool
 		switch {
 		case f.Dir == old.Dir:

@@ -176,7 +176,7 @@ func (l *Locator) emptiedPaths(
 			replacement.Kind = manifest.MountScratch
 		}
 	}
-	outer := coveringMount(now, m.Target)
+	outer := CoveringMount(now, m.Target)
 	switch {
 	case replacement == nil && outer != nil && resolve(next, now.Name, *outer, m.Target) == directory:
 	case replacement == nil && outer != nil && isSame(*outer): // the data has moved up, so the path shows a part of it

@@ -17,7 +17,7 @@ func LocalMounts(stack *manifest.Stack, spec *manifest.Service) iter.Seq2[string
 	return func(yield func(string, manifest.Mount) bool) {
 		for i := range spec.Containers {
 			c := &spec.Containers[i]
-			for _, m := range c.Mounts {
+			for _, m := range c.AllMounts() {
 				if m.Checkout || !stack.KindOfMount(m).Has(manifest.GuardNode) {
 					continue
 				}

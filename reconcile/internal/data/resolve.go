@@ -10,8 +10,8 @@ import (
 
 // This file resolves the paths of a container to the directories that they show, whatever the syntax of its mounts.
 
-// coveringMount returns the innermost mount that contains a path, or nil.
-func coveringMount(c *manifest.Container, target string) (found *manifest.Mount) {
+// CoveringMount returns the innermost mount that contains a path, or nil.
+func CoveringMount(c *manifest.Container, target string) (found *manifest.Mount) {
 	for i := range c.Mounts {
 		if m := &c.Mounts[i]; isWithin(target, m.Target) && (found == nil || len(m.Target) > len(found.Target)) {
 			found = m

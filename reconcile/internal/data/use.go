@@ -80,7 +80,7 @@ func UsesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
 		return vol.Stack == stack && (vol.Service == spec.Name || hasVolumesFrom(spec, vol.Service))
 	}
 	for i := range spec.Containers {
-		for _, m := range spec.Containers[i].Mounts {
+		for _, m := range spec.Containers[i].AllMounts() {
 			name := VolumeName(stack, "", 0, m)
 			switch vol.Kind {
 			case manifest.MountData, manifest.MountContent: // the paths may be nested

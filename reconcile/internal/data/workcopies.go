@@ -16,8 +16,8 @@ func WorkCopies(spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
 	return func(yield func(string, manifest.Mount) bool) {
 		for i := range spec.Containers {
 			c := &spec.Containers[i]
-			for k := range c.Mounts {
-				if c.Mounts[k].Checkout && !yield(c.Name, c.Mounts[k]) {
+			for _, m := range c.AllMounts() {
+				if m.Checkout && !yield(c.Name, m) {
 					return
 				}
 			}

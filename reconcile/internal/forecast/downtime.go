@@ -2,6 +2,7 @@ package forecast
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -36,6 +37,25 @@ func jointDowntime(r *change.Revision, edits editCache, step plan.Step, stack *m
 		}
 	}
 	return nil
+}
+
+// adviseInPlace returns the end of a downtime warning for a Compose service with clients, if it is replaced only for
+// the files of one mounted directory.
+func adviseInPlace(step plan.Step, next *manifest.Service) string {
+	if len(step.Fields) != 1 || len(next.Ports)+len(next.Routes) == 0 {
+		return ""
+	}
+	for i := range next.Containers {
+		c := &next.Containers[i]
+		for _, m := range c.Mounts {
+			isEdited := step.Fields[0].Path == "containers["+c.Name+"].mounts["+m.Target+"].digest"
+			if isCompose := next.ContainerFiles != ""; isEdited && m.Dir && isCompose {
+				return fmt.Sprintf("; if it serves %s as static files, avoid that with `x-gitops: {updateInPlace: [%s]}`",
+					m.Target, m.Source)
+			}
+		}
+	}
+	return ""
 }
 
 // editCache has the summary of each service's changes, because every pair of them is compared.

@@ -1,9 +1,13 @@
 package forecast
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // ReasonLoss is the warning of a step that takes a name, port or route away from clients.
@@ -30,6 +34,7 @@ func addLosses(steps []plan.Step, r *change.Revision, files change.MountedFiles)
 		}
 		updates[key] = update
 		stepOf[key] = s
+		s.Warnings = append(s.Warnings, movedMountWarnings(s, update)...)
 	}
 	losses := r.Losses(updates, files)
 	for _, key := range state.Keys(losses) {
@@ -37,4 +42,17 @@ func addLosses(steps []plan.Step, r *change.Revision, files change.MountedFiles)
 			stepOf[key].Warnings = append(stepOf[key].Warnings, state.Reason{ID: ReasonLoss, Message: text})
 		}
 	}
+}
+
+// movedMountWarnings warns about data that gets another path, although nothing tells the program.
+func movedMountWarnings(s *plan.Step, u change.Update) (warnings []state.Reason) {
+	changesMore := slices.ContainsFunc(s.Fields, func(f manifest.Change) bool { return !strings.Contains(f.Path, "].mounts") })
+	if u.Old == nil || u.Next == nil || changesMore {
+		return nil
+	}
+	for from, to := range manifest.MovedMounts(u.Old, u.Next) {
+		warnings = append(warnings, plan.Reasonf("data.moved", "the data moves from %s to %s, and nothing else changes; "+
+			"a program that still uses %[1]s starts empty, and its next update discards what it writes there", from, to))
+	}
+	return warnings
 }

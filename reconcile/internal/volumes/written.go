@@ -19,6 +19,10 @@ type WrittenFiles struct {
 	Files []string `json:"files,omitempty"`
 	// Edited has the first few committed files that were changed or removed.
 	Edited []string `json:"edited,omitempty"`
+	// Binary lists those of Files that are binary, such as databases.
+	Binary []string `json:"binary,omitempty" since:"9"`
+	// EditedBinary is like Edited, for binary files.
+	EditedBinary []string `json:"editedBinary,omitempty" since:"9"`
 	// Unshared is another mounted path of the stack that is inside Source and has writes that its tasks do not see.
 	Unshared string `json:"unshared,omitempty"`
 	// Replaced is the directory on the node with the written files that had to give way, or "".

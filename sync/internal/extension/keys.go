@@ -39,6 +39,8 @@ type Service struct {
 	Init      bool     `yaml:"init" doc:"Run this sidecar to completion before the other containers of its task start."`
 	Rollback  string   `yaml:"rollback" enum:"service stack" doc:"With stack, any failed service rolls back the whole stack. Default service."`
 
+	UpdateInPlace []string `yaml:"updateInPlace" doc:"Sources of repository mounts whose files change in the running task, without a restart or a signal."`
+
 	Reload       string `yaml:"reload" doc:"Signal to send when mounted repository files change, instead of replacing the task."`
 	BuildTimeout string `yaml:"buildTimeout" doc:"Time limit of the image build. Default 30m, at most 6h."`
 

@@ -1,0 +1,101 @@
+package datasafety
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file warns about a program that still writes to the path that its data was mounted at before.
+
+const (
+	formerPathInterval = 10 * time.Second
+	// maxFormerEntries limits the search for a written file.
+	maxFormerEntries = 1000
+)
+
+// formerPaths holds one such path for each task of a node.
+const formerPaths = state.Records[map[string]string]("former-paths")
+
+func init() { state.Declare(formerPaths) }
+
+// processSource is the part of the worker that findFormerPaths uses.
+type processSource interface {
+	RunningContainers() map[string]string
+	RunningPIDs(task string) []int
+}
+
+func findFormerPaths(v *state.View, worker processSource) map[string]string {
+	found := map[string]string{}
+	for _, id := range worker.RunningContainers() {
+		task, isKnown := v.Tasks.Get(id)
+		if !isKnown {
+			continue
+		}
+		for _, path := range formerPathsOf(v, &task.Value) {
+			since := api.WallTime(v, task.Value.Made) // the files of the image are older
+			if slices.ContainsFunc(worker.RunningPIDs(id), func(pid int) bool { return hasWritten(pid, path, since) }) {
+				found[id] = path
+			}
+		}
+	}
+	return found
+}
+
+// formerPathsOf returns the paths where earlier releases mounted the data of a task, and where nothing is mounted now.
+func formerPathsOf(v *state.View, t *state.Task) (paths []string) {
+	stack, _ := v.Stacks.Get(t.Stack)
+	report, _ := v.Reports.Get(t.ID)
+	for _, outcome := range stack.Value.History {
+		release, _ := v.Releases.Get(outcome.Release)
+		if hash := release.Value.Services[t.Service]; hash != t.Spec {
+			for from := range manifest.MovedMounts(v.ServiceSpec(hash), v.ServiceSpec(t.Spec)) {
+				paths = append(paths, from)
+			}
+		}
+	}
+	for _, declared := range report.Value.Volumes { // the image's VOLUME gets a volume
+		paths = slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(declared, path) })
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
+// hasWritten reports whether a process sees a file with content at or below a path that was modified after a time.
+func hasWritten(pid int, path string, since time.Time) (isWritten bool) {
+	root, err := os.OpenRoot(fmt.Sprintf("/proc/%d/root", pid))
+	if err != nil {
+		return false
+	}
+	defer root.Close()
+	seen := 0
+	// What cannot be read is no evidence.
+	_ = fs.WalkDir(root.FS(), strings.TrimPrefix(path, "/"), func(_ string, d fs.DirEntry, err error) error {
+		if seen++; err != nil || seen > maxFormerEntries {
+			return fs.SkipAll
+		}
+		info, err := d.Info()
+		isWritten = err == nil && info.Mode().IsRegular() && info.Size() > 0 && info.ModTime().After(since)
+		if isWritten {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return isWritten
+}
+
+func formerPathNotices(v *state.View) []api.Notice {
+	return pathNotices(v, formerPaths, api.Notice{
+		Reason: state.Reason{
+			ID: "data.moved", Message: "%s writes to %s, where its data is no longer mounted; the next update deletes that",
+		},
+		Action: "save it with `gitopsctl cp`, then mount the data there again, or tell the program its new path",
+	})
+}

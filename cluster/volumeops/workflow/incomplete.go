@@ -1,0 +1,54 @@
+package workflow
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file finds the backups that have succeeded, but would not bring back every volume of their service.
+
+// incompleteness says why the last snapshot of a part would not, or returns "". result is the part's current one.
+func (h history) incompleteness(p Part, result api.BackupResult) string {
+	if result.Snapshot == "" {
+		return ""
+	}
+	saved := h.Saved[p.Replica]
+	var all, unsaved []string
+	for _, vol := range p.Outermost() {
+		isSaved := slices.ContainsFunc(saved, func(o state.Volume) bool { return Contains(o, vol) })
+		isAssumed := len(saved) == 0 && !vol.Kind.IsWorkCopy() // releases that recorded none did not save work copies
+		if !isSaved && !isAssumed && !vol.Unwritten {
+			unsaved = append(unsaved, vol.Name)
+		}
+		all = append(all, vol.Name)
+	}
+	switch {
+	case len(unsaved) > 0:
+		return "it has no snapshot of " + state.ListSome(unsaved) + "; take one with `gitopsctl volume backup " + p.Volumes[0].Stack + "`"
+	case p.isJointDump() && !p.InPlace && !result.VerifiedByCommand:
+		return "one dump stands for " + state.ListSome(all) + ", which a restore all empties; exclude the mounts that the " +
+			"dump does not contain, or confirm it with `gitopsctl volume verify --restore` and a command"
+	}
+	return ""
+}
+
+// isJointDump reports whether a part is one dump for several volumes.
+func (p Part) isJointDump() bool {
+	return p.Policy.Consistency == manifest.ConsistencyDump && len(p.Outermost()) > 1
+}
+
+func (h history) incompleteNotices(v *state.View, name, service string) (notices []api.Notice) {
+	stack, rel := applied(v, name)
+	for _, p := range serviceParts(v, stack, rel, v.ServiceSpec(rel.Services[service])) {
+		if why := h.incompleteness(p, h.currentResult(p, reconcile.RejectedNodes(v, p.Volumes))); why != "" {
+			notices = append(notices, api.Notice{Stack: name, Service: service, Reason: state.Reason{
+				ID: "backup.incomplete", Message: "the backup of " + state.ServiceKey(name, service) + " is incomplete: " + why,
+			}})
+		}
+	}
+	return notices
+}

@@ -1,0 +1,61 @@
+package accept
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// reasonReplaced is given when a commit would replace a binary file that a program has written.
+const reasonReplaced = "data.replaced"
+
+// checkReplacedFiles holds each stack in which the revision does so.
+func (a *acceptance) checkReplacedFiles() []hold {
+	const format = "the commit would replace what the program has written to %s: " +
+		"to keep that, revert the change to the file, or remove the file from Git"
+	return a.holdEach(reasonReplaced, format, func(next *manifest.Stack, found *findings) {
+		e := a.v.Stacks.Ref(next.Name)
+		if e == nil || e.Value.Applied == nil {
+			return
+		}
+		for _, written := range volumes.WrittenTo(a.v, next.Name) {
+			if len(written.Binary) == 0 {
+				continue
+			}
+			applied, _ := a.v.Rendered(e.Value.Applied.Release)
+			was, wasMounted := findWorkCopy(&applied, written.Source)
+			now, isMounted := findWorkCopy(next, written.Source)
+			if wasMounted && isMounted && now.Digest != "" && now.Digest != was.Digest && now.Dir == was.Dir {
+				found.texts = append(found.texts, a.replacedFiles(written, was, now)...)
+			}
+		}
+		slices.Sort(found.texts)
+	})
+}
+
+// replacedFiles names the written binary files that differ between two versions of a mount.
+func (a *acceptance) replacedFiles(written volumes.WrittenFiles, was, now manifest.Mount) []string {
+	if a.in.ChangedFiles == nil {
+		return []string{written.Source}
+	}
+	changed, err := a.in.ChangedFiles(was, now)
+	if err != nil {
+		return []string{written.Source}
+	}
+	return slices.DeleteFunc(changed, func(name string) bool {
+		return !slices.Contains(written.Binary, volumes.WrittenFileID(name))
+	})
+}
+
+func findWorkCopy(stack *manifest.Stack, source string) (manifest.Mount, bool) {
+	for i := range stack.Services {
+		for _, m := range data.WorkCopies(&stack.Services[i]) {
+			if m.Source == source {
+				return m, true
+			}
+		}
+	}
+	return manifest.Mount{}, false
+}

@@ -1,0 +1,128 @@
+package accept
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file removes the nested mounts that a service must not or cannot get in this cluster.
+
+// nestedFormat is the first log format with [manifest.Container.Nested].
+const nestedFormat = 9
+
+// limitNestedMounts returns the bundle with a warning in place of each such mount. It does not modify b.
+func limitNestedMounts(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
+	hasNested := func(s manifest.Service) bool {
+		return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool { return len(c.Nested) > 0 })
+	}
+	out := b
+	for i := range b.Stacks {
+		if !slices.ContainsFunc(b.Stacks[i].Services, hasNested) {
+			continue
+		}
+		if out == b {
+			out = new(*b)
+			out.Stacks = slices.Clone(b.Stacks)
+			out.Problems = slices.Clone(b.Problems)
+		}
+		next := &out.Stacks[i]
+		next.Services = slices.Clone(next.Services)
+		deployed := compat.FindDeployed(v, next.Name).Stack
+		for k := range next.Services {
+			n := nesting{v: v, stack: next, spec: &next.Services[k], canStore: format == 0 || format >= nestedFormat}
+			out.Problems = append(out.Problems, n.limit(deployed.Service(n.spec.Name))...)
+		}
+	}
+	if out != b {
+		manifest.SortProblems(out.Problems)
+	}
+	return out
+}
+
+// nesting decides about the nested mounts of one service.
+type nesting struct {
+	v        *state.View
+	stack    *manifest.Stack
+	spec     *manifest.Service
+	canStore bool
+	homes    []string // the nodes that have all of its data so far; empty if it has none
+}
+
+// limit changes n.spec. was is the deployed service, or nil.
+func (n *nesting) limit(was *manifest.Service) (problems []manifest.Problem) {
+	n.spec.Containers = slices.Clone(n.spec.Containers)
+	for i := range n.spec.Containers {
+		for _, m := range n.spec.Containers[i].Mounts {
+			n.addData(m)
+		}
+	}
+	for i := range n.spec.Containers {
+		c := &n.spec.Containers[i]
+		var old *manifest.Container
+		if was != nil {
+			old = was.Container(c.Name)
+		}
+		wanted := c.Nested
+		c.Nested = nil
+		for _, m := range wanted {
+			switch why := n.obstacle(old, c, m); {
+			case why == "":
+				c.Nested = append(c.Nested, m)
+			case !m.Checkout || data.WrittenCopy(n.v, data.MountKey(n.stack.Name, m)) != nil:
+				problems = append(problems, n.warning(c, m, why))
+			}
+		}
+	}
+	return problems
+}
+
+// obstacle says why a container does not get a nested mount, or returns "".
+func (n *nesting) obstacle(old, c *manifest.Container, m manifest.Mount) string {
+	isSame := func(a, b manifest.Mount) bool { return a.Target == b.Target && a.Source == b.Source }
+	switch fits := n.addData(m); {
+	case old != nil && slices.ContainsFunc(old.Nested, func(o manifest.Mount) bool { return isSame(o, m) }):
+		return ""
+	case old != nil && slices.EqualFunc(old.Mounts, c.Mounts, isSame): // a web server must not begin to serve a database
+		return "it was deployed without that data, and its mounts have not changed"
+	case !n.canStore:
+		return "some nodes run an older version of gitopsd"
+	case !fits:
+		return "the data is on a node where it cannot run"
+	}
+	return ""
+}
+
+// addData narrows the nodes of the service to those with the data of a mount, unless that leaves none.
+func (n *nesting) addData(m manifest.Mount) (fits bool) {
+	copies := data.RecordedCopies(n.v, data.MountKey(n.stack.Name, m))
+	if len(copies) == 0 || m.Shared {
+		return true
+	}
+	cache := nodes.NewCache(n.v)
+	copies = slices.DeleteFunc(slices.Clone(copies), func(node string) bool {
+		return len(n.homes) > 0 && !slices.Contains(n.homes, node) || !cache.MeetsConstraints(n.spec, node)
+	})
+	if len(copies) > 0 {
+		n.homes = copies
+	}
+	return len(copies) > 0
+}
+
+func (n *nesting) warning(c *manifest.Container, m manifest.Mount, why string) manifest.Problem {
+	pos := n.stack.Origin(c.Name)
+	if parent := data.CoveringMount(c, m.Target); parent != nil {
+		pos = n.stack.Origin(c.Name + ".mounts[" + parent.Target + "]")
+	}
+	return manifest.Problem{
+		Severity: manifest.Warn, Rule: manifest.RuleDataUnseen, Stack: n.stack.Name, Service: c.Name,
+		File: pos.File, Line: pos.Line,
+		Message: fmt.Sprintf("%s does not see what is written to ./%s at %s, because %s; mount ./%[2]s there, or a tmpfs to hide it",
+			c.Name, m.Source, m.Target, why),
+	}
+}
