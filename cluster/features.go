@@ -35,6 +35,7 @@ func (n *Node) BuiltinFeatures() []feature.Feature {
 		diff.New(host),
 		workcopies.New(host),
 		n.policyFeature(),
+		n.pollFeature(),
 		teams.New(host, diskspace.VolumeSizes(host)),
 	}
 }

@@ -33,7 +33,16 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 	}
 	var res api.Result
 	var failed []error
+	pacer, isPaced := n.cfg.Sources.(admission.Pacer)
 	for _, name := range names {
+		switch {
+		case isPaced && op.Reason == api.RelayedWebhook:
+			pacer.Notify(name)
+			continue
+		case isPaced:
+			pacer.Resume(name)
+			pacer.Expect(name)
+		}
 		rev, err := n.syncSource(ctx, name, op.Force)
 		if err != nil {
 			failed = append(failed, err)

@@ -30,6 +30,7 @@ func (w *world) pushAndWatch(text string, observe func()) {
 	source.Value.Approved = in.Bundle.Revision.Commit
 	w.put(state.Set("apps", source.Value))
 	w.propose(reconcile.Accept(w.view(), in))
+	observe()
 	for i, idle := 0, 0; idle < 12 && i < 120; i++ {
 		entry := w.entry
 		w.now = w.now.Add(time.Second)
@@ -454,5 +455,24 @@ func TestWorkloadRenamedBehindItsServiceWaitsForNoOtherStack(t *testing.T) {
 	}
 	if got, want := w.summary(), "blog RolledBack [www], shop Deployed [new]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestRevertLeavesAKeptPortOpen(t *testing.T) {
+	t.Parallel()
+	const api, shop = "api\n api on-80:1 NET", "shop\n app on-80:1 NET"
+	before := site("edge\n proxy on-80:1 NET port=80:80 port=81:80", api, shop)
+	w := newPlanWorld(t)
+	w.gates = true
+	w.pushAndWatch(before, func() {})
+	observe := func() {
+		if w.answerAt(80) == "" {
+			t.Fatalf("port 80 is closed: %s", w.summary())
+		}
+	}
+	w.pushAndWatch(site("edge\n proxy on-80:1 NET", api+" port=81:80", "shop\n app crash:1 NET port=80:80"), observe)
+	w.pushAndWatch(before, observe)
+	if got := w.summary(); strings.Count(got, "Deployed") != 3 {
+		t.Error(got)
 	}
 }

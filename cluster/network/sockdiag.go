@@ -49,28 +49,38 @@ func Listeners(pid int, protocol Protocol) ([]Listener, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list sockets: %w", err)
 		}
-		addr := netip.AddrFrom16([16]byte(socket[8:])).Unmap()
-		if socket[0] == unix.AF_INET {
-			addr = netip.AddrFrom4([4]byte(socket[8:]))
-		}
 		option := attributes[diagV6Only].Value
 		all = append(all, Listener{
-			Addr:       netip.AddrPortFrom(addr, binary.BigEndian.Uint16(socket[4:])),
+			Addr:       netip.AddrPortFrom(diagAddress(socket, 8), binary.BigEndian.Uint16(socket[4:])),
 			IsIPv6Only: len(option) > 0 && option[0] != 0,
 		})
 	}
 	return all, nil
 }
 
-// dumpListeners returns one struct inet_diag_msg with its attributes for each listener in the thread's namespace.
+// diagAddress reads the address at an offset of a struct inet_diag_msg.
+func diagAddress(socket []byte, at int) netip.Addr {
+	if socket[0] == unix.AF_INET {
+		return netip.AddrFrom4([4]byte(socket[at:]))
+	}
+	return netip.AddrFrom16([16]byte(socket[at:])).Unmap()
+}
+
 func dumpListeners(family byte, protocol Protocol) ([][]byte, error) {
+	if protocol == UDP {
+		return dumpSockets(family, protocol, 1<<unix.BPF_TCP_CLOSE, 0) // not connected
+	}
+	return dumpSockets(family, protocol, 1<<unix.BPF_TCP_LISTEN, 0)
+}
+
+// dumpSockets returns one struct inet_diag_msg with its attributes for each socket in the thread's namespace that has one
+// of the states. extensions selects further attributes.
+func dumpSockets(family byte, protocol Protocol, states uint32, extensions byte) ([][]byte, error) {
 	query := make([]byte, diagRequestSize)
 	query[0] = family
 	query[1] = protocol.number()
-	binary.NativeEndian.PutUint32(query[4:], 1<<unix.BPF_TCP_LISTEN)
-	if protocol == UDP {
-		binary.NativeEndian.PutUint32(query[4:], 1<<unix.BPF_TCP_CLOSE) // not connected
-	}
+	query[2] = extensions
+	binary.NativeEndian.PutUint32(query[4:], states)
 	request := nl.NewNetlinkRequest(nl.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP)
 	request.AddRawData(query)
 	return request.Execute(unix.NETLINK_INET_DIAG, nl.SOCK_DIAG_BY_FAMILY)

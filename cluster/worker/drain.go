@@ -7,7 +7,10 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
 )
 
 // Draining waits at most drainMax for a task's connections to close. Its stop_grace_period starts afterward.
@@ -17,7 +20,41 @@ const (
 	drainMaxPoll   = 400 * time.Millisecond // the longest interval
 )
 
-// drainConnections waits until the task has no connections through a published port, or until the timeout. It pauses
+// A connection counts as idle after this long. Waiting costs downtime only if no other task serves meanwhile.
+const (
+	idleWhileDown   = 200 * time.Millisecond
+	idleWhileServed = time.Second
+)
+
+// idleFinder is a [Network] that can tell which connections of a task have no request in progress.
+type idleFinder interface {
+	Balancer
+	IdleClients(task string, quiet time.Duration) (map[netip.AddrPort]bool, error)
+}
+
+// hasBusyFlow reports whether one of a task's flows is open, and is not known to be idle.
+func (j *job) hasBusyFlow(flows []network.Flow, quiet time.Duration) bool {
+	var idle map[netip.AddrPort]bool
+	isBusy := func(f network.Flow) bool { return f.Open && !idle[f.Client] }
+	if finder, ok := j.cfg.Network.(idleFinder); ok && slices.ContainsFunc(flows, isBusy) {
+		idle, _ = finder.IdleClients(j.task.ID, quiet) // without an answer, each gets its time
+	}
+	return slices.ContainsFunc(flows, isBusy)
+}
+
+// isServing reports whether a request to one of the ports may be in progress.
+func (j *job) isServing(ctx context.Context, addr netip.Addr, ports []uint16) bool {
+	finder, ok := j.cfg.Network.(idleFinder)
+	if !ok {
+		n, err := j.cfg.Network.Established(ctx, addr, ports...)
+		return n > 0 && err == nil
+	}
+	flows, _ := finder.Flows(ctx, addr) // nothing waits for what cannot be listed
+	flows = slices.DeleteFunc(flows, func(f network.Flow) bool { return !slices.Contains(ports, f.Port) })
+	return j.hasBusyFlow(flows, idleWhileDown)
+}
+
+// drainConnections waits until the task has no busy connections through a published port, or until the timeout. It pauses
 // before the first poll, because a connection that began just before the port was rerouted is not listed yet and would
 // be refused.
 func (j *job) drainConnections(ctx context.Context) {
@@ -37,7 +74,7 @@ func (j *job) drainConnections(ctx context.Context) {
 			return
 		case <-time.After(pause):
 		}
-		if n, err := j.cfg.Network.Established(ctx, addr, ports...); n == 0 || err != nil {
+		if !j.isServing(ctx, addr, ports) {
 			return
 		}
 	}

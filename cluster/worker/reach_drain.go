@@ -3,10 +3,8 @@ package worker
 import (
 	"context"
 	"net/netip"
-	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -50,7 +48,7 @@ func (j *job) drainBalanced(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(maxArrivalDrain, j.task.Spec.StopGrace.Std()))
 	defer cancel()
-	if err := awaitQuiet(ctx, balancer, addrs, quiet, minWait); err != nil && ctx.Err() == nil {
+	if err := j.awaitQuiet(ctx, balancer, addrs, quiet, minWait); err != nil && ctx.Err() == nil {
 		j.log.Warn("failed to list connections; stopping the task without draining", "task", j.task.ID, "err", err)
 	}
 	return true
@@ -66,8 +64,8 @@ func hasOtherService(view *state.View, id string, task *state.Task) bool {
 	return false
 }
 
-// awaitQuiet returns when no flow is open and none has arrived for the quiet time, but not before minWait.
-func awaitQuiet(ctx context.Context, b Balancer, addrs []netip.Addr, quiet, minWait time.Duration) error {
+// awaitQuiet returns when no flow is busy and none has arrived for the quiet time, but not before minWait.
+func (j *job) awaitQuiet(ctx context.Context, b Balancer, addrs []netip.Addr, quiet, minWait time.Duration) error {
 	start := time.Now()
 	seen := map[netip.AddrPort]bool{}
 	for busy := true; ; busy = false {
@@ -80,7 +78,7 @@ func awaitQuiet(ctx context.Context, b Balancer, addrs []netip.Addr, quiet, minW
 			seen[f.Client] = true
 		}
 		waited := time.Since(start)
-		open := waited < drainMax && slices.ContainsFunc(flows, func(f network.Flow) bool { return f.Open })
+		open := waited < drainMax && j.hasBusyFlow(flows, idleWhileServed)
 		if !busy && !open && waited >= minWait {
 			return nil
 		}

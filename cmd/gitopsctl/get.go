@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -91,7 +92,8 @@ func (c *cli) get(ctx context.Context, o getOptions) error {
 	if len(st.Only) > 0 && len(st.Sources) == 0 {
 		c.note("sources need cluster-wide access: this access token is limited to %s", strings.Join(st.Only, ", "))
 	}
-	return c.print(sourceTable(st.Sources), list(st.Sources))
+	polls, _ := api.ListPolls.Call(ctx, c.daemon(), struct{}{}) // it needs a leader, and an older one does not say
+	return c.print(c.sourceTable(st.Sources, polls), list(st.Sources))
 }
 
 // list is never null for a program.
@@ -208,8 +210,8 @@ func taskReason(r state.Report) string {
 	return r.Reason.ID
 }
 
-func sourceTable(sources []api.SourceStatus) *table {
-	t := &table{columns: []string{"SOURCE", "STATE", "FOLLOWS", "ACCEPTED", "SEEN", "STACKS"},
+func (c *cli) sourceTable(sources []api.SourceStatus, polls map[string]time.Time) *table {
+	t := &table{columns: []string{"SOURCE", "STATE", "FOLLOWS", "ACCEPTED", "SEEN", "STACKS", "NEXT POLL"},
 		wide: []string{"URL", "PATH", "INTERVAL", "VERIFY", "POLICY", "REASON"}}
 	for _, s := range sources {
 		follows := s.Branch
@@ -231,7 +233,8 @@ func sourceTable(sources []api.SourceStatus) *table {
 			policy = cmp.Or(s.PolicyHash[:min(12, len(s.PolicyHash))], "not yet active")
 		}
 		t.add(s.Name, text(s.Name), word(s.State), text(cmp.Or(follows, "HEAD")), text(revision(s.Accepted)), text(revision(s.Seen)),
-			text(fmt.Sprint(s.Stacks)), text(s.URL), text(s.Path), text(every), text(cmp.Or(s.Verify, "none")), text(policy), text(why))
+			text(fmt.Sprint(s.Stacks)), text(c.ahead(polls[s.Name])),
+			text(s.URL), text(s.Path), text(every), text(cmp.Or(s.Verify, "none")), text(policy), text(why))
 	}
 	return t
 }

@@ -35,7 +35,7 @@ func (o *sourceOptions) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.spec.Branch, "branch", "", "follow this `branch` (default: the remote's default branch)")
 	f.StringVar(&o.spec.Tag, "tag", "", "follow this `tag`")
 	f.StringVar(&o.spec.Path, "path", "", "`directory` that contains the stacks")
-	f.DurationVar(&o.interval, "interval", 0, "poll `interval` (default 30s)")
+	f.DurationVar(&o.interval, "interval", 0, "poll `interval` (default 30s, and more often during work)")
 	f.StringVar(&o.spec.Verify, "verify", "", "required commit or tag signature: none, ssh or gpg")
 	f.StringVar(&o.signers, "signers-file", "", "allowed_signers file (ssh) or armored keyring (gpg)")
 	f.StringVar(&o.spec.Username, "username", "", "https: user `name` (default: the user in the URL, or git)")

@@ -109,7 +109,7 @@ func (o *options) addSourceFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.token, "token-file", "", "file with the access token for HTTPS")
 	f.StringVar(&o.keyFile, "key-file", "", "file with the private key for SSH")
 	f.StringVar(&o.known, "known-hosts-file", "", "known_hosts file for SSH (default: those of root and the system)")
-	f.DurationVar(&o.interval, "interval", 30*time.Second, "how often to poll the repository")
+	f.DurationVar(&o.interval, "interval", 0, "how often to poll the repository (default 30s, and more often during work)")
 	f.StringVar(&o.hookAddr, "webhook", "", "address that serves /hooks/git, such as :9000 (default off)")
 	f.StringVar(&o.hookSecret, "webhook-secret-file", "", "file with the webhook secret shared with the Git server")
 }

@@ -37,6 +37,12 @@ func (c *watchedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// Write restarts the time of a read that is waiting, as one is on a connection that was kept.
+func (c *watchedConn) Write(p []byte) (int, error) {
+	_ = c.SetReadDeadline(time.Now().Add(c.timeout))
+	return c.Conn.Write(p)
+}
+
 // stallError returns an error if the connection has stalled.
 func (c *watchedConn) stallError() error {
 	if !c.stalled.Load() {

@@ -109,7 +109,6 @@ func (c *Checkout) downloadLFS(
 		if err != nil {
 			return err
 		}
-		defer server.close()
 		if err := server.requestBatch(ctx, batch); err != nil {
 			return err
 		}

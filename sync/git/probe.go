@@ -43,6 +43,7 @@ func Test(ctx context.Context, spec Spec) Report {
 // Test is like the function [Test], with the limits and the disk of this Store. It starts from an empty repository
 // and fetches exactly as [Store.Visit] does.
 func (s *Store) Test(ctx context.Context, spec Spec) Report {
+	holds.Delete(spec.pollKey()) // a user may try once during Retry-After
 	return testSource(ctx, spec, s.limits, s.dir)
 }
 

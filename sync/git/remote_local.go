@@ -109,28 +109,11 @@ func (r *localRemote) readFile(name string, max int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, max))
 }
 
-// refs reads packed-refs and then the loose refs, which take precedence. It peels annotated tags.
+// refs reads the loose refs, which take precedence, and then packed-refs. In that order, `git gc` cannot make it find an
+// old value. It peels annotated tags.
 func (r *localRemote) refs(ctx context.Context) (*advertisement, error) {
 	a := &advertisement{refs: map[string]string{}, peeled: map[string]string{}}
-	packed, err := r.readFile("packed-refs", maxAdvertisement)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, localError(err)
-	}
-	last := ""
-	for sc := bufio.NewScanner(bytes.NewReader(packed)); sc.Scan(); {
-		line := strings.TrimSpace(sc.Text())
-		if id, ok := strings.CutPrefix(line, "^"); ok && isHexID(id) && last != "" {
-			a.peeled[last] = id
-			continue
-		}
-		id, name, ok := strings.Cut(line, " ")
-		last = ""
-		if ok && isHexID(id) && isValidRef(name) {
-			a.refs[name] = id
-			last = name
-		}
-	}
-	err = fs.WalkDir(r.root.FS(), "refs", func(name string, d fs.DirEntry, err error) error {
+	err := fs.WalkDir(r.root.FS(), "refs", func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			return nil // deleted meanwhile
@@ -149,12 +132,29 @@ func (r *localRemote) refs(ctx context.Context) (*advertisement, error) {
 		}
 		if id := strings.TrimSpace(string(text)); isHexID(id) {
 			a.refs[name] = id
-			delete(a.peeled, name)
 		}
 		return nil
 	})
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, localError(err)
+	}
+	packed, err := r.readFile("packed-refs", maxAdvertisement)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, localError(err)
+	}
+	last := ""
+	for sc := bufio.NewScanner(bytes.NewReader(packed)); sc.Scan(); {
+		line := strings.TrimSpace(sc.Text())
+		if id, ok := strings.CutPrefix(line, "^"); ok && isHexID(id) && last != "" {
+			a.peeled[last] = id
+			continue
+		}
+		id, name, ok := strings.Cut(line, " ")
+		last = ""
+		if ok && isHexID(id) && isValidRef(name) && a.refs[name] == "" {
+			a.refs[name] = id
+			last = name
+		}
 	}
 	head, err := r.readFile("HEAD", 4096)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/go-git/go-git/v5/plumbing/format/pktline"
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
@@ -23,7 +24,7 @@ type httpSession struct {
 	receive  transport.ReceivePackSession
 
 	filter  responseFilter // for the next response
-	body    io.Closer      // of the last response; go-git does not always close it
+	body    io.ReadCloser  // of the last response; go-git does not always close it
 	failure error          // of a request or read; go-git reduces it to text
 }
 
@@ -89,7 +90,7 @@ func (s *httpSession) receivePack(ctx context.Context, request *packp.ReferenceU
 
 // RoundTrip sends a request of go-git. The response has only a filtered body, so go-git sees no redirect or error page.
 func (s *httpSession) RoundTrip(req *http.Request) (*http.Response, error) {
-	_ = s.body.Close()
+	s.finishResponse()
 	res, err := s.server.send(req.Clone(req.Context()))
 	if err != nil {
 		return nil, s.recordFailure(err)
@@ -117,7 +118,14 @@ func (s *httpSession) recordFailure(err error) error {
 
 func (s *httpSession) diagnose(_ context.Context, err error) error { return err }
 
-func (s *httpSession) close() {
-	_ = s.body.Close()
-	s.server.close()
+func (s *httpSession) close() { s.finishResponse() }
+
+// finishResponse reads the end of the last response, if it follows at once. Only then can its connection be kept.
+func (s *httpSession) finishResponse() {
+	const patience, maxRest = 100 * time.Millisecond, 4 << 10
+	body := s.body
+	timeout := time.AfterFunc(patience, func() { _ = body.Close() })
+	defer timeout.Stop()
+	_, _ = io.CopyN(io.Discard, body, maxRest)
+	_ = body.Close()
 }

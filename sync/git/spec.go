@@ -39,7 +39,7 @@ type Spec struct {
 	// Verify selects the signature that a commit needs.
 	Verify Verify
 	// Interval is the time between polls, with 10% jitter; 0 uses the Watcher's. If several sources read one
-	// repository, the shortest applies.
+	// repository, the shortest applies. Only the Watcher's gives way to quick polls.
 	Interval time.Duration
 }
 
@@ -406,7 +406,11 @@ func parseURL(raw string) (location, error) {
 			return refuse("the URL's port is not between 1 and 65535", "")
 		}
 	}
-	if why := badRemotePath(l.path); why != "" {
+	checked := l.path
+	if l.scheme != schemeSSH { // no shell reads it, and project names have them
+		checked = strings.NewReplacer("(", "_", ")", "_").Replace(checked)
+	}
+	if why := badRemotePath(checked); why != "" {
 		return refuse("the URL's path "+why, urlForms)
 	}
 	if l.scheme == schemeSSH {

@@ -3,7 +3,6 @@ package git
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -37,36 +36,13 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpTransport, error) {
 	if r.user == "" && r.password != "" {
 		r.user = "git"
 	}
-	conf := &tls.Config{MinVersion: tls.VersionTLS12}
-	if spec.Auth.CA != "" {
-		if conf.RootCAs, err = x509.SystemCertPool(); err != nil {
-			conf.RootCAs = x509.NewCertPool()
-		}
-		if !conf.RootCAs.AppendCertsFromPEM([]byte(spec.Auth.CA)) {
-			return nil, fail(InvalidSource, "the CA file contains no PEM certificate",
-				"include the BEGIN and END CERTIFICATE lines")
-		}
-	}
-	// Each session has its own connections. Polls gain little from reusing one, and nothing stays open between them.
-	connections := &http.Transport{
-		Proxy: http.ProxyFromEnvironment,
-		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-			conn, err := dialWatched(ctx, address, limits.Stall)
-			if err != nil {
-				return nil, err
-			}
-			return conn, nil
-		},
-		TLSClientConfig:        conf,
-		TLSHandshakeTimeout:    15 * time.Second,
-		ForceAttemptHTTP2:      true,
-		MaxResponseHeaderBytes: 256 << 10,
+	connections, err := httpConnections(spec.Auth.CA, limits.Stall)
+	if err != nil {
+		return nil, err
 	}
 	r.client = &http.Client{Transport: connections, CheckRedirect: r.checkRedirect}
 	return r, nil
 }
-
-func (r *httpTransport) close() { r.client.CloseIdleConnections() }
 
 func (r *httpTransport) hasCredentials() bool { return r.user != "" || r.password != "" }
 
@@ -107,6 +83,11 @@ func (r *httpTransport) send(req *http.Request) (*http.Response, error) {
 		return res, nil
 	}
 	defer res.Body.Close()
+	if isOnlyAName := r.user != "" && r.password == ""; isOnlyAName && res.StatusCode == http.StatusUnauthorized && req.Method == http.MethodGet {
+		r.user = "" // it is no token, and the repository may be public
+		req.Header.Del("Authorization")
+		return r.send(req)
+	}
 	failure := r.statusError(res.StatusCode)
 	if wait := retryAfter(res.Header); wait > 0 {
 		until := time.Now().Add(wait)

@@ -20,6 +20,7 @@ import (
 
 // sshSession is a session over SSH. It uses no ssh program, agent or ssh_config: the Spec has all settings.
 type sshSession struct {
+	key    string // equal for the sessions that may share a connection
 	loc    location
 	config *ssh.ClientConfig
 	limits Limits
@@ -34,6 +35,7 @@ type sshSession struct {
 
 	isServiceStarted bool
 	hasExited        bool
+	hasFailed        bool
 }
 
 func openSSH(spec Spec, l location, limits Limits) (*sshSession, error) {
@@ -51,7 +53,9 @@ func openSSH(spec Spec, l location, limits Limits) (*sshSession, error) {
 		ClientVersion: "SSH-2.0-gitopsd",
 	}
 	hosts.configure(config, l.address())
-	return &sshSession{loc: l, limits: limits, config: config, stderr: headBuffer{limit: 4096}}, nil
+	spec.URL = l.user + "@" + l.address()
+	key := fmt.Sprint(spec.pollKey(), limits.Stall)
+	return &sshSession{key: key, loc: l, limits: limits, config: config, stderr: headBuffer{limit: 4096}}, nil
 }
 
 func (l location) address() string {
@@ -86,24 +90,46 @@ func parseKey(a Auth) (ssh.Signer, error) {
 	return nil, fail(AuthFailed, "cannot parse the private key", "pass the whole private key file, not the .pub file")
 }
 
-// connect starts a command on the server. Its %s stands for the repository's path.
-func (r *sshSession) connect(ctx context.Context, command string) error {
+// openSession opens a channel on the connection that was kept, or else on a new one.
+func (r *sshSession) openSession(ctx context.Context) (*ssh.Session, error) {
+	if kept := takeSSH(r.key); kept != nil {
+		r.watch(ctx, kept.conn)
+		if session, err := kept.client.NewSession(); err == nil {
+			r.client = kept.client
+			return session, nil
+		}
+		r.stop()
+		_ = kept.client.Close()
+	}
 	conn, err := dialWatched(ctx, r.loc.address(), r.limits.Stall)
 	if err != nil {
-		return connectionError(err)
+		return nil, connectionError(err)
 	}
-	// Closing the connection interrupts a blocked read when the context is done.
-	r.stop = context.AfterFunc(ctx, func() { conn.Close() })
-	r.conn = conn
+	r.watch(ctx, conn)
 	c, chans, reqs, err := ssh.NewClientConn(conn, r.loc.address(), r.config)
 	if err != nil {
 		conn.Close()
-		return r.sshError(ctx, err)
+		return nil, r.sshError(ctx, err)
 	}
 	r.client = ssh.NewClient(c, chans, reqs)
 	session, err := r.client.NewSession()
 	if err != nil {
-		return r.sshError(ctx, err)
+		return nil, r.sshError(ctx, err)
+	}
+	return session, nil
+}
+
+// watch closes the connection when the context is done, which interrupts a blocked read.
+func (r *sshSession) watch(ctx context.Context, conn *watchedConn) {
+	r.stop = context.AfterFunc(ctx, func() { conn.Close() })
+	r.conn = conn
+}
+
+// connect starts a command on the server. Its %s stands for the repository's path.
+func (r *sshSession) connect(ctx context.Context, command string) error {
+	session, err := r.openSession(ctx)
+	if err != nil {
+		return err
 	}
 	r.session = session
 	session.Stderr = &r.stderr
@@ -189,6 +215,7 @@ func (r *sshSession) receivePack(_ context.Context, request *packp.ReferenceUpda
 
 // diagnose reports a cancellation or stall as such, and explains a truncated response with the command's stderr.
 func (r *sshSession) diagnose(ctx context.Context, err error) error {
+	r.hasFailed = true
 	if cause := cmp.Or(ctx.Err(), r.conn.stallError()); cause != nil {
 		return cause
 	}
@@ -215,14 +242,17 @@ func (r *sshSession) waitForExit() {
 }
 
 func (r *sshSession) close() {
-	if r.stop != nil {
-		defer r.stop()
-	}
 	if r.isServiceStarted {
 		_, _ = r.stdin.Write(pktline.FlushPkt) // lets a server that waits for a request exit without an error
 		_ = r.stdin.Close()
+		_ = r.session.Close()
 	}
-	if r.client != nil {
+	isOpen := r.stop != nil && r.stop()
+	switch {
+	case r.client == nil:
+	case isOpen && r.isServiceStarted && !r.hasFailed && !r.hasExited:
+		keepSSH(r.key, r.conn, r.client)
+	default:
 		r.client.Close()
 	}
 }

@@ -69,6 +69,16 @@ type sshServer struct {
 	addr    string
 	hostKey ssh.Signer
 	userKey string // PEM
+	conns   sync.Map
+}
+
+// disconnect ends the connections that clients have kept, and returns how many the server has accepted.
+func (s *sshServer) disconnect() (n int) {
+	for conn := range s.conns.Range {
+		_ = conn.(net.Conn).Close()
+		n++
+	}
+	return n
 }
 
 func newSSH(t *testing.T, b *builder, more ...ssh.Signer) *sshServer {
@@ -104,13 +114,14 @@ func newSSH(t *testing.T, b *builder, more ...ssh.Signer) *sshServer {
 	}
 	s.addr = l.Addr().String()
 	var wg sync.WaitGroup
-	t.Cleanup(func() { l.Close(); wg.Wait() })
+	t.Cleanup(func() { l.Close(); s.disconnect(); wg.Wait() })
 	wg.Go(func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
+			s.conns.Store(conn, true)
 			wg.Go(func() { serveSSH(conn, conf, b) })
 		}
 	})

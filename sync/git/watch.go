@@ -38,7 +38,7 @@ type WatchConfig struct {
 }
 
 // Watcher polls the repositories of a set of sources once per interval, and early after a Trigger or when the refs of a
-// local repository change. Sources with the same URL and credentials share one poll. A failing repository is polled
+// local repository change. It polls more often after a new commit; see [Watcher.Expect]. Sources with the same URL and credentials share one poll. A failing repository is polled
 // with backoff. A fault of one source, such as a missing branch, does not delay the others.
 type Watcher struct {
 	conf WatchConfig
@@ -86,16 +86,18 @@ func (w *Watcher) Set(specs []Spec) error {
 		g.setSpecs(next[key])
 	}
 	w.mu.Unlock()
-	select {
-	case w.set <- struct{}{}:
-	default:
-	}
+	signal(w.set)
 	return nil
 }
 
 // Trigger requests an early poll of the matching sources; nil matches all. It returns their number and does not wait.
 // All triggers during one poll cause one more poll.
 func (w *Watcher) Trigger(match func(Spec) bool) int {
+	return w.eachGroup(match, func(g *group) { signal(g.early) })
+}
+
+// eachGroup visits the running groups that have a matching source, and returns the number of those sources.
+func (w *Watcher) eachGroup(match func(Spec) bool, visit func(*group)) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	n := 0
@@ -107,7 +109,7 @@ func (w *Watcher) Trigger(match func(Spec) bool) int {
 			}
 		}
 		if hit > 0 && w.groups[key] != nil {
-			w.groups[key].wake()
+			visit(w.groups[key])
 		}
 		n += hit
 	}
@@ -133,6 +135,9 @@ func (w *Watcher) Run(ctx context.Context) error {
 			}
 			g := &group{
 				conf:      w.conf,
+				watcher:   w,
+				key:       key,
+				paced:     make(chan struct{}, 1),
 				specs:     specs,
 				early:     make(chan struct{}, 1),
 				changed:   make(chan struct{}, 1),
@@ -163,16 +168,21 @@ func (w *Watcher) Run(ctx context.Context) error {
 // group is one repository and the sources that read it.
 type group struct {
 	conf    WatchConfig
+	watcher *Watcher
+	key     string        // see Spec.pollKey
 	early   chan struct{} // a trigger
+	paced   chan struct{} // the next poll may be due earlier
 	changed chan struct{} // the set of sources changed
 
-	mu      sync.Mutex
-	specs   []Spec
-	updated map[string]bool // sources that were added or changed since the last poll
+	mu       sync.Mutex
+	specs    []Spec
+	updated  map[string]bool // sources that were added or changed since the last poll
+	activity activity
 
 	// Only run's goroutine uses these.
 	delivered map[string]delivery // by source
 	failures  int                 // consecutive failed polls
+	isOwed    bool                // a trigger has had no successful poll yet
 }
 
 // delivery is the last event that was delivered for a source.
@@ -191,10 +201,7 @@ func (g *group) setSpecs(specs []Spec) {
 	}
 	g.specs = specs
 	g.mu.Unlock()
-	select {
-	case g.changed <- struct{}{}:
-	default:
-	}
+	signal(g.changed)
 }
 
 func (g *group) current() []Spec {
@@ -203,9 +210,9 @@ func (g *group) current() []Spec {
 	return g.specs
 }
 
-func (g *group) wake() {
+func signal(c chan struct{}) {
 	select {
-	case g.early <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -226,6 +233,11 @@ func (g *group) run(ctx context.Context) {
 		case <-g.changed:
 		case <-g.early:
 			triggered = true
+		case <-g.paced:
+			if due := lastPoll.Add(g.pace()); g.failures == 0 {
+				g.advance(timer, due)
+			}
+			continue
 		case e := <-refs.events():
 			if strings.HasSuffix(e.Name, ".lock") {
 				continue // a ref is about to change; the lock is renamed when it has
@@ -245,8 +257,20 @@ func (g *group) run(ctx context.Context) {
 			refs = g.watchRefs() // the repository may have appeared
 		}
 		refs.refresh(g.current())
-		timer.Reset(g.wait(g.failures))
+		wait := g.wait(g.failures)
+		g.updateActivity(func(a *activity) { a.next = lastPoll.Add(wait) })
+		timer.Reset(wait)
 	}
+}
+
+// advance moves the next poll to an earlier time.
+func (g *group) advance(timer *time.Timer, due time.Time) {
+	g.updateActivity(func(a *activity) {
+		if due.Before(a.next) {
+			a.next = due
+			timer.Reset(time.Until(due))
+		}
+	})
 }
 
 // interval returns the shortest interval of the group's sources.
@@ -260,9 +284,15 @@ func (g *group) interval() time.Duration {
 	return cmp.Or(d, g.conf.Interval)
 }
 
-// wait returns the interval, doubled for each consecutive failure up to MaxWait, with 10% jitter.
+// wait returns the current pace, or the interval doubled for each consecutive failure up to MaxWait, with 10% jitter.
 func (g *group) wait(failures int) time.Duration {
 	interval := g.interval()
+	switch {
+	case failures == 0:
+		interval = g.pace()
+	case g.isOwed: // the long interval that suits a webhook must not delay its commit
+		interval = min(interval, g.conf.Interval)
+	}
 	d := interval
 	for range min(failures, 30) {
 		if d *= 2; d >= g.conf.MaxWait {
@@ -295,10 +325,15 @@ func (g *group) poll(ctx context.Context, triggered bool) {
 	if ctx.Err() != nil {
 		return
 	}
+	g.isOwed = err != nil && (triggered || g.isOwed)
 	if err == nil {
 		g.failures = 0
+		g.updateActivity(func(own *activity) { own.refs = len(a.refs) })
 	} else {
 		g.failures++
+	}
+	if errors.Is(err, Unreachable) || errors.Is(err, TimedOut) {
+		g.eachOnServer(func(a *activity) { a.last = time.Time{} })
 	}
 	for _, spec := range specs {
 		if !slices.Contains(g.current(), spec) {
@@ -310,6 +345,12 @@ func (g *group) poll(ctx context.Context, triggered bool) {
 			ev.Tip, ev.Err = a.tip(spec)
 		}
 		last := g.delivered[spec.Name]
+		if isNewCommit := ev.Err == nil && last.tip != (Tip{}) && last.tip != ev.Tip; isNewCommit {
+			g.updateActivity(func(a *activity) {
+				a.last = time.Now()
+				a.hasWebhook = a.hasWebhook && triggered // if it is only late, it sets this again
+			})
+		}
 		if last.tip != ev.Tip {
 			last = delivery{}
 		}

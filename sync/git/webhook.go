@@ -222,7 +222,16 @@ func (h *Webhook) readBody(head http.Header, r io.Reader) (hookBody, error) {
 	if err == nil {
 		_, err = io.Copy(io.Discard, r)
 	}
-	return hookBody{start, mac.Sum(nil), standard.Sum(nil)}, err
+	body := hookBody{start: start, sum: mac.Sum(nil), standardSum: standard.Sum(nil)}
+	isGiteaForm := head.Get("Content-Type") == "application/x-www-form-urlencoded" && head.Get(headGitea) != ""
+	if isGiteaForm && !isSameDigest(head.Get(headGitea), body.sum) { // it signs only the payload
+		form, _ := url.ParseQuery(string(start)) // a damaged payload fails the check
+		body.start = []byte(url.Values{"payload": {form.Get("payload")}}.Encode())
+		mac.Reset()
+		mac.Write([]byte(form.Get("payload")))
+		body.sum = mac.Sum(nil)
+	}
+	return body, err
 }
 
 // isSecret compares digests, so that the time taken does not depend on the length of the secret.

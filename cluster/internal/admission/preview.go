@@ -90,6 +90,9 @@ func (rv *Reviewer) TestSource(ctx context.Context, s api.SourceSpec) (api.Sourc
 }
 
 func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, error) {
+	if pacer, isPaced := rv.cfg.Sources.(Pacer); isPaced {
+		pacer.Expect(loaded.Bundle.Source)
+	}
 	rv.askNodes(ctx, loaded.Bundle.Source)
 	ctx = worker.Unreviewed(ctx)
 	rv.failRefused(loaded)

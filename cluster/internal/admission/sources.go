@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -81,6 +82,17 @@ type Sources interface {
 	Tidy() error
 	// Test checks access to a source step by step.
 	Test(ctx context.Context, src Source) (api.SourceReport, error)
+}
+
+// Pacer is a [Sources] that polls quickly while someone works.
+type Pacer interface {
+	// Expect says that a commit may follow soon.
+	Expect(source string)
+	// Resume lets the next request pass, although the server has asked for a pause.
+	Resume(source string)
+	// Notify is Trigger for a webhook.
+	Notify(source string)
+	NextPolls() map[string]time.Time
 }
 
 // SourceOf converts an API request to a source. A policy source starts no tasks, so its first

@@ -159,7 +159,13 @@ func (r *Reviews) Follow(list []cluster.Source) error {
 	return r.Sources.Follow(slices.DeleteFunc(slices.Clone(list), isPreview))
 }
 
-// Newest also triggers a poll of pull requests, because other nodes relay webhooks as a sync.
+// Notify also triggers a poll of pull requests.
+func (r *Reviews) Notify(source string) {
+	r.wake(source)
+	r.Sources.Notify(source)
+}
+
+// Newest also triggers a poll of pull requests, so that a sync covers them.
 func (r *Reviews) Newest(ctx context.Context, src cluster.Source) (manifest.Revision, error) {
 	if api.IsPreviewSource(src.Name) {
 		preview, err := pullrequest.PreviewOf(r.view(), src.Name)

@@ -183,6 +183,22 @@ func (s *Sources) Trigger(source string) {
 	s.watcher.Trigger(func(sp git.Spec) bool { return source == "" || sp.Name == source })
 }
 
+func named(source string) func(git.Spec) bool {
+	return func(sp git.Spec) bool { return sp.Name == source }
+}
+
+// Expect polls a source quickly for a while.
+func (s *Sources) Expect(source string) { s.watcher.Expect(named(source)) }
+
+// Resume lets the next request of a source pass during Retry-After.
+func (s *Sources) Resume(source string) { s.watcher.Resume(named(source)) }
+
+// Notify passes on a webhook.
+func (s *Sources) Notify(source string) { s.watcher.Notify(named(source)) }
+
+// NextPolls returns when each source is polled next.
+func (s *Sources) NextPolls() map[string]time.Time { return s.watcher.NextPolls() }
+
 // Newest implements cluster.Sources.
 func (s *Sources) Newest(ctx context.Context, src cluster.Source) (manifest.Revision, error) {
 	tip, err := s.store.Resolve(ctx, spec(src))

@@ -109,7 +109,7 @@ func (w *Webhook) trigger(match func(git.Spec) bool) int {
 		if w.reviews != nil {
 			w.reviews.wakeMatching(match)
 		}
-		return w.src.watcher.Trigger(match)
+		return w.src.watcher.Notify(match)
 	}
 	n := 0
 	w.mu.Lock()
@@ -156,6 +156,7 @@ func (w *Webhook) relay(ctx context.Context) {
 				ctx, cancel := context.WithTimeout(ctx, relayTime)
 				defer cancel()
 				op := api.Operation{Kind: api.OpSync, ID: api.NewRequestID(), Source: name, Actor: "webhook"}
+				op.Reason = api.RelayedWebhook
 				if _, err := w.node.Operate(ctx, op); err != nil && !errors.Is(err, context.Canceled) {
 					w.log.Warn("failed to forward a webhook to the leader", "source", name, "error", err)
 				}

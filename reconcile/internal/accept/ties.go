@@ -50,6 +50,9 @@ func (a *acceptance) tie(old, next *state.Stack) {
 	default:
 		next.Ties = change.MergeTies(found, nil)
 	}
+	if !a.in.approved && !isSameVersion && change.IsKeeping(old) && !next.Wanted.Removal() {
+		next.Ties = change.MergeTies(next.Ties, &state.Ties{Keeps: old.Ties.Keeps}) // the new version may take them back
+	}
 }
 
 // tieOtherStacks adds ties to the stacks that the revision leaves as they are.

@@ -108,7 +108,7 @@ func MergeTies(a, b *state.Ties) *state.Ties {
 		out.IsReady = t.IsReady
 		out.IsReleased = t.IsReleased
 	}
-	if len(out.Awaits)+len(out.Follows)+len(out.Takes)+len(out.Calls) == 0 {
+	if len(out.Awaits)+len(out.Follows)+len(out.Takes)+len(out.Calls)+len(out.Keeps) == 0 {
 		return nil
 	}
 	return &out
