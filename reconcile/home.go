@@ -87,7 +87,7 @@ func (s *serviceRun) recordVolumes(node string, target *manifest.Service, slot i
 		id := state.VolumeKey(node, m.Kind, name)
 		v := &state.Volume{Name: name, Kind: m.Kind, Stack: s.name, Node: node, Own: data.IsOwned(s.declarations, m)}
 		if m.Kind == manifest.MountAnonymous {
-			v.Service, v.Slot = target.Name, slot
+			v.Service, v.Slot = data.OwnerOf(target.Name, slot, m)
 		}
 		e, known := s.v.Volumes.Get(id)
 		recorded := known && !e.Value.Orphan && (e.Value.Own || !v.Own)

@@ -460,7 +460,7 @@ func describeTask(c *Concern, t *reconcile.TaskStatus) {
 	switch {
 	case isBetweenCrashes && r.Failures >= converge.CrashLoopFailures && r.Ended.ID != "" && !t.Over():
 		c.Reason, c.Action = r.Ended.ID, logs
-		restarts := state.Count(max(1, r.Attempt-1), "restart")
+		restarts := state.Count(max(1, r.Restarts()), "restart")
 		switch {
 		case why.ID == converge.ReasonCrashLoop:
 			c.Message = key + " " + why.Message

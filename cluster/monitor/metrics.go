@@ -19,7 +19,7 @@ func (m *monitor) emitMetrics(emit api.Emit) {
 	for id, t := range view.Tasks.All() {
 		if t.Value.Node == m.ID {
 			report, _ := view.Reports.Get(id)
-			restarts := max(report.Value.Attempt-1, 0)
+			restarts := report.Value.Restarts()
 			emit(api.MetricTaskRestarts, float64(restarts), t.Value.Stack, t.Value.Service, id, name)
 			emit(api.MetricTaskOOMKills, float64(oomKills[id]), t.Value.Stack, t.Value.Service, id, name)
 		}

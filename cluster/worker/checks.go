@@ -19,7 +19,7 @@ import (
 // runningCheck is a check that runs for one attempt of a task.
 type runningCheck struct {
 	attempt int
-	pid     int // changes when a joined service restarts alone
+	pids    []int // of the probed containers; they change when one restarts alone
 	spec    manifest.Health
 	probe   *manifest.Probe
 	cancel  context.CancelFunc
@@ -131,21 +131,29 @@ func (w *Worker) ensureCheck(
 	}
 	id := containerID(a.ID, name, a.Spec.Name, c.Attempt)
 	image, pid := m.images[name].Config, w.containersByID[id].PID
+	var pids []int
+	for i := range a.Spec.Containers {
+		own := &a.Spec.Containers[i]
+		isProbed := own.Name == name || k == readinessCheck && own.Readiness != nil
+		if isProbed && converge.RestartsAlone(&a.Spec, own.Name) {
+			pids = append(pids, w.containersByID[containerID(a.ID, own.Name, a.Spec.Name, c.Attempt)].PID)
+		}
+	}
 	if was := m.checks[k]; was != nil {
-		if was.attempt == c.Attempt && (k.sidecar == "" || was.pid == pid) &&
+		if was.attempt == c.Attempt && slices.Equal(was.pids, pids) &&
 			reflect.DeepEqual(was.spec, spec) && reflect.DeepEqual(was.probe, probe) {
 			return
 		}
 		was.stop()
 	}
 	cctx, cancel := context.WithCancel(ctx)
-	check := &runningCheck{attempt: c.Attempt, pid: pid, spec: spec, probe: probe, cancel: cancel}
+	check := &runningCheck{attempt: c.Attempt, pids: pids, spec: spec, probe: probe, cancel: cancel}
 	m.checks[k] = check
 	from := state.HealthHealthy
 	switch last := a.Last; {
 	case !has:
 	case isPodLiveness(&a.Spec, a.Spec.Container(name), probe) && a.Spec.Container(name).Startup == nil:
-	case k.sidecar != "":
+	case k.sidecar != "", k == healthCheck && c.Renewals > 0 && !last.Ready():
 		from = state.HealthStarting
 	// An adopted task keeps its health until a check changes it.
 	case last.Attempt == c.Attempt && (last.Ready() || k == healthCheck && last.Health == state.HealthUnready):

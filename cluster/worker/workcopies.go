@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -249,15 +250,43 @@ func (w *Worker) SweepWorkCopies(ctx context.Context) (out []reconcile.WrittenFi
 				}
 			}
 		}
+		if len(s.Written) > 0 {
+			files.UnseenBy = findOuterMount(view, s.Stack, s.Source)
+		}
 		slices.Sort(files.Files)
 		slices.Sort(files.Binary)
 		if state.NewerField(&files, view.Format) != "" { // the record would never equal it
 			files.Binary = nil
 			files.EditedBinary = nil
+			files.UnseenBy = ""
 		}
 		out = append(out, files)
 	}
 	return out, err
+}
+
+// findOuterMount returns a service that has a writable copy of a directory above a path, and nothing else at that path.
+func findOuterMount(view *state.View, stack, source string) string {
+	for _, svc := range view.Services.Below(stack + "/") {
+		spec := view.ServiceSpec(svc.Value.Target)
+		for i := range spec.Containers {
+			mounts := spec.Containers[i].AllMounts()
+			for _, outer := range mounts {
+				below, err := filepath.Rel(outer.Source, source)
+				if !outer.Checkout || outer.ReadOnly || err != nil || below == "." || !filepath.IsLocal(below) {
+					continue
+				}
+				target := path.Join(outer.Target, below)
+				covers := func(m manifest.Mount) bool {
+					return len(m.Target) > len(outer.Target) && strings.HasPrefix(target+"/", m.Target+"/")
+				}
+				if !slices.ContainsFunc(mounts, covers) {
+					return spec.Name
+				}
+			}
+		}
+	}
+	return ""
 }
 
 func mountsOfStack(view *state.View, stack string) (mounts []manifest.Mount) {

@@ -182,7 +182,7 @@ func taskTable(c *cli, services []reconcile.ServiceStatus, all bool) *table {
 				continue
 			}
 			t.add(k.ID, text(k.ID), text(cmp.Or(k.NodeName, k.Node)), phaseOf(k.Report), word(string(k.Report.Health)),
-				text(fmt.Sprint(max(0, k.Report.Attempt-1))), text(c.when(k.Since)), text(taskReason(k.Report)),
+				text(fmt.Sprint(k.Report.Restarts())), text(c.when(k.Since)), text(taskReason(k.Report)),
 				text(string(k.Desired)), text(k.Image), text(revision(k.Revision)))
 		}
 	}

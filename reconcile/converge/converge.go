@@ -74,7 +74,7 @@ type Container struct {
 
 // Ends reports whether the container's exit ends its attempt. An exit of the main container always
 // does, and so does any failure. A sidecar's clean exit does only if the service must run permanently.
-// This does not apply to a sidecar that [RestartsAlone] or is optional.
+// This does not apply to a container that [RestartsAlone] or is optional.
 func (c Container) Ends(spec *manifest.Service) bool {
 	switch {
 	case c.Phase != Exited, isOptional(spec, c.Name) && !c.Fenced:
@@ -86,6 +86,10 @@ func (c Container) Ends(spec *manifest.Service) bool {
 		return !c.Init
 	}
 	return !c.Init && !spec.Job() && spec.Restart.Condition == manifest.RestartAny
+}
+
+func (c Container) hasSucceeded() bool {
+	return c.Phase == Exited && c.ExitCode == 0 && !c.OOM && !c.Fenced
 }
 
 // isLive reports whether the container has a process.

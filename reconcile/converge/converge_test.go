@@ -275,6 +275,10 @@ func (h *host) task(t *testing.T, d *datadriven.TestData) {
 			spec.KeepUnhealthy = true
 		case "job":
 			spec.Mode = manifest.ReplicatedJob
+		case "pod":
+			spec.Kind = "Deployment"
+		case "must-complete":
+			spec.Container(val).MustComplete = true
 		case "exclusive":
 			spec.Exclusive = true
 		case "polite": // it exits with 0 when it is told to stop
@@ -445,6 +449,9 @@ func (h *host) perform(a converge.Action) {
 	case converge.Renew:
 		id := fmt.Sprintf("%s.%d", a.Name, a.Attempt)
 		h.say("!       recreates %s", id)
+		if h.mem.Beside = nil; a.Name == h.a.Spec.Main().Name {
+			h.mem.Health = state.HealthHealthy
+		}
 		h.containers = append(slices.DeleteFunc(h.containers, has), converge.Container{
 			ID: id, Task: a.Task, Name: a.Name, Attempt: a.Attempt, Streak: a.Streak, Failures: a.Failures,
 			Renewals: a.Renewals, Request: h.a.Joined[a.Name].Restart, Phase: converge.Running, Started: h.now,

@@ -153,7 +153,9 @@ func (p *taskPlanner) findAllDrift() []state.Drift {
 	var out []state.Drift
 	for _, c := range p.a.Spec.Containers {
 		at := slices.IndexFunc(p.cur, func(o Container) bool { return o.Name == c.Name })
-		finished := slices.ContainsFunc(p.all, func(o Container) bool { return o.Name == c.Name && p.isFinished(o) })
+		finished := slices.ContainsFunc(p.all, func(o Container) bool {
+			return o.Name == c.Name && (p.isFinished(o) || p.a.Spec.Job() && o.hasSucceeded() && p.lacksCompletion())
+		})
 		switch {
 		case c.InitContainer || finished || p.a.Joined[c.Name].Stopped && RestartsAlone(&p.a.Spec, c.Name):
 		case at < 0:

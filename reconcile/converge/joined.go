@@ -12,8 +12,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file restarts joined services (network_mode: service:NAME) on their own. Their task keeps its attempt and
-// stays ready meanwhile, so that the other containers still get traffic.
+// This file restarts joined services (network_mode: service:NAME) and the containers of a pod on their own. Their task
+// keeps its attempt. It stays ready meanwhile, so that the other containers still get traffic, unless it is a pod.
 
 // JoinedRequest is what operators have requested for a joined service.
 type JoinedRequest struct {
@@ -68,7 +68,11 @@ func isOptional(spec *manifest.Service, name string) bool {
 // RestartsAlone reports whether a container can be recreated while the rest of its task runs.
 func RestartsAlone(spec *manifest.Service, name string) bool {
 	own := findSpec(spec, name)
-	if own == nil || own == spec.Main() || own.InitContainer || own.SharesIPC || spec.Job() {
+	if own == nil || own.InitContainer || own.SharesIPC || spec.Job() {
+		return false
+	}
+	isOther := func(c manifest.Container) bool { return c.Name != name && !c.InitContainer }
+	if own == spec.Main() && !(spec.IsPod() && slices.ContainsFunc(spec.Containers, isOther)) {
 		return false
 	}
 	return !slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool { return c.PIDFrom.Container == name })
@@ -86,12 +90,17 @@ func (p *taskPlanner) separateJoined() {
 		main = *c
 	}
 	hasStarted := main.isLive() || main.Phase == Exited
-	for _, own := range spec.Containers[1:] {
+	continues := main.isLive() // the attempt
+	if spec.IsPod() {
+		continues = slices.ContainsFunc(p.cur, func(c Container) bool { return c.isLive() && !c.Init })
+		hasStarted = continues && (main.Phase != Created || main.Renewals > 0)
+	}
+	for _, own := range spec.Containers {
 		c, request := p.container(own.Name), p.a.Joined[own.Name]
 		switch {
 		case !RestartsAlone(spec, own.Name):
 		case c == nil:
-			if main.isLive() {
+			if continues && hasStarted {
 				p.apart = append(p.apart, Container{Name: own.Name})
 			}
 		case c.isLive() || c.Fenced || c.Phase == Lost:
@@ -150,6 +159,10 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 				failures = append(failures, problem.Message)
 				next = cmp.Or(next, problem.Next)
 			}
+		case p.a.Spec.IsPod() && p.mem.Beside[own.Name] == state.HealthUnhealthy:
+			why, _ := p.mem.checkError(own.Name)
+			failures = append(failures, strings.TrimSuffix(own.Name+" fails its liveness probe: "+why, ": "))
+			p.renewUnhealthy(rep, c)
 		case p.failsCheck(own.Name):
 			why, _ := p.mem.checkError(own.Name)
 			failures = append(failures, strings.TrimSuffix(own.Name+" fails its health check: "+why, ": "))
@@ -160,7 +173,15 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 			}
 		}
 	}
+	isPodDown := p.a.Spec.IsPod() && (len(p.apart) > 0 || p.isRenewing())
+	if isPodDown && len(stopped) == 0 {
+		rep.Health = p.healthWhileDown(rep.Attempt)
+	}
 	switch {
+	case p.a.Spec.IsPod() && len(failures) > 0 && (isPodDown || rep.Reason.ID == ""):
+		rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: "has a failing container: " + strings.Join(failures, ", and ")}
+		rep.Reason.Cause.Code = state.CauseJoined
+		rep.Reason.Next = next
 	case rep.Reason.ID != "" || !rep.Ready():
 	case len(failures) > 0:
 		rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: sentence.JoinedFailure + strings.Join(failures, ", and ")}
@@ -169,6 +190,30 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 	case len(stopped) > 0:
 		rep.Reason, rep.Stopped = state.Reason{ID: ReasonJoinedStopped, Message: strings.Join(stops, "; ")}, stopped
 	}
+}
+
+// healthWhileDown returns the health of a pod that lacks a container.
+func (p *taskPlanner) healthWhileDown(attempt int) state.Health {
+	last := &p.a.Last
+	if wasReady := last.Ready() || last.Health == state.HealthUnready; last.Attempt == attempt && wasReady {
+		return state.HealthUnready
+	}
+	return state.HealthStarting
+}
+
+func (p *taskPlanner) isRenewing() bool {
+	n := len(p.out.Actions)
+	return n > 0 && p.out.Actions[n-1].Task == p.a.ID && p.out.Actions[n-1].Verb == Renew
+}
+
+// renewUnhealthy replaces a container of a pod that fails its liveness probe. The probe's timing paces that.
+func (p *taskPlanner) renewUnhealthy(rep *state.Report, c *Container) {
+	rep.Failures = max(rep.Failures, c.Failures+1)
+	renewals := c.Renewals + 1
+	if p.in.Now.Sub(c.Started) >= StreakEnds {
+		renewals = 1
+	}
+	p.renew(rep, c, renewals)
 }
 
 // OwesStopReport reports whether a task's report would say that a joined service is stopped, but does not yet. The
@@ -186,13 +231,16 @@ func (p *taskPlanner) failsCheck(name string) bool {
 }
 
 // awaitedCheck returns a joined service whose health check has no verdict yet, while the attempt has never been
-// ready. A failing check does not hold the task back, because its other services must get traffic.
+// ready. A failing check does not hold the task back, because its other services must get traffic. A pod waits for
+// each startup probe, also after a restart.
 func (p *taskPlanner) awaitedCheck(attempt int) string {
-	if last := p.a.Last; last.Attempt == attempt && last.Health != state.HealthStarting && last.Phase == state.PhaseRunning {
+	last, isPod := &p.a.Last, p.a.Spec.IsPod()
+	hasStarted := last.Attempt == attempt && last.Health != state.HealthStarting && last.Phase == state.PhaseRunning
+	if hasStarted && (!isPod || last.Ready()) {
 		return ""
 	}
 	for _, c := range p.cur {
-		isUndecided := p.mem.Beside[c.Name] == state.HealthStarting && !p.failsCheck(c.Name)
+		isUndecided := p.mem.Beside[c.Name] == state.HealthStarting && (isPod || !p.failsCheck(c.Name))
 		if isUndecided && RestartsAlone(&p.a.Spec, c.Name) && !isOptional(&p.a.Spec, c.Name) {
 			return c.Name
 		}
@@ -205,6 +253,9 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 	isFailure, problem := c.ExitCode != 0 || c.OOM, fmt.Sprintf("%s exited with code %d", c.Name, c.ExitCode)
 	if c.OOM {
 		problem = c.Name + " ran out of memory"
+	}
+	if c.Name == p.a.Spec.Main().Name {
+		rep.ExitCode = c.ExitCode
 	}
 	if isFailure && !isOptional(&p.a.Spec, c.Name) {
 		rep.Failures = max(rep.Failures, c.Failures+1)

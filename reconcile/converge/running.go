@@ -84,7 +84,8 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 		drift = slices.DeleteFunc(drift, func(d state.Drift) bool { return d.Kind == DriftLimits })
 	}
 	rep.Drift = drift
-	if rep.Health == state.HealthUnhealthy && p.planUnhealthy(&rep) {
+	isMainDown := p.findApart(p.a.Spec.Main().Name) != nil // its last result is outdated
+	if rep.Health == state.HealthUnhealthy && !isMainDown && p.planUnhealthy(&rep) {
 		return rep
 	}
 	isStale := p.mem.Stale == rep.Attempt
@@ -126,6 +127,11 @@ func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
 	// A paused container cannot pass a check. It is handled as drift instead.
 	if !RestartsUnhealthy(&p.a.Spec) || p.hasPhase(Paused) || p.isBackingOff() {
 		return false
+	}
+	if main := p.container(p.a.Spec.Main().Name); p.isUp() && main != nil && RestartsAlone(&p.a.Spec, main.Name) {
+		rep.Health = p.healthWhileDown(rep.Attempt)
+		p.renewUnhealthy(rep, main)
+		return true
 	}
 	p.emit(Kill, Action{Attempt: p.cur[0].Attempt, Containers: ids(p.cur)})
 	return true

@@ -27,8 +27,22 @@ func (p *taskPlanner) findAttempt() (attempt int) {
 	p.cur, attempt = newest(p.all)
 	p.separateJoined()
 	p.complete = len(p.cur)+len(p.apart) == len(p.a.Spec.Containers)
-	p.cur = slices.DeleteFunc(p.cur, p.isFinished)
+	isIncomplete := p.lacksCompletion() && !p.hasCompleted(attempt)
+	p.cur = slices.DeleteFunc(p.cur, func(c Container) bool { return p.isFinished(c) || isIncomplete && c.hasSucceeded() })
 	return attempt
+}
+
+// lacksCompletion reports whether a container that must complete has not. Until it has, only a failure ends the attempt.
+func (p *taskPlanner) lacksCompletion() bool {
+	return slices.ContainsFunc(p.cur, func(c Container) bool {
+		own := findSpec(&p.a.Spec, c.Name)
+		return own != nil && own.MustComplete && !c.hasSucceeded()
+	})
+}
+
+// hasCompleted reports whether the attempt was reported as complete, perhaps under an earlier spec.
+func (p *taskPlanner) hasCompleted(attempt int) bool {
+	return p.a.Last.Attempt == attempt && p.a.Last.Phase == state.PhaseComplete
 }
 
 // isFinished reports whether a container exited without ending its attempt.

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -104,6 +105,7 @@ func (c *converter) bindClaims(deployed *manifest.DeployedStack) {
 		}
 		bind(r, pv)
 	}
+	c.keepReleased(deployed, all)
 	for _, r := range all {
 		if r.pv != nil || r.isLocal {
 			continue
@@ -114,6 +116,20 @@ func (c *converter) bindClaims(deployed *manifest.DeployedStack) {
 	}
 	for _, r := range all {
 		c.reportUnbound(r)
+	}
+}
+
+// keepReleased keeps the PersistentVolumes bound whose claims have left Git, so that no other claim finds their files.
+func (c *converter) keepReleased(deployed *manifest.DeployedStack, all []*claimRequest) {
+	c.released = map[*object]string{}
+	for _, name := range slices.Sorted(maps.Keys(deployed.Claims)) {
+		record := deployed.Claims[name]
+		at := slices.IndexFunc(c.objects, func(o *object) bool { return o.kind == "PersistentVolume" && o.name == record.BoundTo })
+		isInGit := slices.ContainsFunc(all, func(r *claimRequest) bool { return r.volumeName() == name })
+		if at >= 0 && !isInGit && !c.bound[c.objects[at]] {
+			_, c.released[c.objects[at]], _ = strings.Cut(name, "_")
+			c.recordClaim(name, record)
+		}
 	}
 }
 
@@ -143,6 +159,8 @@ func (c *converter) bindingObstacle(r *claimRequest, pv *object) string {
 	switch {
 	case c.bound[pv]:
 		return "another claim has it"
+	case c.released[pv] != "":
+		return "it has the files of the former claim " + c.released[pv]
 	case r.isLocal:
 		return "the claim is already deployed"
 	case r.hasDefaultClass():

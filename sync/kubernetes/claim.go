@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -81,6 +82,11 @@ func (c *converter) boundClaim(r *claimRequest) claim {
 func (c *converter) readClaim(o *object) {
 	spec, key := o.top().get("spec"), o.ref("", o.name)
 	checkClaim(spec)
+	defer func() {
+		if slices.Contains(spec.get("accessModes").strings(), "ReadWriteMany") {
+			c.manyWriters = append(c.manyWriters, c.claims[key].mount)
+		}
+	}()
 	switch r := c.requests[key]; {
 	case r.pv != nil:
 		c.claims[key] = c.boundClaim(r)
@@ -98,11 +104,99 @@ func (c *converter) readClaim(o *object) {
 // findClaim returns the mount for a claim. One that the stack does not define must exist on the node.
 func (c *converter) findClaim(w *workload, name node) manifest.Mount {
 	found, ok := c.claims[name.obj.ref("", name.str())]
+	if r := c.requests[name.obj.ref("", name.str())]; !ok && r != nil && r.pv != nil { // of a claim template
+		return w.use(c.boundClaim(r))
+	}
+	if m, isOfSet := c.findSetClaim(w, name); isOfSet {
+		return m
+	}
 	if !ok {
 		found.mount = c.declareVolume(name, name.str(), manifest.Volume{External: true})
 		name.notice("is not defined in this stack, so the volume %s must exist; add the claim to create it", found.mount.Source)
 	}
 	return w.use(found)
+}
+
+// findSetClaim returns the volume of the StatefulSet's pod that a name of the form TEMPLATE-SET-ORDINAL stands for. The
+// set or its template may have left Git.
+func (c *converter) findSetClaim(w *workload, name node) (manifest.Mount, bool) {
+	at := strings.LastIndex(name.str(), "-")
+	ordinal, err := strconv.Atoi(name.str()[at+1:])
+	if at < 0 || err != nil || ordinal >= maxObjects {
+		return manifest.Mount{}, false
+	}
+	_, isDefined := c.claims[name.obj.ref("", name.str())]
+	source := c.findTemplate(name.obj.namespace, name.str()[:at], isDefined)
+	if source == "" {
+		return manifest.Mount{}, false
+	}
+	if slices.Contains(c.external, name.obj.namespace+"_"+name.str()) {
+		name.add(manifest.Warn, RuleIgnored, "is a separate volume, as it was deployed, and not that of the StatefulSet's pod; "+
+			"to use that one, remove this mount in one commit and add it again in the next")
+		return manifest.Mount{}, false
+	}
+	m := manifest.Mount{Kind: manifest.MountAnonymous, Source: source, Slot: ordinal + 1, NoCopy: true, Mode: openMode}
+	set, _, _ := strings.Cut(source, "/")
+	if set == w.Name && ordinal == 0 && w.Replicas <= 1 {
+		m.Slot = 0
+	}
+	if _, isRecorded := c.out.Claims[set+"/"]; !isRecorded {
+		c.recordClaim(set+"/", manifest.Claim{Keep: true}) // unless the set is read later
+	}
+	return m, true
+}
+
+// findTemplate returns the claim template whose claims start with TEMPLATE-SET, as SERVICE/TEMPLATE, or "". Where Git
+// defines such a claim, a template counts only if it is deployed with volumes of its own.
+func (c *converter) findTemplate(namespace, prefix string, isDefined bool) string {
+	for _, o := range c.objects {
+		template, isOfSet := strings.CutSuffix(prefix, "-"+o.name)
+		if !isOfSet || !o.isOneOf("apps/StatefulSet") || o.namespace != namespace {
+			continue
+		}
+		isNamed := func(n node) bool { return n.get("metadata.name").str() == template }
+		isInGit := slices.ContainsFunc(o.top().get("spec.volumeClaimTemplates").items(), isNamed)
+		if isInGit && !isDefined || slices.Contains(c.deployed[c.names[o]].Claims, template) {
+			return c.names[o] + "/" + template
+		}
+	}
+	for _, service := range slices.Sorted(maps.Keys(c.deployed)) {
+		was := c.deployed[service]
+		sources := slices.Clone(was.Borrowed)
+		for _, template := range was.Claims {
+			sources = append(sources, service+"/"+template)
+		}
+		for _, source := range sources {
+			set, template, _ := strings.Cut(source, "/")
+			isInNamespace := was.Namespace == "" || was.Namespace == namespace
+			if isInNamespace && template+"-"+strings.TrimSuffix(set, "-"+namespace) == prefix {
+				return source
+			}
+		}
+	}
+	return ""
+}
+
+// shareClaims lets the old and new pods of a workload overlap if it writes only to claims that are ReadWriteMany.
+func (c *converter) shareClaims(w *workload, s *manifest.Service) {
+	hasShared := false
+	for i := range s.Containers {
+		for _, m := range s.Containers[i].Mounts {
+			isShared := slices.ContainsFunc(c.manyWriters, func(o manifest.Mount) bool {
+				return o.Kind == m.Kind && strings.HasPrefix(m.Source+"/", o.Source+"/")
+			})
+			if !isShared && !m.ReadOnly && c.out.IsLocalData(m) {
+				return
+			}
+			hasShared = hasShared || isShared && !m.ReadOnly
+		}
+	}
+	if _, isSet := w.keys["shareData"]; hasShared && !isSet {
+		s.ShareData = true
+		s.Update.StartFirst = w.wantedOrder[0]
+		s.Rollback.StartFirst = w.wantedOrder[1]
+		c.limitOverlap(s)
+	}
 }
 
 // use keeps a workload on the nodes that can reach the storage of a claim.
@@ -133,7 +227,7 @@ func (c *converter) readClaimTemplate(w *workload, template node) manifest.Mount
 			return w.use(c.boundClaim(r))
 		}
 		matches, isExplicit := c.matchVolumes(spec, claimName)
-		matches = slices.DeleteFunc(matches, func(pv *object) bool { return c.bound[pv] })
+		matches = slices.DeleteFunc(matches, func(pv *object) bool { return c.bound[pv] || c.released[pv] != "" })
 		const fix = "give each pod a StatefulSet of its own, or mount the claim under volumes"
 		switch {
 		case !exists && len(matches) == 0:
@@ -156,6 +250,11 @@ func (c *converter) readClaimTemplate(w *workload, template node) manifest.Mount
 
 // reportVolume reports the fields of a PersistentVolume that have no effect, or that nothing uses it.
 func (c *converter) reportVolume(pv *object) {
+	if former := c.released[pv]; former != "" {
+		pv.top().notice("is not used, and has the files of the former claim %s; another claim gets it only through "+
+			"volumeName or claimRef", former)
+		return
+	}
 	if !c.bound[pv] {
 		pv.top().notice("is not used: no claim of this stack is bound to it")
 		return

@@ -19,10 +19,14 @@ func (c *converter) readContainers(w *workload) {
 		w.pod.get("containers").refuse("is missing; add a container")
 		return
 	}
-	main := max(0, slices.IndexFunc(regular, func(n node) bool {
-		return n.get("name").str() == w.annotations["kubectl.kubernetes.io/default-container"]
-	}))
-	regular[0], regular[main] = regular[main], regular[0]
+	main := 0
+	// The deployed one wins, because names in the state and the logs depend on it.
+	for _, name := range []string{w.annotations["kubectl.kubernetes.io/default-container"], c.deployed[w.Name].Main} {
+		if at := slices.IndexFunc(regular, func(n node) bool { return n.get("name").str() == name }); at >= 0 && name != "" {
+			main = at
+		}
+	}
+	regular = slices.Concat(regular[main:main+1], regular[:main], regular[main+1:])
 	if name := regular[0].get("name").str(); name != w.Name && name != "" {
 		if c.out.MainContainers == nil {
 			c.out.MainContainers = map[string]string{}
@@ -56,9 +60,7 @@ func (c *converter) readContainers(w *workload) {
 		k.DependsOn = previous
 		w.Containers = append(w.Containers, k)
 	}
-	if len(regular) > 1 && w.Job() {
-		regular[1].notice("is stopped when the job's first container completes")
-	}
+	w.ordinary = len(regular)
 	sharesPIDs := w.pod.get("shareProcessNamespace").isTrue()
 	for i := 1; i < len(w.Containers) && sharesPIDs; i++ {
 		w.Containers[i].PIDFrom = manifest.ContainerRef{Service: w.Name, Container: w.Name}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/internal/extension"
+	"github.com/gitopsd/gitopsd/sync/internal/podpolicy"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/render"
 )
@@ -25,6 +26,7 @@ type converter struct {
 
 	deployed map[string]manifest.DeployedWorkload // by service name
 	open     []string                             // see [manifest.DeployedStack.Open]
+	external []string                             // see [manifest.DeployedStack.ExternalVolumes]
 	names    map[*object]string                   // of the services of workloads
 
 	workloads  []*workload
@@ -35,6 +37,10 @@ type converter struct {
 	requests   map[reference]*claimRequest
 	services   map[reference]*service
 	aliases    map[string]string // the names of ExternalName Services
+
+	manyWriters []manifest.Mount   // of the claims that are ReadWriteMany
+	released    map[*object]string // the PersistentVolumes whose claim has left Git, with its name
+	policies    []podpolicy.Policy
 }
 
 // reference names an object.
@@ -62,7 +68,7 @@ var steps = []struct {
 }
 
 // convert returns the stack of the objects. The caller discards it if an error was reported.
-func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *manifest.Stack {
+func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) (*manifest.Stack, *podpolicy.Stack) {
 	c := &converter{
 		binaryKeys: map[reference][]string{},
 		loader:     l, blobs: blobs, data: map[reference]*dataObject{}, claims: map[reference]claim{},
@@ -75,6 +81,7 @@ func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *m
 	name := c.out.Name // the cache keeps the function below
 	deployed := l.in.FindDeployed(func(d manifest.DeployedStack) bool { return d.Name == name })
 	c.deployed, c.open = deployed.Workloads, deployed.Open
+	c.external = deployed.ExternalVolumes
 	c.nameWorkloads()
 	c.bindClaims(&deployed)
 	isConverted := map[*object]bool{}
@@ -105,10 +112,10 @@ func convert(l *loader, objects []*object, blobs map[string]manifest.BlobRef) *m
 		}
 	}
 	if manifest.HasErrors(c.report.Problems) {
-		return nil
+		return nil, nil
 	}
 	c.finish()
-	return c.out
+	return c.out, c.describePods()
 }
 
 var knownVersion = regexp.MustCompile(`^([^/]+/)?v1((alpha|beta)\d)?$|^autoscaling/v2(beta[12])?$`)
@@ -216,7 +223,8 @@ func (c *converter) finish() {
 		c.replacePorts(w)
 		render.ApplyKeys(c.stack, &w.Service, w.keys)
 		w.guardPorts()
-		c.limitOverlap(w)
+		w.wantedOrder = [2]bool{w.Update.StartFirst, w.Rollback.StartFirst}
+		c.limitOverlap(&w.Service)
 		c.out.Services = append(c.out.Services, w.Service)
 	}
 	c.stack.Finish(nil, nil)
@@ -226,6 +234,8 @@ func (c *converter) finish() {
 	for _, w := range c.workloads { // after the hooks are marked, so that an upgrade of gitopsd does not rerun them
 		s := c.out.Service(w.Name)
 		s.Kind = w.obj.kind
+		c.applyJobRules(w, s)
+		c.shareClaims(w, s)
 		c.resolveInternalRoutes(w, s.Routes)
 	}
 	slices.Sort(c.out.ClusterIPs)

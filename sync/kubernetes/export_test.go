@@ -22,7 +22,7 @@ type FieldRecorder struct {
 func (r FieldRecorder) Read(ctx context.Context, in *render.Input, out *render.Result) {
 	l := newLoader(in, out.Found.Name)
 	objects := l.readFiles(ctx, false)
-	out.Stack = convert(l, objects, out.Blobs)
+	out.Stack, _ = convert(l, objects, out.Blobs)
 	for _, o := range objects {
 		walkFields(o.top(), o.kind, func(_ node, field string, isRead bool) {
 			_, rest, _ := strings.Cut(field, ".")

@@ -1,13 +1,17 @@
 package kubernetes
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strconv"
+
+	"github.com/gitopsd/gitopsd/sync/internal/podpolicy"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// readNetworkPolicy adds the rules of a policy to the workloads that it selects. A peer that cannot be expressed is left
-// out, so no connection is allowed that Kubernetes would deny.
+// readNetworkPolicy adds the rules of a policy to the stack's workloads that it selects, and keeps the policy for the
+// pods of other stacks. A peer that cannot be expressed is left out, so no connection is allowed that Kubernetes would deny.
 func (c *converter) readNetworkPolicy(o *object) {
 	spec := o.top().get("spec")
 	types := spec.get("policyTypes").strings()
@@ -17,100 +21,121 @@ func (c *converter) readNetworkPolicy(o *object) {
 			types = append(types, "Egress")
 		}
 	}
-	targets := c.selected(o.namespace, spec.get("podSelector").selector())
+	namespace, targets := o.namespace, spec.get("podSelector").selector()
 	for _, d := range []struct{ kind, key, peers string }{{"Ingress", "ingress", "from"}, {"Egress", "egress", "to"}} {
-		if !slices.Contains(types, d.kind) || len(targets) == 0 {
+		if !slices.Contains(types, d.kind) {
 			spec.get(d.key).whole()
 			continue
 		}
-		for _, w := range targets {
+		policy := podpolicy.Policy{IsEgress: d.kind == "Egress"}
+		policy.Selects = func(p *podpolicy.Pod) bool { return p.Namespace == namespace && targets.matches(p.Labels) }
+		for _, rule := range spec.get(d.key).items() {
+			policy.Rules = append(policy.Rules, readPolicyRule(rule, d.peers))
+		}
+		c.policies = append(c.policies, policy)
+		pods := c.describePods().Pods
+		for i, w := range c.workloads {
+			if !policy.Selects(&pods[i]) || w.NetworkMode != "" { // as in Kubernetes
+				continue
+			}
 			allow, _ := w.keys["allow"].(map[string]any)
 			if allow == nil {
 				allow = map[string]any{}
 			}
 			rules, _ := allow[d.key].([]any)
-			for _, rule := range spec.get(d.key).items() {
-				rules = append(rules, c.readPolicyRule(w, rule, d.peers)...)
+			for _, rule := range policy.Within(&pods[i], pods) {
+				rules = append(rules, allowEntry(rule))
 			}
 			allow[d.key] = append([]any{}, rules...)
-			if w.NetworkMode == "" { // as in Kubernetes
-				w.set("allow", allow, spec)
-			}
+			w.set("allow", allow, spec)
 		}
 	}
 }
 
-func (c *converter) readPolicyRule(w *workload, rule node, peersKey string) (out []any) {
+// allowEntry returns a rule as x-gitops has it.
+func allowEntry(rule manifest.AllowRule) map[string]any {
+	entry := map[string]any{"cidr": rule.CIDR}
+	if rule.Service != "" {
+		entry = map[string]any{"service": rule.Service}
+	}
 	var ports []any
-	items := rule.get("ports").items()
-	for _, n := range items {
-		protocol, name := n.get("protocol").protocol(), n.get("port").str()
-		owners := c.workloads // a name belongs to the destination
-		if peersKey == "from" {
-			owners = []*workload{w}
-		}
-		for _, owner := range owners {
-			text := strconv.Itoa(int(owner.findPort(name, protocol)))
-			if last := n.get("endPort"); name == "" {
-				text = "1-65535"
-			} else if last.exists() {
-				text += "-" + last.str()
-			}
-			if text != "0" && !slices.Contains(ports, any(text+"/"+protocol)) {
-				ports = append(ports, text+"/"+protocol)
-			}
-		}
+	for _, p := range rule.Ports {
+		ports = append(ports, p.String())
 	}
-	add := func(key, value string) {
-		entry := map[string]any{key: value}
-		if ports != nil {
-			entry["ports"] = ports
-		}
-		if len(items) == 0 || ports != nil {
-			out = append(out, entry)
-		}
+	if ports != nil {
+		entry["ports"] = ports
 	}
-	peers := rule.get(peersKey).items()
+	return entry
+}
+
+// describePods returns what the policies of all stacks need to know of this one.
+func (c *converter) describePods() *podpolicy.Stack {
+	out := &podpolicy.Stack{Name: c.out.Name, Policies: c.policies}
+	for _, w := range c.workloads {
+		_, hasOwnRules := c.entry.Services[w.Name]["allow"]
+		out.Pods = append(out.Pods, podpolicy.Pod{
+			Service: w.Name, Namespace: w.obj.namespace, Labels: w.labels, Ports: w.ports,
+			IsExempt: hasOwnRules || w.NetworkMode != "",
+		})
+	}
+	return out
+}
+
+func readPolicyRule(n node, peersKey string) (rule podpolicy.Rule) {
+	for _, item := range n.get("ports").items() {
+		port := podpolicy.Port{PortRange: manifest.PortRange{First: 1, Last: 1<<16 - 1, Protocol: item.get("protocol").protocol()}}
+		text, last := item.get("port").str(), item.get("endPort").port()
+		if _, err := strconv.Atoi(text); err == nil {
+			port.First = item.get("port").port()
+			port.Last = cmp.Or(last, port.First)
+		} else {
+			port.Name = text
+		}
+		if port.Last < port.First {
+			item.get("endPort").refuse("is less than port")
+		}
+		rule.Ports = append(rule.Ports, port)
+	}
+	peers := n.get(peersKey).items()
 	if len(peers) == 0 {
-		add("cidr", "0.0.0.0/0")
+		rule.Peers = []podpolicy.Peer{{CIDR: "0.0.0.0/0"}}
 	}
 	for _, peer := range peers {
-		if block := peer.get("ipBlock"); block.exists() {
-			for _, prefix := range readBlock(block) {
-				add("cidr", prefix.String())
-			}
+		if !peer.get("ipBlock").exists() {
+			rule.Peers = append(rule.Peers, readPeer(peer))
 			continue
 		}
-		for _, service := range c.readPeer(peer) {
-			add("service", service)
+		for _, prefix := range readBlock(peer.get("ipBlock")) {
+			rule.Peers = append(rule.Peers, podpolicy.Peer{CIDR: prefix.String()})
 		}
 	}
-	return out
+	return rule
 }
 
-// readPeer returns the services that a peer selects. Of other stacks, only whole namespaces can be selected.
-func (c *converter) readPeer(peer node) (out []string) {
+// readPeer converts a peer that selects pods. A namespace has only the label with its name.
+func readPeer(n node) (peer podpolicy.Peer) {
 	const nameLabel = "kubernetes.io/metadata.name"
-	pods, namespaces := peer.get("podSelector").selector(), peer.get("namespaceSelector")
+	pods, namespaces := n.get("podSelector").selector(), n.get("namespaceSelector")
 	inNamespace := namespaces.selector()
-	for _, w := range c.workloads {
-		isInNamespace := w.obj.namespace == peer.obj.namespace
-		if namespaces.exists() {
-			isInNamespace = inNamespace.matches(map[string]string{nameLabel: w.obj.namespace})
-		}
-		if isInNamespace && pods.matches(w.labels) {
-			out = append(out, w.Name)
-		}
+	if !namespaces.exists() {
+		inNamespace = equalLabels(map[string]string{nameLabel: n.obj.namespace})
 	}
-	other := namespaces.get("matchLabels").key(nameLabel).str()
-	switch isWhole := len(pods) == 0; {
-	case len(out) == 0 && isWhole && other != "" && other != "kube-system":
-		return []string{other + "/*"}
-	case other == "kube-system" || pods.matches(map[string]string{"k8s-app": "kube-dns"}) && !isWhole: // DNS is always allowed
-	case len(out) == 0 || namespaces.exists() && other == "":
-		peer.notice("allows only pods of this stack; to allow others, set allow under services: in gitops.yaml")
+	peer.Selects = func(p *podpolicy.Pod) bool {
+		return inNamespace.matches(map[string]string{nameLabel: p.Namespace}) && pods.matches(p.Labels)
 	}
-	return out
+	if name := namespaces.get("matchLabels").key(nameLabel).str(); len(pods) == 0 && name != "kube-system" {
+		peer.Stack = name
+	}
+	labels := namespaces.get("matchLabels").keys()
+	for _, e := range namespaces.get("matchExpressions").items() {
+		labels = append(labels, e.get("key").str())
+	}
+	isDNS := len(pods) > 0 && pods.matches(map[string]string{"k8s-app": "kube-dns"}) // which is always allowed
+	if at := slices.IndexFunc(labels, func(l string) bool { return l != nameLabel }); at >= 0 && !isDNS {
+		namespaces.add(manifest.Warn, RuleIgnored, "uses the label %s, but namespaces have only %s here; select by that one",
+			labels[at], nameLabel)
+	}
+	return peer
 }
 
 // readBlock returns the IPv4 networks of an ipBlock, without its exceptions.

@@ -31,12 +31,21 @@ type passive struct {
 
 const usesAPI = "needs the Kubernetes API, which gitopsd does not provide"
 
+var storageDrivers = func() (names string) {
+	for driver := range strings.FieldsSeq("awsElasticBlockStore azureDisk azureFile cephfs cinder csi fc flexVolume flocker " +
+		"gcePersistentDisk glusterfs iscsi photonPersistentDisk portworxVolume quobyte rbd scaleIO storageos vsphereVolume") {
+		names += "Volume." + driver + " PersistentVolume.spec." + driver + " "
+	}
+	return strings.TrimSpace(names)
+}()
+
 // passiveFields begin with a kind, or with a type that several kinds have. * stands for any kind.
 var passiveFields = []passive{
 	{"*.status *.sops *.metadata.labels *.metadata.annotations *.metadata.uid *.metadata.resourceVersion " +
 		"*.metadata.generation *.metadata.creationTimestamp *.metadata.managedFields *.metadata.selfLink " +
 		"*.metadata.finalizers *.metadata.ownerReferences *.metadata.generateName *.immutable " +
-		"PodTemplate.metadata.name PodTemplate.metadata.namespace PodTemplate.metadata.creationTimestamp " +
+		"*.metadata.deletionTimestamp *.metadata.deletionGracePeriodSeconds " +
+		"PodTemplate.metadata.name PodTemplate.metadata.namespace " +
 		"CronJob.spec.jobTemplate.metadata", needless, "only describes the object"},
 	{"*.spec.selector *.spec.revisionHistoryLimit JobSpec.selector JobSpec.manualSelector " +
 		"JobSpec.ttlSecondsAfterFinished JobSpec.podReplacementPolicy CronJob.spec.failedJobsHistoryLimit",
@@ -92,6 +101,26 @@ var passiveFields = []passive{
 		"has no effect; the ports are published on every node, and on each floating address"},
 	{"StatefulSet.spec.persistentVolumeClaimRetentionPolicy.whenScaled", noticed,
 		"has no effect; the volumes of removed pods are kept"},
+	{"Deployment.spec.paused", refused, "is not supported; remove it, and set suspend or approval for the stack in gitops.yaml"},
+	{"Service.spec.externalName Service.spec.loadBalancerClass", needless, "applies only to its type of Service"},
+	{"Ingress.spec.rules[].host", needless, "serves nothing in a rule without paths"},
+	{"PodSpec.resources", noticed, "has no effect; set the resources of each container"},
+	{"Claim.volumeAttributesClassName PersistentVolume.spec.volumeAttributesClassName PersistentVolume.spec.local.fsType " +
+		"HorizontalPodAutoscaler.spec.behavior.scaleUp.tolerance HorizontalPodAutoscaler.spec.behavior.scaleDown.tolerance " +
+		"Container.lifecycle.preStop.tcpSocket JobSpec.backoffLimitPerIndex JobSpec.maxFailedIndexes", noticed, "has no effect"},
+	{storageDrivers, refused, "needs a storage driver of Kubernetes; use a claim, hostPath or nfs"},
+	{"JobSpec.managedBy JobSpec.scheduling JobSpec.successPolicy PodSpec.ephemeralContainers PodSpec.evictionResponders " +
+		"PodSpec.hostnameOverride PodSpec.schedulingGates PodSpec.schedulingGroup PodSpec.activeDeadlineSeconds " +
+		"PodSpec.securityContext.seccompProfile.localhostProfile Container.securityContext.seccompProfile.localhostProfile " +
+		"Container.restartPolicy Container.restartPolicyRules Container.env[].valueFrom.fileKeyRef " +
+		"Container.lifecycle.postStart.httpGet Container.lifecycle.postStart.tcpSocket Probe.grpc.mode Probe.httpGet.protocol " +
+		"Container.volumeMounts[].bindMountOptions Container.volumeMounts[].recursiveReadOnly " +
+		"PersistentVolume.spec.mountOptions Ingress.spec.rules[].http.paths[].backend.resource " +
+		"Volume.gitRepo Volume.image Volume.emptyDir.mode Volume.configMap.defaultUser Volume.secret.defaultUser " +
+		"Volume.downwardAPI.defaultUser Volume.projected.defaultUser Volume.projected.sources[].clusterTrustBundle " +
+		"Volume.projected.sources[].podCertificate VolumeItem.user VolumeItem.resourceFieldRef " +
+		"NodeSelectorTerm.matchFields PodAffinityTerm.matchLabelKeys PodAffinityTerm.mismatchLabelKeys " +
+		"PodAffinityTerm.namespaceSelector", refused, "is not supported; remove it"},
 	{"Claim.dataSource Claim.dataSourceRef", refused,
 		"would fill the volume from elsewhere; to start empty, list the kind that it names under skip: in gitops.yaml"},
 	{"PodSpec.runtimeClassName", refused, "selects a runtime by a name that only Kubernetes knows; remove it"},
@@ -194,7 +223,7 @@ func reportUnread(o *object) {
 		}
 		_, rest, _ := strings.Cut(field, ".")
 		p := findPassive(passiveFields, field)
-		if p == nil && strings.HasPrefix(field, o.kind+".") {
+		if p == nil && (strings.HasPrefix(field, o.kind+".") || strings.HasPrefix(field, "PodTemplate.")) {
 			p = findPassive(passiveFields, "*."+rest)
 		}
 		switch {

@@ -106,7 +106,7 @@ func (r Reader) read(ctx context.Context, l *loader, out *render.Result) {
 		l.warnAboutParent()
 	}
 	if !manifest.HasErrors(l.report.Problems) && !l.report.Stopped() {
-		out.Stack = convert(l, objects, out.Blobs)
+		out.Stack, out.Pods = convert(l, objects, out.Blobs)
 	}
 }
 

@@ -63,7 +63,7 @@ func (w *workload) requireNodes(terms node) {
 		if i > 0 {
 			term.refuse("is an alternative, but all constraints must hold; give the nodes one label, and select that")
 		}
-		for _, e := range term.get("matchExpressions").items() {
+		for _, e := range term.as("NodeSelectorTerm").get("matchExpressions").items() {
 			label, values := e.get("key").str(), e.get("values").strings()
 			switch operator := e.get("operator").oneOf("In", "NotIn", "Exists", "DoesNotExist"); {
 			case operator == "Exists" || operator == "DoesNotExist":
@@ -89,7 +89,7 @@ func (c *converter) applyPodAffinity(w *workload) {
 	for field, key := range map[string]string{"podAffinity": "affinity", "podAntiAffinity": "antiAffinity"} {
 		var names []string
 		for _, term := range w.pod.get("affinity." + field + "." + requiredTerms).items() {
-			term.get("topologyKey").oneOf(hostnameLabel)
+			term.as("PodAffinityTerm").get("topologyKey").oneOf(hostnameLabel)
 			term.get("namespaces").strings()
 			matches := c.selected(w.obj.namespace, term.get("labelSelector").selector())
 			if len(matches) == 0 {

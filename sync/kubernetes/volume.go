@@ -94,8 +94,9 @@ func (c *converter) addFiles(w *workload, n, defaultMode node, files map[string]
 			files[key] = file{d, key, uint32(mode)}
 		}
 	}
+	source.get("optional").isTrue() // read, even if the source has no name
 	for _, item := range items {
-		f := file{key: item.get("key").str(), mode: uint32(item.get("mode").number(mode, maxMode))}
+		f := file{key: item.as("VolumeItem").get("key").str(), mode: uint32(item.get("mode").number(mode, maxMode))}
 		if downward.exists() {
 			f.data = &dataObject{values: map[string]string{"": w.podField(item.get("fieldRef"))}}
 		} else {

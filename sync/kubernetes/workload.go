@@ -27,12 +27,15 @@ type workload struct {
 	account     string
 	ports       []manifest.FrontendPort // of its containers, with the number in Target
 	volumes     map[string]volume
+	ordinary    int // the number of its first containers that are neither init containers nor native sidecars
 
 	keys    map[string]any  // its x-gitops
 	sources map[string]node // by dotted key of x-gitops, the field that it was made from
 
 	routes  map[string]servedRoute // by the hash of all but their clients
 	guarded []guardedPort
+
+	wantedOrder [2]bool // StartFirst of its updates and rollbacks, before limitOverlap
 }
 
 // set adds a key of x-gitops.
@@ -152,7 +155,7 @@ func (w *workload) readStrategy(strategy node, surge, unavailable string) {
 }
 
 // limitOverlap makes an old task stop first if the new one would use its data or its ports on the host.
-func (c *converter) limitOverlap(w *workload) {
+func (c *converter) limitOverlap(w *manifest.Service) {
 	isBound := w.NetworkMode == "host" || w.Exclusive
 	for i := range w.Containers {
 		isBound = isBound || !w.ShareData && slices.ContainsFunc(w.Containers[i].Mounts, func(m manifest.Mount) bool {
@@ -224,6 +227,24 @@ func (w *workload) readJob(spec node) {
 	}
 }
 
+// applyJobRules makes a job wait for all its ordinary containers, and run again only if its own manifest changes.
+func (c *converter) applyJobRules(w *workload, s *manifest.Service) {
+	if !s.Job() {
+		return
+	}
+	for i := 1; i < w.ordinary; i++ {
+		s.Containers[i].MustComplete = true
+	}
+	if isHook := s.Release != "" || len(annotatedPhases(w.obj)) > 0; s.Schedule == nil && !isHook {
+		spec, _ := w.obj.plain().(map[string]any)
+		own := []any{spec["spec"], w.obj.namespace, c.entry.Services[w.Name]}
+		for i := range s.Containers {
+			own = append(own, s.Containers[i].Name, c.entry.ImageOf(s.Containers[i].Name))
+		}
+		s.Definition = manifest.Hash(own)[:12]
+	}
+}
+
 const indexAnnotation = "batch.kubernetes.io/job-completion-index"
 
 // readPod converts the PodSpec.
@@ -276,8 +297,9 @@ func (c *converter) readPodNetwork(w *workload) {
 		w.Domainname = serviceDomain(namespace, name)
 	}
 	for _, alias := range pod.get("hostAliases").items() {
+		address := alias.get("ip").str()
 		for _, name := range alias.get("hostnames").strings() {
-			w.ExtraHosts = append(w.ExtraHosts, name+"="+alias.get("ip").str())
+			w.ExtraHosts = append(w.ExtraHosts, name+"="+address)
 		}
 	}
 	slices.Sort(w.ExtraHosts)

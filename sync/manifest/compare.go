@@ -40,7 +40,7 @@ type Change struct {
 // task. The same goes for less memory; see lowersMemoryLimit. A cpuset may name CPUs that the node lacks, and the CPU
 // shares of a running cgroup cannot be unset.
 var inPlacePaths = []string{
-	"backup", "standby", "kind",
+	"backup", "standby", "kind", "definition", "dns.aliases", "containers[].mustComplete",
 	"replicas", "update", "rollback", "canary", "blueGreen", "restart", "placement", "labels", "stopGrace", "dependsOn",
 	"ports", "endpoint", "disconnect", "jobLimit", "stateful", "partition", "autoscale", "disruption", "drain",
 	"rolloutDeadline",
@@ -81,6 +81,8 @@ func Compare(old, new *Service) (Effect, []Change) {
 	for i := range changes {
 		changes[i].Effect = effectAt(changes[i].Path)
 		switch job := new.Job(); {
+		case new.IsSameJob(old):
+			changes[i].Effect = InPlace
 		case seeds[changes[i].Path]: // a seed is copied only once
 			changes[i].Effect = InPlace
 		case reloaded[changes[i].Path], changesLiveTemplate(new, changes[i].Path):
@@ -173,7 +175,7 @@ func networkOrderChange(old, new []Attachment) (Change, bool) {
 // EffectOf returns the effect that Compare finds. It skips the other fields if a container has another image or
 // environment, as after most commits.
 func EffectOf(old, new *Service) Effect {
-	if len(old.Containers) == len(new.Containers) {
+	if len(old.Containers) == len(new.Containers) && !new.IsSameJob(old) {
 		for i := range new.Containers {
 			a, b := &old.Containers[i], &new.Containers[i]
 			if a.Name == b.Name && (a.Image != b.Image || !maps.Equal(a.Env, b.Env)) {

@@ -71,6 +71,8 @@ type Container struct {
 	Optional bool `json:"optional,omitzero" since:"8"`
 	// EndsRun makes a clean exit of the container complete a job's task, as that of the main container does.
 	EndsRun bool `json:"endsRun,omitzero" since:"8"`
+	// MustComplete keeps a job's task running after its main container has completed, until this one has too.
+	MustComplete bool `json:"mustComplete,omitzero" since:"9"`
 	// DependsOn lists, sorted, the containers of the same task that it waits for. One that must complete is an init
 	// container.
 	DependsOn  []Dependency `json:"dependsOn,omitempty"`

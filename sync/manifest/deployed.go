@@ -45,6 +45,11 @@ type DeployedWorkload struct {
 	Claims    []string `json:"claims,omitempty"`    // its volumeClaimTemplates that are local volumes
 	// HostPaths has its mounts of host paths, as TARGET:SOURCE, if its release recorded no claims.
 	HostPaths []string `json:"hostPaths,omitempty"`
+	// Main is the name of its main container in the pod.
+	Main string `json:"main,omitempty"`
+	// Borrowed lists the claim templates of other StatefulSets that it mounts a volume of, as SERVICE/TEMPLATE.
+	Borrowed []string `json:"borrowed,omitempty"`
+	Allow    *Allow   `json:"allow,omitempty"`
 }
 
 // Workload describes a service, and reports whether it was evidently made from a Kubernetes object.
@@ -52,10 +57,14 @@ func (s *Service) Workload() (w DeployedWorkload, ok bool) {
 	if s.DNS.Domain != "" && len(s.DNS.Search) > 0 {
 		w.Namespace, _, _ = strings.Cut(s.DNS.Search[0], ".")
 	}
+	w.Allow = s.Allow
 	for _, c := range s.Containers {
 		for _, m := range c.Mounts {
 			if m.Kind == MountBind && !s.IsPod() {
 				w.HostPaths = append(w.HostPaths, m.Target+":"+m.Source)
+			}
+			if m.Slot > 0 && !slices.Contains(w.Borrowed, m.Source) {
+				w.Borrowed = append(w.Borrowed, m.Source)
 			}
 			claim, isOwn := strings.CutPrefix(m.Source, s.Name+"/")
 			if m.Kind == MountAnonymous && isOwn && !slices.Contains(w.Claims, claim) {

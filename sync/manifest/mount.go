@@ -73,6 +73,8 @@ type Mount struct {
 	// SERVICE/NAME, wherever it is mounted (format 6).
 	Source   string `json:"source,omitempty"`
 	ReadOnly bool   `json:"readOnly,omitzero"`
+	// Slot selects the slot of the service in Source, if an anonymous volume is that of another service.
+	Slot int `json:"slot,omitzero" since:"9"`
 	// Digest identifies the blob of content as sha256:HEX: a file, or a directory's list of [ListingEntry].
 	Digest string `json:"digest,omitempty"`
 	Dir    bool   `json:"dir,omitzero"` // content is a directory

@@ -12,6 +12,12 @@ type Claim struct {
 // and the containers stop together.
 func (s *Service) IsPod() bool { return s.Kind != "" }
 
+// IsSameJob reports whether two specs come from the same manifest of a Job. Such a job does not run again for a change
+// of what it refers to, such as a ConfigMap.
+func (s *Service) IsSameJob(other *Service) bool {
+	return s.Definition != "" && s.Definition == other.Definition
+}
+
 // HasMembers reports whether the tasks may form a quorum, so that an update must count those that are already down.
 func (s *Service) HasMembers() bool { return s.Stateful || s.Kind == "StatefulSet" }
 

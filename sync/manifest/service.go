@@ -84,6 +84,9 @@ type Service struct {
 	JobLimit JobLimit  `json:"jobLimit,omitzero"`  // x-gitops: job
 	// Release identifies the release of a hook's stack, so that the hook runs once for each. See [Stack.MarkHooks].
 	Release string `json:"release,omitempty"`
+	// Definition identifies the manifest of a Kubernetes Job without the objects that it refers to. See
+	// [Service.IsSameJob].
+	Definition string `json:"definition,omitempty" since:"9"`
 
 	Backup *Backup `json:"backup,omitempty"` // x-gitops: backup
 

@@ -38,6 +38,8 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 			l.addStack(b, r)
 		}
 	}
+	l.linkPods(b, kept)
+	problems = append(problems, checkClaimsOfOtherStacks(b)...)
 	problems = append(problems, checkSharedPorts(b)...)
 	problems = append(problems, checkSharedVolumes(b)...)
 	problems = append(problems, checkDataOfOtherStacks(b)...)

@@ -53,6 +53,11 @@ func contentOf(s *manifest.Stack, leased manifest.LeasedValues) map[string][]byt
 		quoted := bytes.TrimSpace(manifest.Canonical(value))
 		values[placeholder] = string(quoted[1 : len(quoted)-1])
 	}
-	out[""] = []byte(values.Reveal(string(manifest.Canonical(s))))
+	plain := *s
+	plain.Services = slices.Clone(s.Services)
+	for i := range plain.Services {
+		plain.Services[i].Definition = "" // a hash, in which no value can be revealed
+	}
+	out[""] = []byte(values.Reveal(string(manifest.Canonical(&plain))))
 	return out
 }

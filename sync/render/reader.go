@@ -5,6 +5,7 @@ import (
 	"io/fs"
 
 	"github.com/gitopsd/gitopsd/sync/internal/checkout"
+	"github.com/gitopsd/gitopsd/sync/internal/podpolicy"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -77,6 +78,7 @@ type Result struct {
 	Blobs        map[string]manifest.BlobRef // the files that the stack mounts, by digest
 	FormerMounts []manifest.FormerMount      // mounts that earlier versions rendered differently
 	EnvFiles     []string                    // the env files that image updates may edit
+	Pods         *podpolicy.Stack            // nil unless it is made from Kubernetes objects
 
 	// Includes lists the other files that are merged into the stack. They are not deployed as stacks of their own.
 	Includes []string

@@ -21,10 +21,7 @@ const (
 	maxFormerEntries = 1000
 )
 
-// formerPaths holds one such path for each task of a node.
-const formerPaths = state.Records[map[string]string]("former-paths")
-
-func init() { state.Declare(formerPaths) }
+const formerPaths = state.FormerPaths
 
 // processSource is the part of the worker that findFormerPaths uses.
 type processSource interface {
@@ -94,8 +91,8 @@ func hasWritten(pid int, path string, since time.Time) (isWritten bool) {
 func formerPathNotices(v *state.View) []api.Notice {
 	return pathNotices(v, formerPaths, api.Notice{
 		Reason: state.Reason{
-			ID: "data.moved", Message: "%s writes to %s, where its data is no longer mounted; the next update deletes that",
+			ID: "data.moved", Message: "%s writes to %s, where its data is no longer mounted; an update deletes that, and so waits for approval",
 		},
-		Action: "save it with `gitopsctl cp`, then mount the data there again, or tell the program its new path",
+		Action: "stop its clients, save it with `gitopsctl cp`, then mount the data there again or tell the program its new path",
 	})
 }

@@ -74,8 +74,10 @@ func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry
 		id.Problem = w.disk.Verify(vol, id)
 		return id
 	}
-	if !isRunning {
+	if len(u.tasks) == 0 { // an agent that has just started knows no processes yet
 		w.release(u, vol, id)
+	}
+	if !isRunning {
 		return id
 	}
 	u.surveys++

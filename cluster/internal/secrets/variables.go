@@ -1,6 +1,7 @@
 package secrets
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -205,6 +206,7 @@ func addRelease(v *state.View, d *manifest.DeployedStack, hash string, isApplied
 		if d.Workloads == nil {
 			d.Workloads = map[string]manifest.DeployedWorkload{}
 		}
+		w.Main = cmp.Or(release.Value.Stack.MainContainers[name], name)
 		if isApplied || len(w.Claims) > 0 {
 			d.Workloads[name] = w
 		}

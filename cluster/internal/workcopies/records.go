@@ -93,6 +93,11 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 		if len(files.Files) == 0 || volume == "" {
 			continue
 		}
+		if files.UnseenBy != "" {
+			add(diff.ReasonUnshared, api.SeverityWarning, files.UnseenBy,
+				"mount ./"+files.Source+" in "+files.UnseenBy+" too, or a tmpfs to hide it",
+				"files written to %s do not reach %s, which has its own copy of the directory above", files.Source, files.UnseenBy)
+		}
 		if files.Unshared != "" {
 			add(diff.ReasonUnshared, api.SeverityWarning, "", "mount "+files.Unshared+" from a volume in both services",
 				"files written through the mount of %s do not reach the separate mount of %s", files.Source, files.Unshared)

@@ -1,8 +1,10 @@
 package onboard
 
 import (
+	"context"
 	"fmt"
 	"io/fs"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -53,6 +55,24 @@ func (entries otherEntries) amend(stacks []compose.StackSurvey, root fs.FS) (isC
 		}
 	}
 	return isChanged
+}
+
+// amendDisabled amends the entries that are commented out, so that each loads once it is enabled.
+func (entries otherEntries) amendDisabled(ctx context.Context, o compose.Options) {
+	for _, e := range entries {
+		if e.disabled == "" {
+			continue
+		}
+		enabled := *e
+		enabled.disabled = ""
+		for isChanged := true; isChanged; {
+			o.Settings = []byte(settingsText(nil, otherEntries{&enabled}.text()) + "discover: false\n")
+			stacks, _, err := compose.Survey(ctx, o)
+			isChanged = err == nil && otherEntries{&enabled}.amend(stacks, os.DirFS(o.Root))
+		}
+		enabled.disabled = e.disabled
+		*e = enabled
+	}
 }
 
 // amend skips what the errors offer to skip. For a file with an error and a placeholder it tries substitute, which

@@ -109,6 +109,7 @@ func (r *Result) proposeAndSurvey(ctx context.Context, o compose.Options) ([]com
 	if err != nil {
 		return nil, nil, err
 	}
+	others.amendDisabled(ctx, o)
 	listed, err := withoutDiscovered(ctx, o, entries, others.text(), stacks)
 	if err != nil {
 		return nil, nil, err

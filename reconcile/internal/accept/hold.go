@@ -23,6 +23,7 @@ var stackGuards = []func(a *acceptance) []hold{
 	(*acceptance).checkEmptyStarts,
 	(*acceptance).checkUnknownData,
 	(*acceptance).checkReplacedFiles,
+	(*acceptance).checkFormerPaths,
 	(*acceptance).checkSecondReplicas,
 	(*acceptance).checkCopiedWriters,
 	(*acceptance).checkEmptyReplicas,

@@ -3,6 +3,7 @@ package accept
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -11,19 +12,20 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file removes the nested mounts that a service must not or cannot get in this cluster.
+// This file adapts the nested mounts of a service to what is deployed in this cluster.
 
 // nestedFormat is the first log format with [manifest.Container.Nested].
 const nestedFormat = 9
 
-// limitNestedMounts returns the bundle with a warning in place of each such mount. It does not modify b.
+// limitNestedMounts returns the bundle with a warning in place of each such mount, and with the deployed ones that a
+// service may have written to. It does not modify b.
 func limitNestedMounts(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 	hasNested := func(s manifest.Service) bool {
 		return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool { return len(c.Nested) > 0 })
 	}
 	out := b
 	for i := range b.Stacks {
-		if !slices.ContainsFunc(b.Stacks[i].Services, hasNested) {
+		if !slices.ContainsFunc(b.Stacks[i].Services, hasNested) && !isDeployedWithNested(v, &b.Stacks[i], hasNested) {
 			continue
 		}
 		if out == b {
@@ -43,6 +45,15 @@ func limitNestedMounts(v *state.View, b *manifest.Bundle, format int) *manifest.
 		manifest.SortProblems(out.Problems)
 	}
 	return out
+}
+
+func isDeployedWithNested(v *state.View, next *manifest.Stack, hasNested func(manifest.Service) bool) bool {
+	for i := range next.Services {
+		if e := v.Services.Ref(state.ServiceKey(next.Name, next.Services[i].Name)); e != nil && hasNested(*v.ServiceSpec(e.Value.Target)) {
+			return true
+		}
+	}
+	return false
 }
 
 // nesting decides about the nested mounts of one service.
@@ -78,8 +89,26 @@ func (n *nesting) limit(was *manifest.Service) (problems []manifest.Problem) {
 				problems = append(problems, n.warning(c, m, why))
 			}
 		}
+		if old != nil {
+			n.keepWritable(old, c)
+		}
 	}
 	return problems
+}
+
+// keepWritable keeps the data that a container can have written through a directory, when the service that mounted it
+// directly no longer does.
+func (n *nesting) keepWritable(old, c *manifest.Container) {
+	for _, m := range old.Nested {
+		was, now := data.CoveringMount(old, m.Target), data.CoveringMount(c, m.Target)
+		hasSameParent := was != nil && now != nil && was.Target == now.Target && was.Source == now.Source && now.Dir
+		isListed := slices.ContainsFunc(c.Nested, func(o manifest.Mount) bool { return o.Target == m.Target })
+		if hasSameParent && !isListed && !m.ReadOnly && data.WrittenCopy(n.v, data.MountKey(n.stack.Name, m)) != nil {
+			m.ReadOnly = now.ReadOnly
+			c.Nested = append(c.Nested, m)
+		}
+	}
+	slices.SortStableFunc(c.Nested, func(a, b manifest.Mount) int { return strings.Compare(a.Target, b.Target) })
 }
 
 // obstacle says why a container does not get a nested mount, or returns "".

@@ -11,7 +11,7 @@ import (
 // the newest log format that all nodes read; 0 means that of this build. It does not modify b.
 func AdaptBundle(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 	b = keepUnfetchedFiles(v, b)
-	b = deferLifetimes(v, b, format)
+	b = deferLifetimes(v, deferJobRules(b, format), format)
 	b = deferLateKeys(v, b)
 	b = keepOlderKeysDormant(v, b)
 	return deferNames(v, keepDefaultPorts(v, b, format), format)

@@ -35,6 +35,31 @@ func deferLifetimes(v *state.View, b *manifest.Bundle, format int) *manifest.Bun
 	return out
 }
 
+// deferJobRules clears the fields of Jobs that nodes before log format 9 cannot read. It does not modify b.
+func deferJobRules(b *manifest.Bundle, format int) *manifest.Bundle {
+	if format == 0 || format >= state.JobRulesFormat {
+		return b
+	}
+	out := new(*b)
+	out.Stacks = slices.Clone(b.Stacks)
+	for i := range out.Stacks {
+		stack := &out.Stacks[i]
+		if !hasPods(stack) {
+			continue
+		}
+		stack.Services = slices.Clone(stack.Services)
+		for k := range stack.Services {
+			s := &stack.Services[k]
+			s.Definition = ""
+			s.Containers = slices.Clone(s.Containers)
+			for n := range s.Containers {
+				s.Containers[n].MustComplete = false
+			}
+		}
+	}
+	return out
+}
+
 // HasUnknownClaims reports whether a spec is that of a Kubernetes workload whose release did not record which claims
 // are marked to be kept.
 func HasUnknownClaims(spec *manifest.Service) bool { return !spec.IsPod() && spec.DNS.Domain != "" }

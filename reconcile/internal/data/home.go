@@ -30,6 +30,11 @@ func (s Service) SlotKeys(spec *manifest.Service, slot int) (keys []string) {
 	for _, m := range LocalMounts(s.declarations, spec) {
 		if m.Kind != manifest.MountAnonymous {
 			keys = append(keys, s.ExistingKeys(s.Stack, m)...)
+		} else if m.Slot > 0 {
+			key := HomeKey(state.Volume{Kind: m.Kind, Name: VolumeName(s.Stack, "", slot, m)})
+			if len(s.volumes().nodes[key]) > 0 {
+				keys = append(keys, key)
+			}
 		}
 	}
 	return append(keys, s.workCopyKeys(spec, slot)...)

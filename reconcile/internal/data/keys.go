@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"path"
 	"strconv"
 	"strings"
@@ -40,13 +41,21 @@ func VolumeName(stack, container string, slot int, m manifest.Mount) string {
 	switch m.Kind {
 	case manifest.MountAnonymous:
 		if service, name, isNamed := strings.Cut(m.Source, "/"); isNamed {
-			return SlotVolumes(stack, service, slot) + name
+			return SlotVolumes(stack, service, cmp.Or(m.Slot, slot)) + name
 		}
 		return strings.TrimSuffix(SlotVolumes(stack, container, slot), "/") + m.Target
 	case manifest.MountData, manifest.MountContent:
 		return stack + "/" + m.Source
 	}
 	return m.Source
+}
+
+// OwnerOf returns the service and slot that an anonymous volume belongs to, given those of a task that mounts it.
+func OwnerOf(service string, slot int, m manifest.Mount) (string, int) {
+	if m.Slot > 0 {
+		service, _, _ = strings.Cut(m.Source, "/")
+	}
+	return service, cmp.Or(m.Slot, slot)
 }
 
 // SlotVolumes returns the name prefix of a container's anonymous volumes in a slot.

@@ -109,10 +109,14 @@ func MountOf(stack *manifest.Stack, container string, m manifest.Mount) (Mount, 
 		out.ID = strings.ReplaceAll(out.workCopy, "/", ":") // nested paths have separate copies
 		return out, true
 	}
+	isBorrowed := m.Slot > 0
+	if m.Slot == 1 { // the owner's ID stands for its first slot
+		m.Slot = 0
+	}
 	out.ID = Key(m.Kind, VolumeName(stack.Name, container, 0, m))
 	switch m.Kind {
 	case manifest.MountAnonymous:
-		out.anonymous = true
+		out.anonymous = !isBorrowed
 	case manifest.MountBind:
 		out.ID = m.Source
 	case manifest.MountData, manifest.MountContent:

@@ -77,7 +77,7 @@ func StackServicesUsing(v *state.View, st *state.Stack, vol state.Volume) []stri
 // UsesVolume reports whether a service mounts a volume, or owns it as an anonymous volume.
 func UsesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
 	if vol.Kind == manifest.MountAnonymous {
-		return vol.Stack == stack && (vol.Service == spec.Name || hasVolumesFrom(spec, vol.Service))
+		return vol.Stack == stack && (vol.Service == spec.Name || hasVolumesFrom(spec, vol.Service) || Borrows(spec, vol))
 	}
 	for i := range spec.Containers {
 		for _, m := range spec.Containers[i].AllMounts() {
@@ -97,6 +97,15 @@ func UsesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
 		}
 	}
 	return false
+}
+
+// Borrows reports whether a spec mounts an anonymous volume of another service by its name.
+func Borrows(spec *manifest.Service, vol state.Volume) bool {
+	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
+		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool {
+			return m.Slot > 0 && VolumeName(vol.Stack, "", 0, m) == vol.Name
+		})
+	})
 }
 
 // hasVolumesFrom reports whether a spec mounts the anonymous volumes of a service.

@@ -40,8 +40,8 @@ func jointDowntime(r *change.Revision, edits editCache, step plan.Step, stack *m
 }
 
 // adviseInPlace returns the end of a downtime warning for a Compose service with clients, if it is replaced only for
-// the files of one mounted directory.
-func adviseInPlace(step plan.Step, next *manifest.Service) string {
+// the files of one mounted directory that it has not written to.
+func adviseInPlace(v *state.View, step plan.Step, next *manifest.Service) string {
 	if len(step.Fields) != 1 || len(next.Ports)+len(next.Routes) == 0 {
 		return ""
 	}
@@ -49,7 +49,8 @@ func adviseInPlace(step plan.Step, next *manifest.Service) string {
 		c := &next.Containers[i]
 		for _, m := range c.Mounts {
 			isEdited := step.Fields[0].Path == "containers["+c.Name+"].mounts["+m.Target+"].digest"
-			if isCompose := next.ContainerFiles != ""; isEdited && m.Dir && isCompose {
+			isWritten := m.Checkout && !m.ReadOnly && data.WrittenCopy(v, data.MountKey(step.Stack, m)) != nil
+			if isCompose := next.ContainerFiles != ""; isEdited && m.Dir && isCompose && !isWritten {
 				return fmt.Sprintf("; if it serves %s as static files, avoid that with `x-gitops: {updateInPlace: [%s]}`",
 					m.Target, m.Source)
 			}

@@ -52,7 +52,7 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 		}
 		if spec != nil && s.Service != "" && stopsEveryTask(v, s, spec, spec.Service(s.Service)) {
 			why := plan.Reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready%s", s.Stack, s.Service,
-				adviseInPlace(s, spec.Service(s.Service)))
+				adviseInPlace(v, s, spec.Service(s.Service)))
 			if s.Action == plan.ActUpdate {
 				why = plan.Reasonf(ReasonDowntime, "%s/%s goes down: it is scaled to 0", s.Stack, s.Service)
 			}

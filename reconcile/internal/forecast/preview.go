@@ -173,6 +173,11 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 		default:
 			next := &spec.Value.Service
 			update := describeSafeUpdate(before, &rel.Value.Stack, next, svc.Value.Replicas(next))
+			if next.Kind == "Job" && next.Replicas > 0 {
+				update = "the Job runs again"
+			} else if next.Kind == "CronJob" {
+				update = "from its next run"
+			}
 			step.Action, step.Reason = plan.ActReplace, state.Reason{
 				ID:      plan.ReasonRevision,
 				Message: update + describeDigests(before, s.Stack, next),

@@ -79,7 +79,7 @@ func volumesOfTask(
 			Own: data.IsOwned(stack, m),
 		}
 		if m.Kind == manifest.MountAnonymous {
-			vol.Service, vol.Slot = t.Service, t.Slot
+			vol.Service, vol.Slot = data.OwnerOf(t.Service, t.Slot, m)
 		}
 		volumes = append(volumes, vol)
 	}

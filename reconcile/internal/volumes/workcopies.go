@@ -94,5 +94,25 @@ func OmittedFromBackup(v *state.View, stack *manifest.Stack, spec *manifest.Serv
 			paths = append(paths, m.Target)
 		}
 	}
+	for i := 0; i < len(spec.Containers) && spec.Backup != nil; i++ {
+		for _, m := range spec.Containers[i].Nested {
+			if !m.ReadOnly && !slices.Contains(spec.Backup.Exclude, m.Target) && !isBackedUp(v, stack.Name, m) {
+				paths = append(paths, m.Target)
+			}
+		}
+	}
 	return paths
+}
+
+// isBackedUp reports whether a service with a backup policy mounts the data of a nested mount itself.
+func isBackedUp(v *state.View, stack string, nested manifest.Mount) bool {
+	isSame := func(m manifest.Mount) bool { return m.Kind == nested.Kind && m.Source == nested.Source && !m.ReadOnly }
+	for _, e := range v.Services.Below(stack + "/") {
+		spec := v.ServiceSpec(e.Value.Target)
+		mountsIt := slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool { return slices.ContainsFunc(c.Mounts, isSame) })
+		if mountsIt && spec.Backup != nil {
+			return true
+		}
+	}
+	return false
 }

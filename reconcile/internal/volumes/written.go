@@ -25,6 +25,8 @@ type WrittenFiles struct {
 	EditedBinary []string `json:"editedBinary,omitempty" since:"9"`
 	// Unshared is another mounted path of the stack that is inside Source and has writes that its tasks do not see.
 	Unshared string `json:"unshared,omitempty"`
+	// UnseenBy is a service whose writable mount of a directory above Source does not show the writes.
+	UnseenBy string `json:"unseenBy,omitempty" since:"9"`
 	// Replaced is the directory on the node with the written files that had to give way, or "".
 	Replaced string `json:"replaced,omitempty"`
 }

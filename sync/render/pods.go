@@ -1,0 +1,78 @@
+package render
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/internal/podpolicy"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file resolves what the Kubernetes objects of one stack say about those of another.
+
+// linkPods applies the NetworkPolicies of all stacks. While a deployed stack with pods fails to render, its policies and
+// labels are unknown, so the other services also keep the rules that they have.
+func (l *Loader) linkPods(b *manifest.Bundle, rendered []*Rendering) {
+	var all []*podpolicy.Stack
+	hasPolicies := false
+	for _, r := range rendered {
+		if r.Stack != nil && r.Pods != nil {
+			all = append(all, r.Pods)
+			hasPolicies = hasPolicies || len(r.Pods.Policies) > 0
+		}
+	}
+	if len(all) == 0 {
+		return
+	}
+	deployed := map[string]map[string]manifest.DeployedWorkload{}
+	if len(b.Found) > len(b.Stacks) {
+		for _, d := range l.deployed() {
+			deployed[d.Name] = d.Workloads
+		}
+	}
+	isUnknown := slices.ContainsFunc(rendered, func(r *Rendering) bool {
+		return r.Stack == nil && len(deployed[r.Found.Name]) > 0
+	})
+	if !hasPolicies && !isUnknown {
+		return
+	}
+	for _, own := range all {
+		at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == own.Name })
+		for i := 0; at >= 0 && i < len(own.Pods); i++ {
+			s := b.Stacks[at].Service(own.Pods[i].Service)
+			s.Allow = podpolicy.Across(s.Allow, own, &own.Pods[i], all)
+			if isUnknown && !own.Pods[i].IsExempt {
+				s.Allow = podpolicy.Keep(s.Allow, deployed[own.Name][s.Name].Allow)
+			}
+		}
+	}
+}
+
+// checkClaimsOfOtherStacks warns about an external volume that has the name of a claim of another stack's StatefulSet.
+func checkClaimsOfOtherStacks(b *manifest.Bundle) (problems []manifest.Problem) {
+	owners := map[string]string{} // by NAMESPACE_TEMPLATE-SET
+	for i := range b.Stacks {
+		for k := range b.Stacks[i].Services {
+			if s := &b.Stacks[i].Services[k]; s.Kind == "StatefulSet" {
+				w, _ := s.Workload()
+				for _, template := range w.Claims {
+					owners[w.Namespace+"_"+template+"-"+strings.TrimSuffix(s.Name, "-"+w.Namespace)] = b.Stacks[i].Name
+				}
+			}
+		}
+	}
+	for i := 0; i < len(b.Stacks) && len(owners) > 0; i++ {
+		s := &b.Stacks[i]
+		for _, v := range s.Volumes {
+			at := max(0, strings.LastIndex(v.Name, "-"))
+			_, err := strconv.Atoi(v.Name[at+1:])
+			if owner := owners[v.Name[:at]]; v.External && err == nil && owner != "" && owner != s.Name {
+				problems = append(problems, problemAt(manifest.Warn, manifest.RuleDataUnseen, s.Name, s.Origin("volumes."+v.Key),
+					"claim %s does not show the data of the StatefulSet in stack %s, because each stack keeps its own; "+
+						"move this workload to that stack", v.Key, owner))
+			}
+		}
+	}
+	return problems
+}
