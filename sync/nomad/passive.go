@@ -26,6 +26,19 @@ var passive = []fields.Passive{
 	{Handling: fields.Noticed, Reason: "has no effect; the node keeps the logs for `gitopsctl logs`", Names: "config.logging"},
 	{Handling: fields.Noticed, Reason: "has no effect; run its command with `gitopsctl exec`", Names: "task.action"},
 	{Handling: fields.Noticed, Reason: "has no effect; one success is enough", Names: "check.success_before_passing"},
+	{Handling: fields.Noticed, Reason: "has no effect; a service leads to the addresses of its tasks", Names: "service.address " +
+		"service.tagged_addresses service.weights service.cluster service.kind check.advertise"},
+	{Handling: fields.Noticed, Reason: "has no effect", Names: "check.failures_before_warning logs.enabled resources.iops " +
+		"resources.secrets template.vault_grace sidecar_service.meta sidecar_service.disable_default_tcp_check"},
+	{Handling: fields.Refused, Reason: "needs Consul's service mesh; remove it", Names: "gateway.ingress gateway.mesh gateway.proxy " +
+		"gateway.terminating proxy.config proxy.expose proxy.local_service_address proxy.local_service_port " +
+		"proxy.transparent_proxy sidecar_service.port upstreams.config upstreams.datacenter upstreams.destination_namespace " +
+		"upstreams.destination_partition upstreams.destination_peer upstreams.destination_type upstreams.local_bind_address " +
+		"upstreams.local_bind_socket_mode upstreams.local_bind_socket_path upstreams.mesh_gateway"},
+	{Handling: fields.Refused, Reason: "is not supported; remove it", Names: "artifact.chown artifact.headers artifact.insecure " +
+		"check.body check.grpc_use_tls check.tls_server_name group.max_run_duration network.cidr network.cni network.device " +
+		"network.ip network.reserved_ports port.ignore_collision resources.numa task.kind task.schedule task.secret " +
+		"template.change_script template.once volume.sticky volume_mount.propagation_mode volume_mount.selinux_label"},
 	{Handling: fields.Refused, Reason: "needs Nomad's API; use a batch job, and `gitopsctl job run`", Names: "job.parameterized task.dispatch_payload"},
 	{Handling: fields.Refused, Reason: "needs Nomad's plugins; use a Docker volume plugin or devices", Names: "task.csi_plugin resources.device"},
 	{Handling: fields.Refused, Reason: "is not supported; give each cluster the stack in gitops.yaml", Names: "job.multiregion"},
