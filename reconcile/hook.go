@@ -6,6 +6,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -85,6 +86,17 @@ func (s *stackRun) hookResult(name string, svc state.Service) (turn, state.Reaso
 		return turnNever, plan.PassOn(ReasonJobFailed, name+" failed: ", *failed)
 	}
 	return turnNow, state.Reason{}
+}
+
+// explainWaitingHook adds to the failure of a chart's first deployment that its post-install hook has not run.
+func (s *stackRun) explainWaitingHook(why state.Reason, service string) state.Reason {
+	stack := &s.release.Stack
+	isInstall := s.next.Stable == nil && len(stack.Charts) > 0
+	if h := stack.Hooks; isInstall && h != nil && h.PostDeploy != "" && h.PostDeploy != service && why.ID == rollout.ReasonDeadline {
+		why.Message += "; the hook " + h.PostDeploy + " waits for it. If the pod needs that hook, set `disableWait: true` " +
+			"for the stack in gitops.yaml"
+	}
+	return why
 }
 
 // dependsOn reports whether a service depends on another, directly or transitively.

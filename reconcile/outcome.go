@@ -62,7 +62,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
 				r.stalled = attributed(migration.ExplainPause(s.v, state.ServiceKey(s.name, name), svc))
-				r.stalled.Reason = s.explainKeptRename(r.stalled.Reason, svc)
+				r.stalled.Reason = s.explainWaitingHook(s.explainKeptRename(r.stalled.Reason, svc), name)
 			}
 		case succeeded && lacksNode:
 			r.stalled = cmp.Or(r.stalled, attributed(svc.Reason))

@@ -138,20 +138,10 @@ func (s *serviceRun) compareWithTarget(t *rollout.Task, target *manifest.Service
 		}
 		effects[t.Spec] = effect
 	}
-	t.Outdated = effect == manifest.Replace || ok && t.Report.Phase == state.PhaseFailed && mayRepairJob(was, target)
+	t.Outdated = effect == manifest.Replace || ok && t.Report.Phase == state.PhaseFailed && deployment.MayRepairJob(was, target)
 	t.Current = t.Current && !t.Outdated
 	if t.Current && !slices.Equal(was.Ports, target.Ports) &&
 		!s.board().TakePorts(t.Node, s.key, target, s.portDonors(target)) {
 		t.Current, s.portConflict = false, true
 	}
-}
-
-// mayRepairJob reports whether a Job is unchanged, but would start with other variables or files.
-func mayRepairJob(was, target *manifest.Service) bool {
-	if !target.IsSameJob(was) {
-		return false
-	}
-	plain := *target
-	plain.Definition = ""
-	return manifest.EffectOf(was, &plain) == manifest.Replace
 }

@@ -42,29 +42,39 @@ func (j *job) hasBusyFlow(flows []network.Flow, quiet time.Duration) bool {
 	return slices.ContainsFunc(flows, isBusy)
 }
 
-// isServing reports whether a request to one of the ports may be in progress.
-func (j *job) isServing(ctx context.Context, addr netip.Addr, ports []uint16) bool {
+// isServing reports whether a request to the task may be in progress.
+func (j *job) isServing(ctx context.Context) bool {
 	finder, ok := j.cfg.Network.(idleFinder)
 	if !ok {
-		n, err := j.cfg.Network.Established(ctx, addr, ports...)
+		var ports []uint16
+		for _, p := range j.task.Spec.Ports {
+			ports = append(ports, p.Target)
+		}
+		if !j.publishedAddress().IsValid() {
+			return false
+		}
+		n, err := j.cfg.Network.Established(ctx, j.publishedAddress(), ports...)
 		return n > 0 && err == nil
 	}
-	flows, _ := finder.Flows(ctx, addr) // nothing waits for what cannot be listed
-	flows = slices.DeleteFunc(flows, func(f network.Flow) bool { return !slices.Contains(ports, f.Port) })
+	var addrs []netip.Addr
+	for _, text := range j.task.Addrs {
+		if addr, err := netip.ParseAddr(text); err == nil {
+			addrs = append(addrs, addr)
+		}
+	}
+	flows, _ := finder.Flows(ctx, addrs...) // nothing waits for what cannot be listed
 	return j.hasBusyFlow(flows, idleWhileDown)
 }
 
-// drainConnections waits until the task has no busy connections through a published port, or until the timeout. It pauses
-// before the first poll, because a connection that began just before the port was rerouted is not listed yet and would
-// be refused.
+// drainConnections waits until no request to the task is in progress, or until the timeout. With a published port, it
+// pauses before the first poll, because a connection that began just before the port was rerouted is not listed yet and
+// would be refused.
 func (j *job) drainConnections(ctx context.Context) {
-	addr := j.publishedAddress()
-	if !addr.IsValid() || len(j.action.Containers) == 0 {
+	if len(j.action.Containers) == 0 || len(j.task.Addrs) == 0 {
 		return
 	}
-	var ports []uint16
-	for _, p := range j.task.Spec.Ports {
-		ports = append(ports, p.Target)
+	if !j.publishedAddress().IsValid() && (j.task.Spec.Job() || !j.isServing(ctx)) {
+		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(drainMax, j.task.Spec.StopGrace.Std()))
 	defer cancel()
@@ -74,7 +84,7 @@ func (j *job) drainConnections(ctx context.Context) {
 			return
 		case <-time.After(pause):
 		}
-		if !j.isServing(ctx, addr, ports) {
+		if !j.isServing(ctx) {
 			return
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -16,7 +17,7 @@ import (
 func (m *machine) isRestartedPod(t *Task) bool {
 	isPod := m.in.Target.DNS.Domain != "" && !m.in.Target.Job()
 	return isPod && t.Current && t.Desired == state.DesiredRun && !m.isAdopted(t) && m.isActive() &&
-		HasCrashed(&t.Report) && t.Report.Ended.ID != "" && t.Report.Phase != state.PhaseFailed
+		HasCrashed(&t.Report) && (t.Report.Ended.ID != "" || t.Report.Running()) && t.Report.Phase != state.PhaseFailed
 }
 
 // doubtRestartedPods treats a restarted pod as starting until it has been ready for the monitor period, because a
@@ -27,7 +28,8 @@ func (m *machine) doubtRestartedPods() {
 		for k := range slot.Tasks {
 			t := &slot.Tasks[k]
 			end := t.Since.Add(m.policy.Monitor.Std())
-			if !m.isRestartedPod(t) || !t.Report.Ready() || !m.in.Now.Before(end) {
+			isLooping := t.Report.Reason.ID == converge.ReasonCrashLoop
+			if !m.isRestartedPod(t) || !t.Report.Ready() || !m.in.Now.Before(end) && !isLooping {
 				continue
 			}
 			if !isCopy {
@@ -35,7 +37,9 @@ func (m *machine) doubtRestartedPods() {
 			}
 			m.in.Slots[i].Tasks = slices.Clone(m.in.Slots[i].Tasks)
 			m.in.Slots[i].Tasks[k].Report.Health = state.HealthStarting
-			m.wakeAt(end)
+			if m.in.Now.Before(end) {
+				m.wakeAt(end)
+			}
 		}
 	}
 }

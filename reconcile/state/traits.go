@@ -74,6 +74,7 @@ var reasonTraits = map[string]Traits{
 	"data.hidden":           {NoFault, ByApproval, ClassHold, ""},
 	"data.image-moved":      {NoFault, ByApproval, ClassData, ""},
 	"data.second-writer":    {NoFault, ByApproval, ClassHold, ""},
+	"data.moved":            {NoFault, ByApproval, ClassHold, ""},
 	"data.replaced":         {NoFault, ByApproval, ClassHold, ""},
 	"data.unknown":          {NoFault, ByApproval, ClassHold, ""},
 	"data.source-missing":   {NoFault, ByApproval, ClassHold, ""},

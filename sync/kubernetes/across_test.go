@@ -27,6 +27,7 @@ func loadTwoStacks(t *testing.T, s, other string, deployed ...manifest.Stack) *m
 			d := manifest.DeployedStack{Name: stack.Name, Workloads: map[string]manifest.DeployedWorkload{}}
 			for i := range stack.Services {
 				d.Workloads[stack.Services[i].Name], _ = stack.Services[i].Workload()
+				d.StableServices = append(d.StableServices, stack.Services[i].Name)
 			}
 			out = append(out, d)
 		}
@@ -68,6 +69,12 @@ func TestNetworkPoliciesSelectAcrossStacks(t *testing.T) {
 	} {
 		if got := ingressRules(c.bundle); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q; %s", name, got, c.want, problemsOf(c.bundle))
+		}
+	}
+	renamed := strings.Replace(other, "name: shop", "name: store", 1)
+	for want, stable := range map[bool][]manifest.Stack{true: deployed.Stacks, false: {deployed.Stacks[0]}} {
+		if got := ingressRules(loadTwoStacks(t, own, renamed, stable...))[0]; strings.Contains(got, "t/shop") != want {
+			t.Errorf("whether the former name of a client is deployed: %v, but got %s", want, got)
 		}
 	}
 	if got := ingressRules(loadTwoStacks(t, own, other+"}", deployed.Stacks...)); !strings.Contains(got[0], "t/shop") {

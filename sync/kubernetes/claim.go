@@ -140,6 +140,10 @@ func (c *converter) findSetClaim(w *workload, name node) (manifest.Mount, bool) 
 	if set == w.Name && ordinal == 0 && w.Replicas <= 1 {
 		m.Slot = 0
 	}
+	isWithPod := func(o *object) bool { return c.names[o] == set && ordinal < o.top().get("spec.replicas").count(1) }
+	if m.MustExist = m.Slot > 0 && !slices.ContainsFunc(c.objects, isWithPod); m.MustExist && ordinal > 0 {
+		name.add(manifest.Warn, RuleIgnored, "belongs to no current pod of StatefulSet %s, so its volume must exist already", set)
+	}
 	if _, isRecorded := c.out.Claims[set+"/"]; !isRecorded {
 		c.recordClaim(set+"/", manifest.Claim{Keep: true}) // unless the set is read later
 	}

@@ -92,11 +92,18 @@ func (c *converter) orderHooks() {
 		}
 	}
 	// A hook that runs before an upgrade can count on the chart's databases, which may be new or stopped for a restore.
+	isDatabase := func(hook, other *workload) bool { return c.holdsData(other) && other.Main().Image != hook.Main().Image }
 	chain(before, &c.out.Hooks.PreDeploy, func(hook, other *workload) bool {
-		return !slices.Contains(c.duePhases(hook.obj), "pre-install") && c.holdsData(other) &&
-			other.Main().Image != hook.Main().Image
+		return !slices.Contains(c.duePhases(hook.obj), "pre-install") && isDatabase(hook, other)
 	})
-	chain(after, &c.out.Hooks.PostDeploy, func(_, _ *workload) bool { return true })
+	if c.entry.DisableWait { // they are ordinary jobs that run for each release
+		chain(after, new(string), isDatabase)
+	} else {
+		chain(after, &c.out.Hooks.PostDeploy, func(_, _ *workload) bool { return true })
+	}
+	if *c.out.Hooks == (manifest.Hooks{}) {
+		c.out.Hooks = nil
+	}
 }
 
 func (c *converter) holdsData(w *workload) bool {
@@ -106,6 +113,13 @@ func (c *converter) holdsData(w *workload) bool {
 // markHooks makes every hook of a chain run for each release, like its last one.
 func (c *converter) markHooks() {
 	before, after := c.hookChains()
+	if c.entry.DisableWait && len(after) > 0 {
+		release := manifest.Hash(c.out.Services)[:12]
+		for _, w := range after {
+			c.out.Service(w.Name).Release = release
+		}
+		after = nil
+	}
 	for _, hooks := range [][]*workload{before, after} {
 		for _, w := range hooks {
 			own, last := c.out.Service(w.Name), c.out.Service(hooks[len(hooks)-1].Name)

@@ -83,6 +83,8 @@ func Compare(old, new *Service) (Effect, []Change) {
 		switch job := new.Job(); {
 		case new.IsSameJob(old):
 			changes[i].Effect = InPlace
+		case strings.HasSuffix(changes[i].Path, "].mustExist") && new.IsPod(): // the StatefulSet was scaled
+			changes[i].Effect = InPlace
 		case seeds[changes[i].Path]: // a seed is copied only once
 			changes[i].Effect = InPlace
 		case reloaded[changes[i].Path], changesLiveTemplate(new, changes[i].Path):

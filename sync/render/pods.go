@@ -12,7 +12,7 @@ import (
 // This file resolves what the Kubernetes objects of one stack say about those of another.
 
 // linkPods applies the NetworkPolicies of all stacks. While a deployed stack with pods fails to render, its policies and
-// labels are unknown, so the other services also keep the rules that they have.
+// labels are unknown, so the other services also keep the rules that they have. So do the peers that are leaving.
 func (l *Loader) linkPods(b *manifest.Bundle, rendered []*Rendering) {
 	var all []*podpolicy.Stack
 	hasPolicies := false
@@ -22,28 +22,37 @@ func (l *Loader) linkPods(b *manifest.Bundle, rendered []*Rendering) {
 			hasPolicies = hasPolicies || len(r.Pods.Policies) > 0
 		}
 	}
-	if len(all) == 0 {
+	if len(all) == 0 || !hasPolicies && len(b.Found) == len(b.Stacks) {
 		return
 	}
-	deployed := map[string]map[string]manifest.DeployedWorkload{}
-	if len(b.Found) > len(b.Stacks) {
-		for _, d := range l.deployed() {
-			deployed[d.Name] = d.Workloads
-		}
+	deployed := map[string]manifest.DeployedStack{}
+	for _, d := range l.deployed() {
+		deployed[d.Name] = d
 	}
 	isUnknown := slices.ContainsFunc(rendered, func(r *Rendering) bool {
-		return r.Stack == nil && len(deployed[r.Found.Name]) > 0
+		return r.Stack == nil && len(deployed[r.Found.Name].Workloads) > 0
 	})
-	if !hasPolicies && !isUnknown {
-		return
+	stacks := map[string]*manifest.Stack{}
+	for i := range b.Stacks {
+		stacks[b.Stacks[i].Name] = &b.Stacks[i]
+	}
+	isLeaving := func(peer string) bool { // its pods serve until their successors do
+		stack, service, _ := strings.Cut(peer, "/")
+		isInGit := stacks[stack] != nil && stacks[stack].Service(service) != nil
+		return !isInGit && slices.Contains(deployed[stack].StableServices, service)
 	}
 	for _, own := range all {
-		at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == own.Name })
-		for i := 0; at >= 0 && i < len(own.Pods); i++ {
-			s := b.Stacks[at].Service(own.Pods[i].Service)
-			s.Allow = podpolicy.Across(s.Allow, own, &own.Pods[i], all)
-			if isUnknown && !own.Pods[i].IsExempt {
-				s.Allow = podpolicy.Keep(s.Allow, deployed[own.Name][s.Name].Allow)
+		for i := 0; stacks[own.Name] != nil && i < len(own.Pods); i++ {
+			pod := &own.Pods[i]
+			s := stacks[own.Name].Service(pod.Service)
+			if pod.IsExempt {
+				continue
+			}
+			s.Allow = podpolicy.Across(s.Allow, own, pod, all)
+			if was := deployed[own.Name].Workloads[s.Name].Allow; isUnknown {
+				s.Allow = podpolicy.Keep(s.Allow, was)
+			} else {
+				s.Allow = podpolicy.KeepPeers(s.Allow, was, func(r manifest.AllowRule) bool { return isLeaving(r.Selector(own.Name)) })
 			}
 		}
 	}

@@ -19,12 +19,16 @@ type hardenedStack struct {
 	spec    manifest.Stack
 	hash    string
 	applied []policy.Applied
-	ports   []manifest.Ports // of each service, before policy narrowed them
+	ports   []manifest.Ports  // of each service, before policy narrowed them
+	allows  []*manifest.Allow // of each service, as rendered; these also depend on other stacks
 }
 
 func harden(rendered manifest.Stack, defaults policy.Defaults) *hardenedStack {
 	h := &hardenedStack{header: rendered}
 	h.header.Services = nil
+	for i := range rendered.Services {
+		h.allows = append(h.allows, rendered.Services[i].Allow)
+	}
 	h.spec, h.applied = policy.Harden(rendered, defaults)
 	for i := range h.spec.Services {
 		manifest.Resolve(&h.spec.Services[i])
@@ -45,7 +49,8 @@ func (h *hardenedStack) isFrom(rendered *manifest.Stack) bool {
 	}
 	header := *rendered
 	header.Services = nil
-	return reflect.DeepEqual(&header, &h.header)
+	hasAllow := func(s manifest.Service, allow *manifest.Allow) bool { return reflect.DeepEqual(s.Allow, allow) }
+	return reflect.DeepEqual(&header, &h.header) && slices.EqualFunc(rendered.Services, h.allows, hasAllow)
 }
 
 // stack returns a stack of the revision, or nil. The revision may be nil.

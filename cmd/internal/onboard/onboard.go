@@ -100,6 +100,7 @@ func (r *Result) proposeAndSurvey(ctx context.Context, o compose.Options) ([]com
 	if len(entries)+len(others) == 0 {
 		return nil, nil, errors.New("no Compose file found, and no manifest or chart; run init in the repository that holds them")
 	}
+	others.amendDisabled(ctx, o)
 	o.Settings = []byte(settingsText(entries, others.text()))
 	stacks, problems, err := compose.Survey(ctx, o)
 	for others.amend(stacks, os.DirFS(o.Root)) {
@@ -109,7 +110,6 @@ func (r *Result) proposeAndSurvey(ctx context.Context, o compose.Options) ([]com
 	if err != nil {
 		return nil, nil, err
 	}
-	others.amendDisabled(ctx, o)
 	listed, err := withoutDiscovered(ctx, o, entries, others.text(), stacks)
 	if err != nil {
 		return nil, nil, err

@@ -74,10 +74,7 @@ func (r *Revision) Ties(in TieInput) map[string]*state.Ties {
 	if losses := t.findLosses(); len(losses) > 0 {
 		t.indexHoldings()
 		for _, l := range losses {
-			stoppers := t.tieSuccessors(l)
-			if !t.staysBehindFrontends(l) {
-				t.tieNeighbors(l, stoppers)
-			}
+			t.tieNeighbors(l, t.tieSuccessors(l))
 		}
 		t.tieCallers()
 	}
@@ -331,14 +328,14 @@ func (t *tying) tieCopy(l loss) {
 	}
 }
 
-// staysBehindFrontends reports whether a leaving workload has frontends, and its stack keeps them all. Other stacks
-// call only those, so they lose nothing.
-func (t *tying) staysBehindFrontends(l loss) bool {
-	isLost := func(h Holding) bool {
-		isOwn := func(to holder) bool { return to.stack == l.stack }
-		return h.Kind == KindFrontend && !slices.ContainsFunc(t.holders[h], isOwn)
-	}
-	return l.next == nil && len(l.old.Spec.Frontends) > 0 && !slices.ContainsFunc(l.holdings, isLost)
+// isCalled reports whether other stacks may use a name of a service. They call a workload with frontends only by those.
+func isCalled(spec *manifest.Service, h Holding) bool {
+	return h.Network != "" && (h.Kind == KindFrontend || len(spec.Frontends) == 0)
+}
+
+// staysInStack reports whether a frontend leads to another workload of the same stack, so that its callers lose nothing.
+func (t *tying) staysInStack(l loss, h Holding) bool {
+	return h.Kind == KindFrontend && slices.ContainsFunc(t.holders[h], func(to holder) bool { return to.stack == l.stack })
 }
 
 // tieNeighbors ties the names of a loss to the changed stacks on their networks, whose old versions may call them.
@@ -346,7 +343,7 @@ func (t *tying) tieNeighbors(l loss, stoppers []string) {
 	giver := l.stack.name
 	isAwaited := map[string]bool{} // by network
 	for _, h := range l.holdings {
-		if h.Network == "" {
+		if !isCalled(l.old.Spec, h) || t.staysInStack(l, h) {
 			continue
 		}
 		leavesNetwork := l.next != nil && !isAttached(l.next, h.Network)
@@ -385,7 +382,7 @@ func (t *tying) tieCallers() {
 	for _, p := range t.pending {
 		for _, to := range p.services() {
 			for _, h := range Holdings(to.spec) {
-				if h.Network == "" || t.served[p][h] || !t.isRenamed(to, h.Network) {
+				if !isCalled(to.spec, h) || t.served[p][h] || !t.isRenamed(to, h.Network) {
 					continue
 				}
 				if t.lostNames[h] { // its callers notice nothing, unless they also name the stack

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // DescribeRollback describes a RolledBack outcome.
@@ -104,4 +105,14 @@ func NotUndone(v *state.View, stack, from, to string) string {
 func StackRollbackReason(service string, why state.Reason) *state.Reason {
 	why.Cause.Code = state.CauseStackRollback
 	return new(plan.OfService(service, why).Restate("%s: %s", service, why.Message))
+}
+
+// MayRepairJob reports whether a Job is unchanged, but would start with other variables or files.
+func MayRepairJob(was, target *manifest.Service) bool {
+	if !target.IsSameJob(was) {
+		return false
+	}
+	plain := *target
+	plain.Definition = ""
+	return manifest.EffectOf(was, &plain) == manifest.Replace
 }

@@ -163,6 +163,8 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 				ID:      plan.ReasonRevision,
 				Message: relocated + " has a new location; existing data is not copied",
 			}
+		case deployment.MayRepairJob(&was.Value.Service, &spec.Value.Service) && hasFailedTask(before, state.ServiceKey(s.Stack, name)):
+			step.Action, step.Reason = plan.ActReplace, state.Reason{ID: plan.ReasonRevision, Message: "the failed Job runs again"}
 		case effect == manifest.InPlace && freed > 0:
 			step.Action, step.Reason = plan.ActReplace, state.Reason{
 				ID:      plan.ReasonRevision,
@@ -202,6 +204,15 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 		out = append(out, stackSettingSteps(before, s, old.Value, rel.Value)...)
 	}
 	return out
+}
+
+func hasFailedTask(v *state.View, service string) bool {
+	for id := range v.TasksOf(service) {
+		if r, _ := v.Reports.Get(id); r.Value.Phase == state.PhaseFailed {
+			return true
+		}
+	}
+	return false
 }
 
 // countReleasedByPartition counts the tasks that a lowered partition releases for update.

@@ -171,3 +171,20 @@ func Keep(next, deployed *manifest.Allow) *manifest.Allow {
 	}
 	return next
 }
+
+// KeepPeers adds some rules of a deployed policy to the directions that the next one still restricts.
+func KeepPeers(next, deployed *manifest.Allow, keeps func(manifest.AllowRule) bool) *manifest.Allow {
+	if next == nil || deployed == nil {
+		return next
+	}
+	kept := func(list *manifest.AllowList) []manifest.AllowRule {
+		return slices.DeleteFunc(slices.Clone(list.Rules), func(r manifest.AllowRule) bool { return !keeps(r) })
+	}
+	if next.Ingress != nil && deployed.Ingress != nil {
+		next = extend(next, false, kept(deployed.Ingress))
+	}
+	if next.Egress != nil && deployed.Egress != nil {
+		next = extend(next, true, kept(deployed.Egress))
+	}
+	return next
+}

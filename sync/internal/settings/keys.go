@@ -97,8 +97,9 @@ type Stack struct {
 	Services    map[string]map[string]any `yaml:"services" doc:"For formats without x-gitops, its keys by service, such as rollout and backup. They also take image, and Nomad and ECS services replicas."`
 	Skip        []string                  `yaml:"skip" doc:"Kubernetes objects to leave out, as KIND or KIND/NAME."`
 
-	AllowFrom  map[string][]string `yaml:"allowFrom" doc:"As at the top level, for this stack."`
-	Substitute *bool               `yaml:"substitute" doc:"Replace ${NAME} by the stack's variables in Kubernetes files, values files and ECS files. With false, such text stays without a message."`
+	AllowFrom   map[string][]string `yaml:"allowFrom" doc:"As at the top level, for this stack."`
+	DisableWait bool                `yaml:"disableWait" doc:"Run post-install and post-upgrade hooks once the databases are ready, without waiting for the other pods, like Helm without --wait."`
+	Substitute  *bool               `yaml:"substitute" doc:"Replace ${NAME} by the stack's variables in Kubernetes files, values files and ECS files. With false, such text stays without a message."`
 }
 
 // stackCluster holds the overrides for one stack in one cluster.

@@ -40,6 +40,8 @@ func (e *Stack) validateKubernetes(defaultFormat string, fail func(format string
 		fail("namespace, host, network, services and skip do not apply to Compose files; set format, or use x-gitops")
 	case isDefault && (e.Substitute != nil || len(e.AllowFrom) > 0):
 		fail("substitute and allowFrom do not apply to Compose files; remove them, and set allowFrom in a route")
+	case isDefault && e.DisableWait:
+		fail("disableWait does not apply to Compose files; use depends_on")
 	case !dnsLabel.MatchString(e.Namespace):
 		fail("invalid namespace %q; use lowercase letters, digits and -", e.Namespace)
 	case e.Chart == nil:
@@ -61,6 +63,7 @@ func (e *Stack) IdleKeys() (keys []string) {
 		{"keepEncrypted", e.KeepEncrypted}, {"dataRoot", e.DataRoot != "" && isKubernetes},
 		{"namespace", e.Namespace != "" && !isKubernetes}, {"host", e.Host != "" && !isKubernetes},
 		{"skip", len(e.Skip) > 0 && !isKubernetes}, {"allowFrom", len(e.AllowFrom) > 0 && !isKubernetes},
+		{"disableWait", e.DisableWait && !isKubernetes},
 		{"substitute", e.Substitute != nil && e.Format == "nomad"},
 	} {
 		if k.isIdle {
