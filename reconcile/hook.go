@@ -93,8 +93,8 @@ func (s *stackRun) explainWaitingHook(why state.Reason, service string) state.Re
 	stack := &s.release.Stack
 	isInstall := s.next.Stable == nil && len(stack.Charts) > 0
 	if h := stack.Hooks; isInstall && h != nil && h.PostDeploy != "" && h.PostDeploy != service && why.ID == rollout.ReasonDeadline {
-		why.Message += "; the hook " + h.PostDeploy + " waits for it. If the pod needs that hook, set `disableWait: true` " +
-			"for the stack in gitops.yaml"
+		return why.Advise("if the pod needs the hook %s, which waits for it, set `disableWait: true` for the stack in gitops.yaml",
+			h.PostDeploy)
 	}
 	return why
 }

@@ -36,8 +36,7 @@ func (m *Manager) Established(ctx context.Context, backend netip.Addr, ports ...
 // Flow is a current or recently closed connection to a task.
 type Flow struct {
 	Client netip.AddrPort
-	Port   uint16 // the task's own
-	Open   bool   // it is a TCP connection that may still carry data
+	Open   bool // it is a TCP connection that may still carry data
 }
 
 // Flows lists the connections to the addresses, whether direct, published or through a virtual IP.
@@ -50,7 +49,7 @@ func (m *Manager) Flows(ctx context.Context, addrs ...netip.Addr) ([]Flow, error
 		}
 		for _, f := range flows {
 			if f.src == addr {
-				out = append(out, Flow{Client: f.client, Port: f.port, Open: f.proto == unix.IPPROTO_TCP && liveState(f.state)})
+				out = append(out, Flow{Client: f.client, Open: f.proto == unix.IPPROTO_TCP && liveState(f.state)})
 			}
 		}
 	}

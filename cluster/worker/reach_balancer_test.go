@@ -38,7 +38,7 @@ func TestDrainWaitsForQuiet(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			flows := &scriptedFlows{arriveUntil: start.Add(c.arrive), openUntil: start.Add(c.open)}
-			err := awaitQuiet(t.Context(), flows, []netip.Addr{netip.MustParseAddr("10.0.0.2")}, s, c.minWait)
+			err := (&job{Worker: &Worker{}}).awaitQuiet(t.Context(), flows, []netip.Addr{netip.MustParseAddr("10.0.0.2")}, s, c.minWait)
 			if got := time.Since(start); got != c.want || err != nil {
 				t.Errorf("%s: waited %s (%v), want %s", name, got, err, c.want)
 			}

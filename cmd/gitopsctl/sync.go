@@ -205,7 +205,11 @@ func (c *cli) syncOwnSources(ctx context.Context, st api.Status, o syncOptions) 
 		case st.Index >= index:
 			return st, c.unknown(ctx, o)
 		}
-		time.Sleep(replicationPoll) // this node is behind the leader
+		select { // this node is behind the leader
+		case <-ctx.Done():
+			return st, ctx.Err()
+		case <-time.After(replicationPoll):
+		}
 	}
 }
 

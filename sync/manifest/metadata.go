@@ -1,6 +1,10 @@
 package manifest
 
-import "strings"
+import (
+	"maps"
+	"slices"
+	"strings"
+)
 
 // Metadata is what the files say about a service without any effect on its tasks. Secrets in it are masked.
 type Metadata struct {
@@ -24,7 +28,8 @@ func (s *Stack) AddMetadata(service string, more Metadata) {
 }
 
 func addMasked(known, more map[string]string) map[string]string {
-	for name, value := range more {
+	for _, name := range slices.Sorted(maps.Keys(more)) {
+		value := more[name]
 		if known == nil {
 			known = map[string]string{}
 		}

@@ -143,8 +143,10 @@ func describePause(s reconcile.Step) string {
 	if i < 0 {
 		return ""
 	}
-	_, advice, _ := strings.Cut(s.Warnings[i].Message, pauseNote)
-	return pauseNote + advice
+	if next := s.Warnings[i].Next; next != "" {
+		return pauseNote + "; " + next
+	}
+	return pauseNote
 }
 
 // isPause reports whether a warning of the step is about such a pause, and involves no other service.

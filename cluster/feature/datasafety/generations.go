@@ -74,7 +74,7 @@ func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry
 		id.Problem = w.disk.Verify(vol, id)
 		return id
 	}
-	if len(u.tasks) == 0 { // an agent that has just started knows no processes yet
+	if isObserved := u.surveys > 0 || len(u.tasks) == 0; isObserved && !isRunning { // a new agent knows no processes yet
 		w.release(u, vol, id)
 	}
 	if !isRunning {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -22,8 +21,8 @@ func init() { state.Declare(policyFiles) }
 
 // Reason IDs of the notices about policy.
 const (
-	reasonExemptionEnds = "policy.exemption-ends"
-	reasonOtherPolicy   = "policy.differs"
+	ReasonExemptionEnds = "policy.exemption-ends"
+	ReasonOtherPolicy   = "policy.differs"
 )
 
 // exemptionWarning is how long before its end an exemption is announced.
@@ -84,9 +83,9 @@ func (rv *Reviewer) Notices(v *state.View) (notices []api.Notice) {
 		}
 		lastDay := until.Add(-time.Second).UTC().Format(time.DateOnly)
 		message := fmt.Sprintf("the exemption of %s from %s ends after %s; the stack then keeps running, but can start nothing new",
-			name, state.ListSome(exemptedRules(&e.Value.Wanted, lastDay)), lastDay)
+			name, state.ListSome(rv.exemptedRules(&e.Value.Wanted)), lastDay)
 		notices = append(notices, api.Notice{
-			Stack: name, Reason: state.Reason{ID: reasonExemptionEnds, Message: message},
+			Stack: name, Reason: state.Reason{ID: ReasonExemptionEnds, Message: message},
 			Action: "change the stack, or extend until in " + policy.ExemptionsFile,
 		})
 	}
@@ -97,17 +96,22 @@ func (rv *Reviewer) Notices(v *state.View) (notices []api.Notice) {
 		notices = append(notices, api.Notice{
 			Node: node, Action: "give every server the same files, or use `gitopsctl source add --policy`",
 			Reason: state.Reason{
-				ID: reasonOtherPolicy, Message: "the policy directory of " + node + " differs from the leader's, which is in force",
+				ID: ReasonOtherPolicy, Message: "the policy directory of " + node + " differs from the leader's, which is in force",
 			},
 		})
 	}
 	return notices
 }
 
-// exemptedRules returns the rules of the findings that name the last day of an exemption.
-func exemptedRules(wanted *state.Wanted, lastDay string) (rules []string) {
+// exemptedRules returns the rules of the findings whose exemption ends with a stack's verdict.
+func (rv *Reviewer) exemptedRules(wanted *state.Wanted) (rules []string) {
+	var exemptions []policy.Exemption
+	if engine, err := rv.activePolicy(); err == nil {
+		exemptions = engine.Overview().Exemptions
+	}
 	for _, p := range wanted.Problems {
-		if strings.Contains(p.Message, lastDay) && !slices.Contains(rules, p.Rule) {
+		ends := func(x policy.Exemption) bool { return x.Rule == p.Rule && x.Until.Equal(wanted.Verdict.Until) }
+		if slices.ContainsFunc(exemptions, ends) && !slices.Contains(rules, p.Rule) {
 			rules = append(rules, p.Rule)
 		}
 	}

@@ -14,8 +14,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/go-git/go-git/v5/utils/binary"
-
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -161,8 +159,8 @@ func isBinary(root *os.Root, name string) bool {
 		return false
 	}
 	defer f.Close()
-	is, _ := binary.IsBinary(f)
-	return is
+	head, _ := io.ReadAll(io.LimitReader(f, 8000)) // as far as Git looks
+	return slices.Contains(head, 0)
 }
 
 // binaryAmong returns those of the written paths that are binary files.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -12,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/distribution/reference"
-	"github.com/go-git/go-git/v5/utils/binary"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/volume"
@@ -333,8 +333,8 @@ func isBinary(name string) bool {
 		return false
 	}
 	defer f.Close()
-	is, _ := binary.IsBinary(f)
-	return is
+	head, _ := io.ReadAll(io.LimitReader(f, 8000)) // as far as Git looks
+	return slices.Contains(head, 0)
 }
 
 func hasSameContent(name, committed string) bool {

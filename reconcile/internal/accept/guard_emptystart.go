@@ -85,8 +85,8 @@ func (a *acceptance) locator() *data.Locator {
 	return a.located
 }
 
-// reasonUnknown is given after a rebuild for data that the saved state does not know.
-const reasonUnknown = "data.unknown"
+// ReasonUnknown is given after a rebuild for data that the saved state does not know.
+const ReasonUnknown = "data.unknown"
 
 // checkUnknownData holds each stack that mounts such data in the first revision after a rebuild. The lost cluster may
 // have deployed that revision, and its programs may have written there.
@@ -94,9 +94,9 @@ func (a *acceptance) checkUnknownData() []hold {
 	const format = "the saved state is older than the data at %s, so that would start empty: " +
 		"if the lost cluster had data there, restore it after the approval"
 	_, isFirst := state.Rebuilt.Get(a.v, a.in.Source)
-	return a.holdEach(reasonUnknown, format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(ReasonUnknown, format, func(next *manifest.Stack, found *findings) {
 		e, _ := a.v.Stacks.Get(next.Name)
-		isUnknown := func(why state.Reason) bool { return why.ID == reasonUnknown }
+		isUnknown := func(why state.Reason) bool { return why.ID == ReasonUnknown }
 		if !isFirst && !slices.ContainsFunc(e.Value.Wanted.Reasons, isUnknown) {
 			return
 		}

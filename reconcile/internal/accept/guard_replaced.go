@@ -10,14 +10,14 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// reasonReplaced is given when a commit would replace a binary file that a program has written.
-const reasonReplaced = "data.replaced"
+// ReasonReplaced is given when a commit would replace a binary file that a program has written.
+const ReasonReplaced = "data.replaced"
 
 // checkReplacedFiles holds each stack in which the revision does so.
 func (a *acceptance) checkReplacedFiles() []hold {
 	const format = "the commit would replace what the program has written to %s: " +
 		"to keep that, revert the change to the file, or remove the file from Git"
-	return a.holdEach(reasonReplaced, format, func(next *manifest.Stack, found *findings) {
+	return a.holdEach(ReasonReplaced, format, func(next *manifest.Stack, found *findings) {
 		e := a.v.Stacks.Ref(next.Name)
 		if e == nil || e.Value.Applied == nil {
 			return

@@ -1,7 +1,7 @@
 // Package compat has the shims that keep an upgrade from changing what is deployed, and lists those of all other
 // packages. Each entry stands under the newest release whose data or behavior it serves: 0.1.0 (commit c55b021, log
-// format 4), 0.2.0 (commit 240162b6, log format 5), 0.3.0 (commit da8b22c9, log format 6) or 0.4.0 (commit 8b5a1ea4, log
-// format 7). 0.5.0 (commit 99d183ac, log format 8) needs none. A stack or node keeps such data across later releases
+// format 4), 0.2.0 (commit 240162b6, log format 5), 0.3.0 (commit da8b22c9, log format 6), 0.4.0 (commit 8b5a1ea4, log
+// format 7) or 0.5.0 (commit 99d183ac, log format 8). A stack or node keeps such data across later releases
 // until it changes, so a shim is still needed after its release has been replaced everywhere.
 //
 // A shim must never apply to a stack that only later releases deployed. It needs evidence that only the earlier release
@@ -47,6 +47,10 @@
 //   - cluster/worker/stoporder.go: a pod is recognized by its DNS domain, because its service has no kind.
 //   - sync/internal/settings: warnAboutWatchtowerRule reports the rule that init wrote in place of Watchtower.
 //
+// # Stacks that 0.5.0 deployed
+//
+//   - findSetClaim in sync/kubernetes: the claim of a StatefulSet's pod, mounted by name, was an external volume.
+//
 // # Stacks that any earlier release deployed
 //
 //   - [KeepDeployed]: a correction of a renderer waits for the next commit. It needs no shim of its own.
@@ -81,8 +85,9 @@
 //
 // # Nodes and clients of an earlier release
 //
-//   - Log formats 2 to 8: [UnsupportedKey] blocks a stack that some node could not read. state.Command.Adapt leaves
+//   - Log formats 2 to 9: [UnsupportedKey] blocks a stack that some node could not read. state.Command.Adapt leaves
 //     out the other fields that have a `since` tag. The constants in reconcile/state/format.go gate the rest.
+//   - Log format 8: [deferJobRules] leaves out what makes a Kubernetes Job wait for all its containers and run once.
 //   - Log format 4: data.ExclusionOf and reconcile.DataGates work without reported image volumes.
 //   - Up to 0.3.0, messages had no cause codes, and nodes compared their text. Package sentence has those texts and
 //     parses them.

@@ -39,7 +39,7 @@ func jointDowntime(r *change.Revision, edits editCache, step plan.Step, stack *m
 	return nil
 }
 
-// adviseInPlace returns the end of a downtime warning for a Compose service with clients, if it is replaced only for
+// adviseInPlace returns the advice of a downtime warning for a Compose service with clients, if it is replaced only for
 // the files of one mounted directory that it has not written to.
 func adviseInPlace(v *state.View, step plan.Step, next *manifest.Service) string {
 	if len(step.Fields) != 1 || len(next.Ports)+len(next.Routes) == 0 {
@@ -51,7 +51,7 @@ func adviseInPlace(v *state.View, step plan.Step, next *manifest.Service) string
 			isEdited := step.Fields[0].Path == "containers["+c.Name+"].mounts["+m.Target+"].digest"
 			isWritten := m.Checkout && !m.ReadOnly && data.WrittenCopy(v, data.MountKey(step.Stack, m)) != nil
 			if isCompose := next.ContainerFiles != ""; isEdited && m.Dir && isCompose && !isWritten {
-				return fmt.Sprintf("; if it serves %s as static files, avoid that with `x-gitops: {updateInPlace: [%s]}`",
+				return fmt.Sprintf("if it serves %s as static files, avoid that with `x-gitops: {updateInPlace: [%s]}`",
 					m.Target, m.Source)
 			}
 		}

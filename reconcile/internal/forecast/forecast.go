@@ -51,8 +51,10 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 			}
 		}
 		if spec != nil && s.Service != "" && stopsEveryTask(v, s, spec, spec.Service(s.Service)) {
-			why := plan.Reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready%s", s.Stack, s.Service,
-				adviseInPlace(v, s, spec.Service(s.Service)))
+			why := plan.Reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready", s.Stack, s.Service)
+			if advice := adviseInPlace(v, s, spec.Service(s.Service)); advice != "" {
+				why = why.Advise("%s", advice)
+			}
 			if s.Action == plan.ActUpdate {
 				why = plan.Reasonf(ReasonDowntime, "%s/%s goes down: it is scaled to 0", s.Stack, s.Service)
 			}
