@@ -136,8 +136,8 @@ func (j *job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 	case manifest.MountAnonymous:
 		h.Source = j.volumeDir(c, m)
 		h.CopyUp, h.Real = !m.NoCopy, m.Subpath != ""
-		if _, err := os.Stat(h.Source); err != nil && m.MustExist {
-			return h, fmt.Errorf("pod %d of %s has never had a volume; correct the name of the claim: %w", m.Slot-1, m.Source, err)
+		if _, err := os.Stat(h.Source); errors.Is(err, os.ErrNotExist) && m.MustExist {
+			return h, fmt.Errorf("pod %d of %s has never had a volume; correct the name of the claim", m.Slot-1, m.Source)
 		}
 		err := os.MkdirAll(h.Source, 0o755)
 		if err == nil {

@@ -233,7 +233,7 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 			if err != nil {
 				return err
 			}
-			earlier = append(earlier, earlierFailures(st, results[i], found)...)
+			earlier = append(earlier, earlierFailures(st, results[i])...)
 			more := held(st, s)
 			if len(found) > 0 { // each stack said it
 				more = slices.DeleteFunc(more, func(p api.Progress) bool { return p.Stack == "" })
@@ -272,7 +272,7 @@ func (c *cli) watchEnds(ctx context.Context, source, stack string, after uint64,
 
 // earlierFailures returns the stacks that had failed or were down before a commit began to change other stacks. It
 // returns none for a commit that changes no stack, which may have been meant as the fix.
-func earlierFailures(st api.Status, synced api.Result, ends []api.Progress) (stacks []string) {
+func earlierFailures(st api.Status, synced api.Result) (stacks []string) {
 	var began time.Time
 	for _, s := range st.Stacks {
 		isChanged := s.Source == synced.Source && s.Outcome.Revision == synced.Revision
@@ -285,14 +285,9 @@ func earlierFailures(st api.Status, synced api.Result, ends []api.Progress) (sta
 		isUntouched := s.Source == synced.Source && s.Outcome.Revision != synced.Revision
 		hasFailedBefore := failed(s.Outcome) && s.Outcome.Ended.Before(began)
 		wasDown := verdict.Failure != nil && !verdict.Failure.Since.IsZero() && verdict.Failure.Since.Before(began)
-		if isUntouched && (hasFailedBefore || wasDown) && !verdict.IsHeld() {
+		wasDenied := s.DeniedAsDeployed && !began.IsZero()
+		if isUntouched && (wasDenied || (hasFailedBefore || wasDown) && !verdict.IsHeld()) {
 			stacks = append(stacks, s.Name)
-		}
-	}
-	for _, p := range ends {
-		isStillDenied := p.End == api.EndBlocked && p.Reason.ID == reconcile.ReasonPolicy && p.Revision != synced.Revision
-		if isStillDenied && !began.IsZero() {
-			stacks = append(stacks, p.Stack)
 		}
 	}
 	return stacks

@@ -142,7 +142,8 @@ func (c *converter) findSetClaim(w *workload, name node) (manifest.Mount, bool) 
 	}
 	isWithPod := func(o *object) bool { return c.names[o] == set && ordinal < o.top().get("spec.replicas").count(1) }
 	if m.MustExist = m.Slot > 0 && !slices.ContainsFunc(c.objects, isWithPod); m.MustExist && ordinal > 0 {
-		name.add(manifest.Warn, RuleIgnored, "belongs to no current pod of StatefulSet %s, so its volume must exist already", set)
+		name.add(manifest.Warn, RuleIgnored, "is %s, but StatefulSet %s has no such pod now; its volume must exist already",
+			name.str(), set)
 	}
 	if _, isRecorded := c.out.Claims[set+"/"]; !isRecorded {
 		c.recordClaim(set+"/", manifest.Claim{Keep: true}) // unless the set is read later

@@ -89,6 +89,8 @@ type StackStatus struct {
 	StillNew []string `json:"stillNew,omitempty"`
 	// StoppedBy names the stack of the same commit because of which this one is kept, stalled or rolled back.
 	StoppedBy string `json:"stoppedBy,omitempty"`
+	// DeniedAsDeployed is set if policy denies the release that the stack already runs, so that no commit is at fault.
+	DeniedAsDeployed bool `json:"deniedAsDeployed,omitempty"`
 }
 
 // ServiceStatus is the current status of a service.
@@ -224,6 +226,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	st.Sync, st.Reasons = syncOf(s, src.Value)
 	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || builds.IsBuilding(&s))
 	st.Undecided = st.Sync == OutOfSync && mayFollow && !deployment.IsUpToDate(s, s.Wanted) || deployment.HasChangedSinceRevert(&s)
+	st.DeniedAsDeployed = s.Applied != nil && deployment.PolicyDenial(&s).ID != ""
 	if s.Ties != nil {
 		others := ties.Checker{View: v}
 		st.StoppedBy = others.Culprit(&s)
