@@ -87,7 +87,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		item = a.storeRelease(release, spec)
 	case isUpToDate && wasAccepted && !old.Removing: // only the findings have changed
 	default:
-		if !isUpToDate || old.Removing { // a stack that was being removed starts over
+		if !isUpToDate || old.Removing || a.hasGivenWay(old) { // a stack that was being removed starts over
 			item = append(a.storeRelease(release, spec), deployment.RestartRelocated(a.v, &next, release, a.now())...)
 			deployment.Follow(&next, state.Applied{Revision: next.Wanted.Revision, Release: next.Wanted.Release}, a.now())
 		}
@@ -95,6 +95,26 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 		a.addStep(plan.ActAccept, plan.CauseRevision, f.Name, plan.Reasonf(plan.ReasonRevision, "deploying %s", what))
 	}
 	a.plan.Items = append(a.plan.Items, append(item, state.Put(f.Name, entry.Version, next)))
+}
+
+// hasGivenWay reports whether a stack that has left Git is kept, but a service of it was stopped for its successor.
+func (a *acceptance) hasGivenWay(s *state.Stack) bool {
+	if !s.Wanted.Removal() {
+		return false
+	}
+	for key, e := range a.v.Services.Below(s.Name + "/") {
+		spec := a.v.ServiceSpec(e.Value.Target)
+		running := 0
+		for _, t := range a.v.TasksOf(key) {
+			if t.Value.Desired == state.DesiredRun {
+				running++
+			}
+		}
+		if !spec.Job() && running < e.Value.Replicas(spec) {
+			return true
+		}
+	}
+	return false
 }
 
 // listedStack returns the record of a stack that the revision contains.
