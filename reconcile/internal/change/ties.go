@@ -284,6 +284,9 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 		}
 	}
 	for _, h := range l.holdings {
+		if h.Network == "" && len(t.holders[h]) == 0 {
+			t.tieUnreadable(l, h)
+		}
 		for _, to := range t.holders[h] {
 			if t.served[to.stack][h] {
 				continue
@@ -315,6 +318,19 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 		t.tieCopy(l)
 	}
 	return stoppers
+}
+
+// tieUnreadable keeps a port or route while a stack that the revision has broken may be its successor.
+func (t *tying) tieUnreadable(l loss, h Holding) {
+	for _, p := range t.pending {
+		if p.next != nil || p.isRemoved || !t.in.IsChanged(p.name) {
+			continue
+		}
+		t.await(l.stack.name, p.name)
+		if l.next != nil {
+			t.of(l.stack.name).Keeps = append(t.of(l.stack.name).Keeps, h.Value)
+		}
+	}
 }
 
 // tieCopy finds the successor of a service that moves in two commits: the first has copied it to another stack.
