@@ -22,6 +22,12 @@ type MountedFiles func(m manifest.Mount) map[string]string
 // It returns "" if they do not, and never a value. files may be nil.
 func Mention(spec *manifest.Service, name Holding, files MountedFiles) string {
 	host := hostOf(name)
+	pod, _ := spec.Workload()
+	if labels := strings.Split(name.Value, "."); name.Kind == KindFrontend && len(labels) > 2 && pod.Namespace != "" {
+		if namespace := labels[1]; namespace != pod.Namespace { // a pod finds only its own namespace without its name
+			host += "." + namespace
+		}
+	}
 	isMentioned := func(text string) bool { return containsHost(text, host) }
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
