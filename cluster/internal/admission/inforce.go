@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file reports on the policy that is in force.
@@ -83,7 +85,7 @@ func (rv *Reviewer) Notices(v *state.View) (notices []api.Notice) {
 		}
 		lastDay := until.Add(-time.Second).UTC().Format(time.DateOnly)
 		message := fmt.Sprintf("the exemption of %s from %s ends after %s; the stack then keeps running, but can start nothing new",
-			name, state.ListSome(rv.exemptedRules(&e.Value.Wanted)), lastDay)
+			name, exemptedRule(&e.Value.Wanted), lastDay)
 		notices = append(notices, api.Notice{
 			Stack: name, Reason: state.Reason{ID: ReasonExemptionEnds, Message: message},
 			Action: "change the stack, or extend until in " + policy.ExemptionsFile,
@@ -103,22 +105,23 @@ func (rv *Reviewer) Notices(v *state.View) (notices []api.Notice) {
 	return notices
 }
 
-// exemptedRules returns the rules of the findings whose exemption ends with a stack's verdict.
-func (rv *Reviewer) exemptedRules(wanted *state.Wanted) (rules []string) {
-	var exemptions []policy.Exemption
-	if engine, err := rv.activePolicy(); err == nil {
-		exemptions = engine.Overview().Exemptions
-	}
+// exemptedRule names the rule whose exemption ends with a stack's verdict. It reads the stored findings, because only
+// the leader has the policy source.
+func exemptedRule(wanted *state.Wanted) string {
+	var rules []string
 	for _, p := range wanted.Problems {
-		ends := func(x policy.Exemption) bool { return x.Rule == p.Rule && x.Until.Equal(wanted.Verdict.Until) }
-		if slices.ContainsFunc(exemptions, ends) && !slices.Contains(rules, p.Rule) {
+		isExempted := p.Severity == manifest.Notice && strings.Contains(p.Rule, "/") // the rules of policy are SET/NAME
+		if isExempted && !slices.Contains(rules, p.Rule) {
 			rules = append(rules, p.Rule)
 		}
 	}
-	if len(rules) == 0 { // the stored findings are limited
-		return []string{"a rule"}
+	switch len(rules) {
+	case 0: // the stored findings are limited
+		return "a rule"
+	case 1:
+		return rules[0]
 	}
-	return rules
+	return "one of " + state.ListSome(rules)
 }
 
 // Metrics reports when the first exemption of each stack ends.
