@@ -237,12 +237,31 @@ func (c *converter) applyJobRules(w *workload, s *manifest.Service) {
 	}
 	if isHook := s.Release != "" || len(annotatedPhases(w.obj)) > 0; s.Schedule == nil && !isHook {
 		spec, _ := w.obj.plain().(map[string]any)
-		own := []any{spec["spec"], w.obj.namespace, c.entry.Services[w.Name]}
+		own := []any{c.withoutGenerated(spec["spec"]), w.obj.namespace, c.entry.Services[w.Name]}
 		for i := range s.Containers {
 			own = append(own, s.Containers[i].Name, c.entry.ImageOf(s.Containers[i].Name))
 		}
 		s.Definition = manifest.Hash(own)[:12]
 	}
+}
+
+// withoutGenerated blanks the texts that contain a generated value, which a client does not know.
+func (c *converter) withoutGenerated(value any) any {
+	switch v := value.(type) {
+	case string:
+		if c.hasGenerated(v) {
+			return ""
+		}
+	case []any:
+		for i := range v {
+			v[i] = c.withoutGenerated(v[i])
+		}
+	case map[string]any:
+		for _, key := range slices.Sorted(maps.Keys(v)) {
+			v[key] = c.withoutGenerated(v[key])
+		}
+	}
+	return value
 }
 
 const indexAnnotation = "batch.kubernetes.io/job-completion-index"
