@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -36,11 +37,18 @@ func TestSurveyFindsDatabases(t *testing.T) {
 		content  string
 		database bool
 	}{
-		"16/PG_VERSION": {"16", true},
-		"ibdata1":       {"x", true},
-		"a/app.sqlite3": {"SQLite format 3\x00", true},
-		"Thumbs.db":     {"not a database at all", false},
-		"photo.jpg":     {"x", false},
+		"16/PG_VERSION":                         {"16", true},
+		"ibdata1":                               {"x", true},
+		"a/app.sqlite3":                         {"SQLite format 3\x00", true},
+		"no-extension":                          {"SQLite format 3\x00", true},
+		"data.mdb":                              {strings.Repeat("\x00", 16) + "\xde\xc0\xef\xbe", true},
+		"portainer.db":                          {strings.Repeat("\x00", 16) + "\xed\xda\x0c\xed", true},
+		"db/MANIFEST-000004":                    {"x", true},
+		"appendonlydir/appendonly.aof.manifest": {"x", true},
+		"dump.rdb":                              {"REDIS0010", false},
+		"MANIFEST-notes":                        {"x", false},
+		"Thumbs.db":                             {"not a database at all", false},
+		"photo.jpg":                             {"x", false},
 	} {
 		dir := t.TempDir()
 		path := filepath.Join(dir, name)
