@@ -58,7 +58,7 @@ func (d Dir) Advance(vol state.Volume, id Identity, next Generation) (Generation
 	m.Generation = next
 	m.Advanced = time.Now()
 	m.markUsed(file, data)
-	return next, writeMarker(file, m)
+	return next, writeWitnessed(file, m)
 }
 
 // HasChanged implements [GenerationDisk].

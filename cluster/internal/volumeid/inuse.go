@@ -8,11 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/durable"
-	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file finds a volume that was copied under a running task while no agent was there to see it. A marker says
@@ -26,6 +23,7 @@ func baseOf(markerFile string) string { return filepath.Dir(filepath.Dir(markerF
 
 func (m *marker) markUsed(file, data string) {
 	m.UsedBy = thisProcess
+	m.Subvolume = subvolumeOf(data)
 	m.Path = strings.TrimPrefix(data, baseOf(file)+"/")
 }
 
@@ -47,37 +45,6 @@ func (d Dir) CopiedFrom(vol state.Volume, id Identity) string {
 	return m.Inode
 }
 
-// A snapshot or a block copy keeps inode numbers, so it looks like the original after a power cut. But if the original's
-// tasks were stopped in order, a note outside its file system says so, and then only a copy still has the mark.
-
-// stopNote returns the path of that note for a volume, or "" if the node's data root has no file system of its own.
-func stopNote(nodeRoot, id string) string {
-	disk := fileinfo.MountPoint(nodeRoot)
-	if disk == "/" || id == "" {
-		return ""
-	}
-	return filepath.Join(filepath.Dir(disk), ".gitopsd-stopped", manifest.Hash(id)[:32])
-}
-
-// predatesStop reports whether the marker was copied before the tasks that used its volume were stopped.
-func (m marker) predatesStop(nodeRoot string) bool {
-	if m.UsedBy == "" || m.UsedBy == thisProcess {
-		return false
-	}
-	_, err := os.Lstat(stopNote(nodeRoot, m.ID))
-	return err == nil
-}
-
-// forgetStop removes the note of a marker that has passed verification or was accepted.
-func (m *marker) forgetStop(nodeRoot, file string) error {
-	note := stopNote(nodeRoot, m.ID)
-	if _, err := os.Lstat(note); err != nil {
-		return nil //nolint:nilerr // there is none
-	}
-	m.UsedBy = ""
-	return errors.Join(writeMarker(file, *m), os.Remove(note), durable.Sync(filepath.Dir(note)))
-}
-
 // Release records that no task uses a volume.
 func (d Dir) Release(vol state.Volume, id Identity) error {
 	_, file := locate(string(d), id.Root, vol)
@@ -89,20 +56,8 @@ func (d Dir) ReleaseAll() error {
 	files, err := fs.Glob(os.DirFS(string(d)), "*/"+volume.IdentityDir+"/*")
 	for _, file := range files {
 		if !strings.HasSuffix(file, unfinishedSuffix) {
-			err = errors.Join(err, d.releaseAndNote(filepath.Join(string(d), file)))
+			err = errors.Join(err, release(filepath.Join(string(d), file)))
 		}
-	}
-	return err
-}
-
-func (d Dir) releaseAndNote(file string) error {
-	if err := release(file); err != nil {
-		return err
-	}
-	m, err := readMarker(file)
-	if note := stopNote(string(d), m.ID); err == nil && note != "" && m.UsedBy == "" {
-		// The other file system may be read-only. Without the note, a snapshot passes like the disk after a power cut.
-		_ = errors.Join(os.MkdirAll(filepath.Dir(note), 0o700), os.WriteFile(note, nil, 0o600), durable.Sync(filepath.Dir(note)))
 	}
 	return err
 }
@@ -116,9 +71,9 @@ func release(file string) error {
 	if !filepath.IsAbs(data) {
 		data = filepath.Join(baseOf(file), data)
 	}
-	if inode, _, _ := inspect(data); inode != m.Inode { // the tasks were using another directory
-		return nil
+	if inode, _, _ := inspect(data); inode != m.Inode || m.isSnapshotInUse(file, data) {
+		return nil // the tasks were using another directory
 	}
 	m.UsedBy = ""
-	return writeMarker(file, m)
+	return writeWitnessed(file, m)
 }

@@ -41,6 +41,8 @@ type marker struct {
 	// UsedBy identifies the agent that saw a task use the volume, until that task is known to have stopped.
 	UsedBy string `json:"usedBy,omitempty"`
 	Path   string `json:"path,omitempty"` // of the volume; relative if it is below [baseOf] the marker
+	// Subvolume is the ID of the btrfs subvolume in which tasks were using the volume.
+	Subvolume uint64 `json:"subvolume,omitempty"`
 }
 
 const (
@@ -133,8 +135,10 @@ func Stamp(nodeRoot, stackRoot string, vol state.Volume) (id string, err error) 
 	if !isEmpty {
 		id = m.ID
 	}
-	if err := m.forgetStop(nodeRoot, file); err != nil {
-		return "", err
+	if m.isSnapshotInUse(file, data) { // it has failed verification, so it was accepted or replaced
+		if err := m.acceptSnapshot(file); err != nil {
+			return "", err
+		}
 	}
 	isCurrent := m.Inode == inode && m.IsEmpty == isEmpty
 	if isCurrent || isEmpty && m.Inode != inode { // an empty stand-in must not become the volume
@@ -176,7 +180,7 @@ func Verify(nodeRoot string, vol state.Volume, id Identity) (problem string) {
 		return data + " holds an older copy, from " + m.Advanced.UTC().Format(time.RFC3339) + " or later" + olderCopyCauses
 	case m.Generation.IsBehind(id.Generation), m.isAbandoned(data, inode):
 		return data + " holds an older copy" + olderCopyCauses
-	case m.isCopiedInUse(inode), m.predatesStop(nodeRoot):
+	case m.isCopiedInUse(inode), m.isSnapshotInUse(file, data):
 		return data + copiedInUse
 	}
 	return ""
@@ -188,6 +192,9 @@ func (id Identity) IsCopiedInUse() bool { return strings.HasSuffix(id.Problem, c
 // RemoveMarker deletes the marker of a volume below the node's data root, so that its next data gets another ID.
 func RemoveMarker(nodeRoot string, vol state.Volume) error {
 	_, file := locate(nodeRoot, "", vol)
+	if m, err := readMarker(file); err == nil {
+		_ = os.Remove(witnessOf(file, m.ID)) // there may be none, and no other data has its ID
+	}
 	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
