@@ -3,6 +3,8 @@ package store
 import (
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,10 +15,13 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// replayed stops a server and returns the view that its directory gives without any other server.
+// replayed stops a server and returns the view that its log gives without any other server and without the file "applied".
 func (r *running) replayed() *state.View {
 	r.t.Helper()
 	r.stop()
+	if err := os.RemoveAll(filepath.Join(r.opts.Dir, "applied")); err != nil {
+		r.t.Fatal(err)
+	}
 	s, err := Open(Options{Dir: r.opts.Dir, ID: r.opts.ID, Join: true})
 	if err != nil {
 		r.t.Fatal(err)
@@ -25,7 +30,98 @@ func (r *running) replayed() *state.View {
 	return s.View()
 }
 
-// The commit index is written with the next entries, so only the newest entry may be missing.
+// crashCopy returns a copy of the directory as a kill would leave it. The server must be idle.
+func (r *running) crashCopy() string {
+	r.t.Helper()
+	dir := r.t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(r.opts.Dir)); err != nil {
+		r.t.Fatal(err)
+	}
+	return dir
+}
+
+func replayedIndex(t testing.TB, dir string) uint64 {
+	t.Helper()
+	s, err := Open(Options{Dir: dir, ID: "copy", Join: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	return s.View().Index
+}
+
+func TestKilledServerReplaysAllThatItHadApplied(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := trio(t, newWires(), Options{})
+		for n := range 3 {
+			last := all[0].put(n).Index
+			for _, s := range all {
+				<-s.Changed(last - 1)
+				synctest.Wait()
+				if got := replayedIndex(t, s.crashCopy()); got != last {
+					t.Errorf("%s replayed up to entry %d, but had applied %d", s.opts.ID, got, last)
+				}
+			}
+		}
+	})
+}
+
+// After a start, Raft passes the old entries to the state again.
+func TestRepeatedEntriesDoNotRewindTheNextStart(t *testing.T) {
+	dir := t.TempDir()
+	first := start(t, Options{Dir: dir})
+	old := first.put(1).Index
+	last := first.put(2).Index
+	first.stop()
+	s, err := Open(Options{Dir: dir, ID: "n1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var entry raft.Log
+	if err := s.logs.GetLog(old, &entry); err != nil {
+		t.Fatal(err)
+	}
+	s.fsm.Apply(&entry)
+	s.Close()
+	if got := replayedIndex(t, dir); got != last {
+		t.Errorf("replayed up to entry %d, want %d", got, last)
+	}
+}
+
+// A copy of a directory in use may have files of different times, and a power cut may leave one incomplete.
+func TestAppliedFileOfAnotherLogIsIgnored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWires()
+		all := trio(t, w, Options{})
+		old := all[0]
+		want := old.put(0).Index
+		w.set(old.opts.Address, true)
+		for n := 1; n <= 5; n++ {
+			go old.Propose(t.Context(), event(n))
+			time.Sleep(time.Millisecond)
+		}
+		old.stop()
+		contents := map[string][]byte{"empty": nil, "zeros": make([]byte, 16)}
+		for n := range 10 {
+			lead := put(t, 10+n, all[1:])
+			data, err := os.ReadFile(filepath.Join(lead.opts.Dir, "applied"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			contents[fmt.Sprint("entry ", lead.View().Index, " of the next leader")] = data
+		}
+		for name, data := range contents {
+			if err := os.WriteFile(filepath.Join(old.opts.Dir, "applied"), data, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if got := replayedIndex(t, old.opts.Dir); got != want {
+				t.Errorf("%s: replayed up to entry %d, want %d", name, got, want)
+			}
+		}
+	})
+}
+
+// Released versions write only the commit index, with the next entries. So the newest entry may be missing.
 func TestRestartWithoutALeaderReplaysCommittedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := trio(t, newWires(), Options{})
@@ -76,7 +172,8 @@ func TestRestartSkipsUncommittedEntriesOfALeader(t *testing.T) {
 		if _, last := old.logs.bounds(); last != want+3 {
 			t.Fatalf("the log ends at entry %d, want %d", last, want+3)
 		}
-		if got := old.replayed().Index; got != want {
+		old.stop()
+		if got := replayedIndex(t, old.opts.Dir); got != want {
 			t.Errorf("replayed up to entry %d, want %d", got, want)
 		}
 	})

@@ -23,6 +23,8 @@ type fsm struct {
 	halt      atomic.Pointer[error]
 	idleClock idleClock
 
+	saveApplied func(*raft.Log) // receives the last entry of a batch before its view is published; may be nil
+
 	since atomic.Uint64 // index that the newest snapshot ends at
 	bytes atomic.Int64  // of the commands applied after it
 	// raised is the index of the last entry that raised the log format.
@@ -113,8 +115,12 @@ func (f *fsm) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.Log{entry
 // ApplyBatch applies entries and publishes one view for all of them.
 func (f *fsm) ApplyBatch(entries []*raft.Log) []any {
 	results := make([]any, len(entries))
+	before := f.applied
 	for i, e := range entries {
 		results[i] = f.applyEntry(e)
+	}
+	if hasAdvanced := f.applied > before; hasAdvanced && f.saveApplied != nil {
+		f.saveApplied(entries[len(entries)-1])
 	}
 	f.publish()
 	return results

@@ -87,10 +87,7 @@ func (s *Store) runSaveTimeLoop(ctx context.Context) {
 			continue
 		}
 		now := stamp.Add(s.fsm.idleClock.length())
-		if f, err := os.OpenFile(s.timeFile(), os.O_WRONLY|os.O_CREATE, 0o600); err == nil {
-			_, _ = f.WriteAt(binary.BigEndian.AppendUint64(nil, uint64(now.UnixNano())), 0)
-			_ = f.Close()
-		}
+		_ = overwrite(s.timeFile(), binary.BigEndian.AppendUint64(nil, uint64(now.UnixNano())))
 	}
 }
 

@@ -97,7 +97,7 @@ func openSurvivor(opts Options) (*Survivor, error) {
 
 func (s *Survivor) applyAll() error {
 	_, last := s.logs.bounds()
-	for i := max(s.fsm.since.Load(), s.logs.committed()) + 1; i <= last; i++ {
+	for i := max(s.fsm.since.Load(), s.lastCommitted()) + 1; i <= last; i++ {
 		var entry raft.Log
 		if err := s.logs.GetLog(i, &entry); err != nil {
 			return damaged(err)

@@ -6,9 +6,9 @@
 // member applies committed entries to its own state.State and publishes a View, and [Store.Changed] wakes the waiters.
 // [Store.Lead] runs the leader's work for the duration of a term.
 //
-// In Options.Dir, log.db holds the entries, vote.db the term and vote, and snapshots/ the last two snapshots as JSON
-// lines. A snapshot is taken every few thousand entries. Only entries up to the older snapshot are removed, so one
-// corrupt snapshot loses nothing.
+// In Options.Dir, log.db holds the entries, vote.db the term and vote, applied the position of the last applied entry,
+// and snapshots/ the last two snapshots as JSON lines. A snapshot is taken every few thousand entries. Only entries up
+// to the older snapshot are removed, so one corrupt snapshot loses nothing.
 //
 // A server is identified by its ID, which never changes; its address may. Log time is the last timestamp in the log
 // plus the time since then on the leader's monotonic clock. It excludes time without a leader, and time in which that
@@ -177,6 +177,7 @@ func open(opts Options) (_ *Store, err error) {
 		return nil, err
 	}
 	s.logs.commitFor = s.commitIndexFor
+	s.fsm.saveApplied = s.saveApplied
 	if s.votes, err = openVotes(filepath.Join(opts.Dir, "vote.db")); err != nil {
 		return nil, err
 	}
@@ -237,7 +238,8 @@ func (s *Store) replay() error {
 	if last > base && first > base+1 {
 		return damaged(fmt.Errorf("the log starts at entry %d, but the newest readable snapshot ends at %d", first, base))
 	}
-	for i := base + 1; i <= s.logs.committed(); i++ {
+	committed := s.lastCommitted()
+	for i := base + 1; i <= committed; i++ {
 		var entry raft.Log
 		if err := s.logs.GetLog(i, &entry); err != nil {
 			return damaged(err)

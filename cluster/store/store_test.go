@@ -95,11 +95,10 @@ func TestALoneServerLeadsAndKeepsItsFacts(t *testing.T) {
 	}
 
 	s = start(t, Options{Dir: dir})
-	// All but the last batch are there before raft runs.
-	if v := s.View(); v.Index < index-1 {
+	if v := s.View(); v.Index < index {
 		t.Errorf("opened at %d, was at %d", v.Index, index)
 	}
-	wait.Until(t, patience, "all entries are applied", func() bool { return s.View().Index >= index })
+	wait.Until(t, patience, "it leads again", func() bool { _, ok := s.Leading(); return ok })
 	if got := s.View().Hash(); got != want {
 		t.Errorf("hash %s after a restart, was %s", got, want)
 	}
