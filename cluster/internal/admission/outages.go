@@ -3,17 +3,28 @@ package admission
 import (
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// toleratedPolls is how many polls in a row may fail to reach a Git server before that is reported.
-const toleratedPolls = 2
+// An unreachable Git server is reported once its outage exceeds both limits. The count alone does not suffice, because
+// webhooks and retries can cause several polls within seconds.
+const (
+	toleratedPolls  = 2
+	toleratedOutage = 2 * time.Minute
+)
 
-// outages counts those polls by source. It is safe for concurrent use.
+// outage is a series of polls that failed to reach a Git server.
+type outage struct {
+	since time.Time
+	polls int
+}
+
+// outages holds the current outage of each source. It is safe for concurrent use.
 type outages struct {
 	mu     sync.Mutex
-	failed map[string]int
+	failed map[string]outage
 }
 
 // tolerate records the result of a poll, and reports whether it is a failure that nobody needs to know of yet. A source
@@ -27,8 +38,14 @@ func (o *outages) tolerate(source *state.Source, err error) bool {
 		return false
 	}
 	if o.failed == nil {
-		o.failed = map[string]int{}
+		o.failed = map[string]outage{}
 	}
-	o.failed[source.Name]++
-	return o.failed[source.Name] <= toleratedPolls && source.Seen.Commit != ""
+	current := o.failed[source.Name]
+	if current.polls == 0 {
+		current.since = time.Now()
+	}
+	current.polls++
+	o.failed[source.Name] = current
+	isBrief := current.polls <= toleratedPolls || time.Since(current.since) < toleratedOutage
+	return isBrief && source.Seen.Commit != ""
 }
