@@ -424,11 +424,11 @@ func TestNetworkNamespaceIsJoinedAndSysctlsSet(t *testing.T) {
 	cmd.SysProcAttr = newNetNS()
 	n.must(cmd.Start())
 	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
-	s := n.spec("app", "sh", "-c", "cat /proc/sys/net/ipv4/ip_unprivileged_port_start /proc/sys/net/core/somaxconn /proc/sys/kernel/domainname")
+	s := n.spec("app", "sh", "-c", "cat /proc/sys/net/core/somaxconn /proc/sys/kernel/domainname")
 	s.NetNS = fmt.Sprintf("/proc/%d/ns/net", cmd.Process.Pid)
 	s.Domain = "lab.example"
 	s.Sysctls = map[string]string{"net.core.somaxconn": "99"}
-	if out := n.output(s); out != "0\n99\nlab.example\n" {
+	if out := n.output(s); out != "99\nlab.example\n" {
 		t.Errorf("output %q", out)
 	}
 	s = n.spec("ns", "info")

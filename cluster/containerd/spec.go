@@ -441,15 +441,11 @@ func ownNamespaces(c *worker.ContainerSpec, h host) ([]specs.LinuxNamespace, map
 	if h.unified && c.Spec.CgroupNS != "host" || c.Spec.CgroupNS == "private" {
 		ns = append(ns, specs.LinuxNamespace{Type: specs.CgroupNamespace})
 	}
-	sysctls := map[string]string{}
 	if c.NetNS != "" {
 		ns = append(ns, specs.LinuxNamespace{Type: specs.NetworkNamespace, Path: c.NetNS})
-		// Any user may bind any port and ping, as in Docker.
-		sysctls["net.ipv4.ip_unprivileged_port_start"] = "0"
-		if !h.userNS { // there, the kernel rejects group IDs that are not mapped
-			sysctls["net.ipv4.ping_group_range"] = "0 2147483647"
-		}
 	}
+	// Package network sets the defaults of a network namespace. In some LXC guests, runc cannot set any sysctl.
+	sysctls := map[string]string{}
 	if c.Domain != "" && c.Spec.UTS != "host" {
 		sysctls["kernel.domainname"] = c.Domain
 	}
@@ -534,7 +530,11 @@ func unlimited(r *specs.LinuxResources, h host) *specs.LinuxResources {
 		period := uint64(cpuPeriod)
 		r.CPU.Quota, r.CPU.Period = &none, &period
 	}
-	if r.CPU.Shares == nil && !h.unified { // on v2, runc maps 1024 shares to less than the kernel's default weight
+	switch {
+	case r.CPU.Shares != nil:
+	case h.unified: // runc maps 1024 shares to less than the kernel's default weight
+		r.Unified = map[string]string{"cpu.weight": "100"}
+	default:
 		r.CPU.Shares = &shares
 	}
 	if r.Pids == nil {

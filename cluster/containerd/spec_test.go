@@ -132,6 +132,26 @@ func TestLimitsBecomeKernelLimits(t *testing.T) {
 	}
 }
 
+func TestRemovedCPUSharesRestoreTheDefaultWeight(t *testing.T) {
+	v2 := host{unified: true}
+	if got := unlimited(resources(&manifest.Resources{}, v2), v2).Unified["cpu.weight"]; got != "100" {
+		t.Errorf("cpu.weight is %q, want 100", got)
+	}
+	if got := unlimited(resources(&manifest.Resources{CPUShares: 512}, v2), v2).Unified; got != nil {
+		t.Errorf("%v overrides the shares", got)
+	}
+	if got := unlimited(resources(&manifest.Resources{}, host{}), host{}).Unified; got != nil {
+		t.Errorf("runc refuses %v on cgroup v1", got)
+	}
+}
+
+// Since version 1.3.3, runc fails on any sysctl in an LXC guest with an older AppArmor profile.
+func TestOnlyRequestedSysctlsAreInTheSpec(t *testing.T) {
+	if _, got := ownNamespaces(&worker.ContainerSpec{NetNS: "/run/netns/task"}, host{}); len(got) > 0 {
+		t.Errorf("got the sysctls %v", got)
+	}
+}
+
 func TestMountsAreOrderedAndReplaceTheSystems(t *testing.T) {
 	c := worker.ContainerSpec{Mounts: []worker.HostMount{
 		{Type: "bind", Source: "/b", Target: "/a/b/c"}, {Type: "bind", Source: "/a", Target: "/a/b/", Options: []string{"ro", "Z", "rslave"}},
