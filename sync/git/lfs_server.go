@@ -120,7 +120,7 @@ func (s *lfsServer) do(ctx context.Context, method string, link lfsLink, body []
 		req.Header.Set("Content-Type", lfsMediaType)
 	}
 	if s.user != "" && isSameOrigin(req.URL, s.base) {
-		req.SetBasicAuth(s.user, s.password)
+		s.authorize(req)
 	}
 	for name, value := range link.Header {
 		req.Header.Set(name, value)

@@ -46,6 +46,18 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpTransport, error) {
 
 func (r *httpTransport) hasCredentials() bool { return r.user != "" || r.password != "" }
 
+// bearerUser is the user name that has the token sent as a bearer token, as Bitbucket Data Center requires for the
+// tokens of projects and repositories.
+const bearerUser = "x-bearer"
+
+func (r *httpTransport) authorize(req *http.Request) {
+	if r.user == bearerUser && r.password != "" {
+		req.Header.Set("Authorization", "Bearer "+r.password)
+		return
+	}
+	req.SetBasicAuth(r.user, r.password)
+}
+
 // checkRedirect allows only redirects of the ref advertisement within the same origin, as for a renamed repository.
 // Others would send credentials to, or trust, a server that the user did not name.
 func (r *httpTransport) checkRedirect(req *http.Request, via []*http.Request) error {
@@ -73,7 +85,7 @@ func (r *httpTransport) send(req *http.Request) (*http.Response, error) {
 	}
 	req.Header.Set("User-Agent", agentName)
 	if r.hasCredentials() {
-		req.SetBasicAuth(r.user, r.password)
+		r.authorize(req)
 	}
 	res, err := r.client.Do(req)
 	if err != nil {

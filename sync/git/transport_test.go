@@ -593,3 +593,23 @@ func TestSSHServerWithTwoHostKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestBearerAuthentication(t *testing.T) {
+	t.Parallel()
+	b := newRepo(t)
+	b.push(map[string]string{"a": "1"})
+	backend := gitHTTP(b, nil)
+	url, ca := tlsServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		token, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+		r.SetBasicAuth("git", token)
+		backend.ServeHTTP(w, r)
+	}))
+	spec := Spec{Name: "shop", URL: url + "/repo.git", Auth: Auth{Username: "x-bearer", Token: canary, CA: ca}}
+	mustPull(t, newStore(t, Limits{}), spec)
+	spec.Auth.Token = "an-expired-token"
+	_, err := pull(t, newStore(t, Limits{}), spec)
+	wantError(t, err, AuthFailed, "status 401")
+	if strings.Contains(err.Error(), spec.Auth.Token) {
+		t.Errorf("the error has the token: %v", err)
+	}
+}
