@@ -88,6 +88,11 @@ func (e *Error) Is(target error) bool {
 // IsTransient reports whether the server could not be reached or did not answer in time, which may end by itself.
 func (e *Error) IsTransient() bool { return e.Reason == Unreachable || e.Reason == TimedOut }
 
+func isTransient(err error) bool {
+	own, ok := errors.AsType[*Error](err)
+	return ok && own.IsTransient()
+}
+
 // Unwrap returns only the context's error, because the text of another cause may contain a credential.
 func (e *Error) Unwrap() error { return e.ctx }
 

@@ -83,22 +83,33 @@ func (g *group) updateActivity(update func(*activity)) {
 	update(&g.activity)
 }
 
-// quickServer returns the host of a repository that may be polled quickly, or "".
-func (g *group) quickServer() string {
+// quickServer returns the location of a repository that may be polled quickly. Otherwise its host is "".
+func (g *group) quickServer() location {
 	for _, s := range g.current() {
 		if loc, err := s.location(); err == nil && s.Interval == 0 {
-			return loc.host // a local repository has none, and is watched
+			return loc // a local repository has no host, and is watched
 		}
 	}
-	return ""
+	return location{}
 }
 
-// eachOnServer visits the activity of the repositories that share a budget with the group, including its own.
-func (g *group) eachOnServer(visit func(*activity)) {
-	server := g.quickServer()
+// eachOnHost visits the groups that share a budget with this one, including itself. A forge counts HTTP and SSH
+// together, so the port does not matter.
+func (g *group) eachOnHost(visit func(*group)) {
+	host := g.quickServer().host
 	g.watcher.eachGroup(nil, func(other *group) {
-		if server != "" && other.quickServer() == server {
-			other.updateActivity(visit)
+		if host != "" && other.quickServer().host == host {
+			visit(other)
+		}
+	})
+}
+
+// endQuickPolls slows down the repositories of a failing server. Another port of its host may be another server.
+func (g *group) endQuickPolls() {
+	failing := g.quickServer()
+	g.eachOnHost(func(other *group) {
+		if server := other.quickServer(); server.scheme == failing.scheme && server.port == failing.port {
+			other.updateActivity(func(a *activity) { a.last = time.Time{} })
 		}
 	})
 }
@@ -108,9 +119,11 @@ func (g *group) pace() time.Duration {
 	var own activity
 	g.updateActivity(func(a *activity) { own = *a })
 	now, load := time.Now(), 0
-	if own.weight(now) == 0 || g.quickServer() == "" {
+	if own.weight(now) == 0 || g.quickServer().host == "" {
 		return g.interval()
 	}
-	g.eachOnServer(func(a *activity) { load += a.weight(now) })
+	g.eachOnHost(func(other *group) {
+		other.updateActivity(func(a *activity) { load += a.weight(now) })
+	})
 	return own.interval(now, g.interval(), load)
 }

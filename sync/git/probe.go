@@ -84,7 +84,12 @@ func testSource(ctx context.Context, spec Spec, limits Limits, tmp string) Repor
 		return failed("server", err)
 	}
 	ok("credentials", spec.Auth.String())
-	ok("server", fmt.Sprintf("lists %d refs", len(a.refs)))
+	server := fmt.Sprintf("lists %d refs", len(a.refs))
+	if a.movedTo != "" {
+		target := printable(redact(a.movedTo, spec.secrets()), 200)
+		server += "; update the source's URL, because the repository moved to " + target
+	}
+	ok("server", server)
 	tip, err := a.tip(spec)
 	if err != nil {
 		return failed("ref", err)

@@ -20,7 +20,8 @@ import (
 const (
 	agentName      = "git/gitopsd"
 	maxPushReport  = 1 << 20
-	maxNegotiation = 8 << 20 // bytes of shallow and ACK lines, which go-git keeps in memory
+	maxHookOutput  = 64 << 10 // bytes that are kept of what a server's hooks print
+	maxNegotiation = 8 << 20  // bytes of shallow and ACK lines, which go-git keeps in memory
 )
 
 // session is one use of a server over HTTP or SSH: an advertisement, then at most one request to the same service.
@@ -41,6 +42,7 @@ type responseFilter func(io.Reader) io.Reader
 type smartRemote struct {
 	session
 	packLimit    int64
+	secrets      []string         // to remove from the server's messages
 	capabilities *capability.List // nil until the server has advertised them
 }
 
@@ -128,7 +130,7 @@ func (r *smartRemote) packReader(response io.Reader) io.Reader {
 
 // push moves a branch from parent to commit, or creates it.
 func (r *smartRemote) push(ctx context.Context, branch string, parent, commit plumbing.Hash, pack io.Reader) error {
-	a, _, err := r.advertise(ctx, transport.ReceivePackServiceName)
+	a, capabilities, err := r.advertise(ctx, transport.ReceivePackServiceName)
 	if err != nil {
 		return err
 	}
@@ -143,10 +145,19 @@ func (r *smartRemote) push(ctx context.Context, branch string, parent, commit pl
 	request.Commands = []*packp.Command{command}
 	request.Packfile = io.NopCloser(pack)
 	_ = request.Capabilities.Set(capability.ReportStatus) // fails only for invalid arguments
-	if err := r.receivePack(ctx, request); err != nil {
-		return r.diagnose(ctx, err)
+	hookOutput := &headBuffer{limit: maxHookOutput}
+	if capabilities.Supports(capability.Sideband64k) {
+		_ = request.Capabilities.Set(capability.Sideband64k)
+		request.Progress = hookOutput
 	}
-	return nil
+	err = r.receivePack(ctx, request)
+	if err == nil {
+		return nil
+	}
+	if own, ok := errors.AsType[*Error](err); ok && own.Reason == PushRejected && hookOutput.text() != "" {
+		own.Text += ": " + strings.TrimSuffix(printable(redact(hookOutput.text(), r.secrets), 300), ".")
+	}
+	return r.diagnose(ctx, err)
 }
 
 func limitedPushReport(body io.Reader) io.Reader {
@@ -155,7 +166,7 @@ func limitedPushReport(body io.Reader) io.Reader {
 
 func decodePushReport(body io.Reader) error {
 	report := packp.NewReportStatus()
-	return checkPushReport(report, report.Decode(limitedPushReport(body)))
+	return checkPushReport(report, report.Decode(body))
 }
 
 // checkPushReport returns nil only if the report confirms the update of the ref. err explains a missing report.
@@ -165,7 +176,7 @@ func checkPushReport(report *packp.ReportStatus, err error) error {
 	}
 	switch {
 	case report == nil, report.UnpackStatus == "":
-		return protocolError(err, "report of the push")
+		return protocolError(errorChannel(err), "report of the push")
 	case report.UnpackStatus != "ok":
 		return rejected("unpack " + report.UnpackStatus)
 	case len(report.CommandStatuses) == 0:
@@ -212,11 +223,16 @@ func sidebandError(err error) error {
 	if errors.Is(err, io.EOF) {
 		return err // the flush after the pack
 	}
-	// go-git has no error type for a message on the error channel.
-	if message, ok := strings.CutPrefix(err.Error(), "unexpected error: "); ok {
+	return protocolError(errorChannel(err), "response")
+}
+
+// errorChannel classifies a message on the error channel of a sideband, for which go-git has no error type. It returns
+// other errors unchanged.
+func errorChannel(err error) error {
+	if message, ok := strings.CutPrefix(fmt.Sprint(err), "unexpected error: "); ok {
 		return serverError(message)
 	}
-	return protocolError(err, "response")
+	return err
 }
 
 // serverError classifies an error message from a server.

@@ -8,6 +8,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -102,7 +104,7 @@ func TestPushReports(t *testing.T) {
 		"":                                        Unreachable,
 		"000eERR denied":                          AuthFailed,
 	} {
-		if err := decodePushReport(strings.NewReader(report)); !errors.Is(err, want) {
+		if err := decodePushReport(limitedPushReport(strings.NewReader(report))); !errors.Is(err, want) {
 			t.Errorf("%q: got %v, want %v", report, err, want)
 		}
 	}
@@ -222,6 +224,28 @@ func TestPushOverSSH(t *testing.T) {
 	wantError(t, s.Push(testCtx(t), spec, c), PushRejected, "hidden ref")
 }
 
+func TestRejectedPushHasTheMessageOfTheHook(t *testing.T) {
+	t.Parallel()
+	b := newRepo(t)
+	b.run("", "config", "http.receivepack", "true")
+	c := newCommitOn(b)
+	hooks := t.TempDir()
+	b.run("", "config", "core.hooksPath", hooks)
+	script := "#!/bin/sh\necho 'no ticket number' >&2\necho 'in the subject " + canary + "'\nexit 1\n"
+	if err := os.WriteFile(filepath.Join(hooks, "pre-receive"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	url, ca := tlsServer(t, gitHTTP(b, nil))
+	overHTTP := Spec{Name: "shop", URL: url + "/repo.git", Auth: Auth{Token: canary, CA: ca}}
+	for _, spec := range []Spec{overHTTP, newSSH(t, b).spec(b)} {
+		err := newStore(t, Limits{}).Push(testCtx(t), spec, c)
+		wantError(t, err, PushRejected, "pre-receive hook declined: no ticket number in the subject")
+		if spec == overHTTP && strings.Contains(err.Error(), canary) {
+			t.Errorf("the error has the token: %v", err)
+		}
+	}
+}
+
 // go-git's session alone takes an empty response, or a report without the ref, for success.
 func TestPushOverHTTPNeedsConfirmation(t *testing.T) {
 	t.Parallel()
@@ -229,12 +253,14 @@ func TestPushOverHTTPNeedsConfirmation(t *testing.T) {
 	b.run("", "config", "http.receivepack", "true")
 	c := newCommitOn(b)
 	backend := gitHTTP(b, nil)
+	inBand := func(report string) string { return string(band([]byte(report))) }
 	for report, want := range map[string]error{
-		"":                      Unreachable,
-		"000eunpack ok\n":       Unreachable,
-		"000eunpack ok\n0000":   Unreachable,
-		"0010unpack full\n0000": PushRejected,
-		"000eERR denied":        AuthFailed,
+		"":                              Unreachable,
+		inBand("000eunpack ok\n"):       Unreachable,
+		inBand("000eunpack ok\n0000"):   Unreachable,
+		inBand("0010unpack full\n0000"): PushRejected,
+		"000eERR denied":                AuthFailed,
+		"000b\x03denied":                AuthFailed,
 	} {
 		url, ca := tlsServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, "/git-receive-pack") {

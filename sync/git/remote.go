@@ -38,6 +38,7 @@ type advertisement struct {
 	peeled          map[string]string // the final target of each annotated tag
 	head            string            // full name of the branch that HEAD points to; "" if it is not advertised
 	servesAnyCommit bool              // a want may be any reachable commit, not only a tip
+	movedTo         string            // the URL that the server redirects to, if it has another repository name
 }
 
 const (
@@ -48,7 +49,7 @@ const (
 // openRemote returns the remote for a location. It does not connect yet.
 func openRemote(spec Spec, l location, limits Limits) (remote, error) {
 	var err error
-	r := &smartRemote{packLimit: limits.Pack}
+	r := &smartRemote{packLimit: limits.Pack, secrets: spec.secrets()}
 	switch l.scheme {
 	case schemeLocal:
 		return openLocal(l, limits)

@@ -54,7 +54,21 @@ func (s *httpSession) advertise(ctx context.Context, service string) (*advertise
 	refs := &refFilter{expectsServiceLine: true}
 	s.filter = func(body io.Reader) io.Reader { return refs.wrap(limitedRefs(ctx, body)) }
 	decoded, err := current.AdvertisedReferencesContext(ctx)
-	return refs.result(decoded, cmp.Or(s.failure, err))
+	a, capabilities, err := refs.result(decoded, cmp.Or(s.failure, err))
+	if err == nil {
+		a.movedTo = s.movedTo()
+	}
+	return a, capabilities, err
+}
+
+// movedTo returns the URL to which the session was redirected, or "" if that names the same repository.
+func (s *httpSession) movedTo() string {
+	base := s.server.base
+	current := base.Scheme + "://" + base.Host + s.endpoint.Path
+	if repoPath(current) == repoPath(base.String()) {
+		return ""
+	}
+	return current
 }
 
 func (s *httpSession) uploadPack(

@@ -15,6 +15,7 @@ import (
 	"github.com/go-git/go-git/v5/plumbing/format/pktline"
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp"
 	"github.com/go-git/go-git/v5/plumbing/protocol/packp/capability"
+	"github.com/go-git/go-git/v5/plumbing/protocol/packp/sideband"
 	"golang.org/x/crypto/ssh"
 )
 
@@ -210,7 +211,13 @@ func (r *sshSession) receivePack(_ context.Context, request *packp.ReferenceUpda
 	}
 	_ = r.stdin.Close()
 	defer r.waitForExit() // lets the server finish its hooks
-	return decodePushReport(r.stdout)
+	report := limitedPushReport(r.stdout)
+	if request.Capabilities.Supports(capability.Sideband64k) {
+		channels := sideband.NewDemuxer(sideband.Sideband64k, report)
+		channels.Progress = request.Progress
+		report = channels
+	}
+	return decodePushReport(report)
 }
 
 // diagnose reports a cancellation or stall as such, and explains a truncated response with the command's stderr.

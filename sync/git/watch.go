@@ -102,18 +102,28 @@ func (w *Watcher) eachGroup(match func(Spec) bool, visit func(*group)) int {
 	defer w.mu.Unlock()
 	n := 0
 	for key, specs := range w.specs {
+		g := w.groups[key]
 		hit := 0
 		for _, s := range specs {
-			if match == nil || match(s) {
+			if match == nil || match(s) || g != nil && g.matchesNewURL(s, match) {
 				hit++
 			}
 		}
-		if hit > 0 && w.groups[key] != nil {
-			visit(w.groups[key])
+		if hit > 0 && g != nil {
+			visit(g)
 		}
 		n += hit
 	}
 	return n
+}
+
+// matchesNewURL reports whether a source matches by the URL that its server redirects to. The webhooks of a renamed
+// repository name only that one.
+func (g *group) matchesNewURL(s Spec, match func(Spec) bool) bool {
+	g.mu.Lock()
+	s.URL = g.movedTo
+	g.mu.Unlock()
+	return s.URL != "" && match(s)
 }
 
 // Run polls and delivers until ctx is done, and returns nil after all its goroutines have stopped.
@@ -178,11 +188,13 @@ type group struct {
 	specs    []Spec
 	updated  map[string]bool // sources that were added or changed since the last poll
 	activity activity
+	movedTo  string // see advertisement.movedTo
 
 	// Only run's goroutine uses these.
 	delivered map[string]delivery // by source
 	failures  int                 // consecutive failed polls
-	isOwed    bool                // a trigger has had no successful poll yet
+	isOwed    bool                // a trigger or a failed fetch has had no successful poll yet
+	isDown    bool                // the last poll did not reach the server
 }
 
 // delivery is the last event that was delivered for a source.
@@ -190,6 +202,7 @@ type delivery struct {
 	tip      Tip       // zero if there was none
 	failures int       // consecutive failures to resolve or deliver this tip
 	retryAt  time.Time // after a failure: until then, only a trigger repeats the event
+	isOwed   bool      // the receiver did not reach the server, so a poll is due at retryAt
 }
 
 func (g *group) setSpecs(specs []Spec) {
@@ -239,11 +252,15 @@ func (g *group) run(ctx context.Context) {
 			}
 			continue
 		case e := <-refs.events():
-			if strings.HasSuffix(e.Name, ".lock") {
-				continue // a ref is about to change; the lock is renamed when it has
+			if !refs.mayChangeRefs(e) {
+				continue
 			}
 			if time.Since(lastPoll) < settleTime && !refs.settle(ctx) {
 				return
+			}
+			if refs.isReplaced() {
+				refs.close()
+				refs = g.watchRefs()
 			}
 		case err := <-refs.errors():
 			g.conf.Logger.Info("file notification failed; polling now", "error", err)
@@ -257,7 +274,7 @@ func (g *group) run(ctx context.Context) {
 			refs = g.watchRefs() // the repository may have appeared
 		}
 		refs.refresh(g.current())
-		wait := g.wait(g.failures)
+		wait := g.untilNextPoll()
 		g.updateActivity(func(a *activity) { a.next = lastPoll.Add(wait) })
 		timer.Reset(wait)
 	}
@@ -284,15 +301,40 @@ func (g *group) interval() time.Duration {
 	return cmp.Or(d, g.conf.Interval)
 }
 
-// wait returns the current pace, or the interval doubled for each consecutive failure up to MaxWait, with 10% jitter.
+// untilNextPoll returns the wait after a poll.
+func (g *group) untilNextPoll() time.Duration {
+	wait := g.wait(g.failures)
+	for _, last := range g.delivered {
+		if last.isOwed {
+			wait = min(wait, time.Until(last.retryAt))
+		}
+	}
+	return wait
+}
+
+func (g *group) hasOwedDelivery() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(g.delivered)), func(d delivery) bool { return d.isOwed })
+}
+
+// wait returns the current pace, or the backoff after consecutive failures.
 func (g *group) wait(failures int) time.Duration {
 	interval := g.interval()
 	switch {
 	case failures == 0:
 		interval = g.pace()
+	case g.isOwed && g.isDown:
+		interval = min(interval, retryInterval)
 	case g.isOwed: // the long interval that suits a webhook must not delay its commit
 		interval = min(interval, g.conf.Interval)
 	}
+	return g.backoff(interval, failures)
+}
+
+// retryInterval is the base of the backoff while a commit is waiting on a server that did not answer.
+const retryInterval = 1500 * time.Millisecond
+
+// backoff returns the interval doubled for each failure up to MaxWait, with 10% jitter.
+func (g *group) backoff(interval time.Duration, failures int) time.Duration {
 	d := interval
 	for range min(failures, 30) {
 		if d *= 2; d >= g.conf.MaxWait {
@@ -325,15 +367,19 @@ func (g *group) poll(ctx context.Context, triggered bool) {
 	if ctx.Err() != nil {
 		return
 	}
-	g.isOwed = err != nil && (triggered || g.isOwed)
+	g.isOwed = err != nil && (triggered || g.isOwed || g.hasOwedDelivery())
+	g.isDown = isTransient(err)
 	if err == nil {
 		g.failures = 0
-		g.updateActivity(func(own *activity) { own.refs = len(a.refs) })
+		g.mu.Lock()
+		g.activity.refs = len(a.refs)
+		g.movedTo = a.movedTo
+		g.mu.Unlock()
 	} else {
 		g.failures++
 	}
-	if errors.Is(err, Unreachable) || errors.Is(err, TimedOut) {
-		g.eachOnServer(func(a *activity) { a.last = time.Time{} })
+	if g.isDown {
+		g.endQuickPolls()
 	}
 	for _, spec := range specs {
 		if !slices.Contains(g.current(), spec) {
@@ -346,6 +392,7 @@ func (g *group) poll(ctx context.Context, triggered bool) {
 		}
 		last := g.delivered[spec.Name]
 		if isNewCommit := ev.Err == nil && last.tip != (Tip{}) && last.tip != ev.Tip; isNewCommit {
+			g.conf.Logger.Debug("found a new commit", "source", spec.Name, "commit", ev.Tip.Commit)
 			g.updateActivity(func(a *activity) {
 				a.last = time.Now()
 				a.hasWebhook = a.hasWebhook && triggered // if it is only late, it sets this again
@@ -373,7 +420,12 @@ func (g *group) poll(ctx context.Context, triggered bool) {
 			continue
 		}
 		now := delivery{tip: ev.Tip}
-		if ev.Err != nil || deliveryErr != nil {
+		switch {
+		case isTransient(deliveryErr):
+			now.failures = last.failures + 1
+			now.retryAt = time.Now().Add(g.backoff(min(g.interval(), retryInterval), now.failures))
+			now.isOwed = true
+		case ev.Err != nil || deliveryErr != nil:
 			now.failures = last.failures + 1
 			// Polls are about one interval apart. Retry with the one nearest to the end of the backoff.
 			now.retryAt = time.Now().Add(g.wait(now.failures) - g.interval()/2)
@@ -386,8 +438,26 @@ func (g *group) poll(ctx context.Context, triggered bool) {
 // replaces a ref by renaming a new file over it, which a watch on the old file does not see.
 type refWatch struct {
 	w      *fsnotify.Watcher
+	root   string // the source's path, whose parent is watched for a replacement
 	gitdir string
+	opened os.FileInfo // of gitdir
 	seen   map[string]bool
+}
+
+// mayChangeRefs reports whether an event calls for a poll.
+func (r *refWatch) mayChangeRefs(e fsnotify.Event) bool {
+	if e.Name == r.root && e.Has(fsnotify.Create) {
+		return true
+	}
+	isInside := strings.HasPrefix(e.Name+"/", r.gitdir+"/")
+	isLock := strings.HasSuffix(e.Name, ".lock") // a ref is about to change; the lock is renamed when it has
+	return isInside && !isLock
+}
+
+// isReplaced reports whether another repository has taken the path. The watches have then moved with the old one.
+func (r *refWatch) isReplaced() bool {
+	now, err := os.Stat(r.gitdir)
+	return err == nil && !os.SameFile(now, r.opened)
 }
 
 // watchRefs returns nil for a remote repository, or when watching is not possible; polling continues.
@@ -400,9 +470,14 @@ func (g *group) watchRefs() *refWatch {
 	if err != nil || loc.scheme != schemeLocal {
 		return nil
 	}
-	dir, err := gitDir(loc.path)
+	root := filepath.Clean(loc.path)
+	dir, err := gitDir(root)
 	if err != nil {
 		return nil // may appear later; polling finds it
+	}
+	opened, err := os.Stat(dir)
+	if err != nil {
+		return nil
 	}
 	w, err := fsnotify.NewWatcher()
 	if err != nil {
@@ -410,7 +485,8 @@ func (g *group) watchRefs() *refWatch {
 			err)
 		return nil
 	}
-	r := &refWatch{w: w, gitdir: dir, seen: map[string]bool{}}
+	_ = w.Add(filepath.Dir(root)) // without it, polling finds a replacement
+	r := &refWatch{w: w, root: root, gitdir: dir, opened: opened, seen: map[string]bool{}}
 	r.refresh(specs)
 	return r
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -347,4 +348,41 @@ func TestAddedAgainIsToldAgain(t *testing.T) {
 	if len(events) > 0 {
 		t.Errorf("and then: %+v", <-events)
 	}
+}
+
+func TestLocalRepositoryThatIsReplacedIsSeenAtOnce(t *testing.T) {
+	t.Parallel()
+	for name, gitdir := range map[string]string{"bare": "", "with a work tree": ".git"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			path := filepath.Join(t.TempDir(), "shop")
+			replace := func(b *builder) {
+				staged := filepath.Join(t.TempDir(), "new")
+				b.Dir = moveDir(t, b.Dir, filepath.Join(staged, gitdir))
+				_ = os.Rename(path, filepath.Join(t.TempDir(), "old")) // it is missing the first time
+				b.Dir = filepath.Join(moveDir(t, staged, path), gitdir)
+			}
+			first, second := newRepo(t), newRepo(t)
+			first.push(map[string]string{"a": "1"})
+			replace(first)
+			_, events := watch(t, idleConfig, Spec{Name: "shop", URL: path})
+			next(t, events)
+			await := func(id string) {
+				for next(t, events).Tip.Commit != id {
+				}
+			}
+			id := second.push(map[string]string{"a": "2"})
+			replace(second)
+			await(id)
+			await(second.push(map[string]string{"a": "3"}))
+		})
+	}
+}
+
+func moveDir(t *testing.T, from, to string) string {
+	t.Helper()
+	if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o700), os.Rename(from, to)); err != nil {
+		t.Fatal(err)
+	}
+	return to
 }

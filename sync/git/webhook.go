@@ -242,12 +242,16 @@ func (h *Webhook) isSecret(v string) bool {
 }
 
 // verifySignatures checks the signature headers of a request. All of them must be valid, so that a proxy that adds one
-// cannot bypass the check.
+// cannot bypass the check. GitLab's two count as one, because they come from different secrets.
 func (h *Webhook) verifySignatures(head http.Header, body hookBody) (sender string, ok bool) {
 	sum := body.sum
 	prefixed := func(v string) bool {
 		v, ok := strings.CutPrefix(v, "sha256=")
 		return ok && isSameDigest(v, sum)
+	}
+	// GitLab's secret token is sent as it is. Its signing token follows Standard Webhooks: HMAC over id.timestamp.body.
+	eitherToken := func(string) bool {
+		return h.isSecret(head.Get(headGitLabToken)) || h.hasStandardSignature(head, body.standardSum)
 	}
 	for _, form := range []struct {
 		header, sender string
@@ -259,10 +263,8 @@ func (h *Webhook) verifySignatures(head http.Header, body hookBody) (sender stri
 		// The Gitea and Forgejo documentation of webhooks: the plain hex digest.
 		{headGitea, "gitea", func(v string) bool { return isSameDigest(v, sum) }},
 		{headForgejo, "forgejo", func(v string) bool { return isSameDigest(v, sum) }},
-		// GitLab's secret token is sent as it is.
-		{headGitLabToken, "gitlab", h.isSecret},
-		// GitLab's signing token follows Standard Webhooks: HMAC over id.timestamp.body.
-		{headStandard, "gitlab", func(v string) bool { return h.hasStandardSignature(head, v, body.standardSum) }},
+		{headGitLabToken, "gitlab", eitherToken},
+		{headStandard, "gitlab", eitherToken},
 	} {
 		values := signatureValues(head, form.header)
 		if len(values) == 0 {
@@ -286,13 +288,13 @@ func isSameDigest(v string, sum []byte) bool {
 
 // hasStandardSignature checks a Standard Webhooks signature. During a key rotation the header lists several, and one
 // must match.
-func (h *Webhook) hasStandardSignature(head http.Header, value string, sum []byte) bool {
+func (h *Webhook) hasStandardSignature(head http.Header, sum []byte) bool {
 	sec, err := strconv.ParseInt(head.Get("Webhook-Timestamp"), 10, 64)
 	isFresh := err == nil && h.conf.Now().Sub(time.Unix(sec, 0)).Abs() <= hookClockSkew
 	if !isFresh || head.Get("Webhook-Id") == "" {
 		return false
 	}
-	for _, part := range strings.Fields(value) {
+	for _, part := range strings.Fields(head.Get(headStandard)) {
 		if enc, ok := strings.CutPrefix(part, "v1,"); ok {
 			got, err := base64.StdEncoding.DecodeString(enc)
 			if err == nil && hmac.Equal(got, sum) {

@@ -71,6 +71,9 @@ func TestWebhookSignatures(t *testing.T) {
 		"forgejo":              {[]string{"X-Forgejo-Signature", sum, "X-Gitea-Signature", sum, "X-Hub-Signature-256", "sha256=" + sum}, 202},
 		"gitlab token":         {[]string{"X-Gitlab-Token", hookSecret}, 202},
 		"gitlab signed":        {[]string{"Webhook-Id", "id1", "Webhook-Timestamp", "1700000100", "Webhook-Signature", "v1,AAAA " + standard("1700000100")}, 202},
+		"gitlab, token right":  {[]string{"X-Gitlab-Token", hookSecret, "Webhook-Id", "id1", "Webhook-Timestamp", "1700000100", "Webhook-Signature", "v1,AAAA"}, 202},
+		"gitlab, signed right": {[]string{"X-Gitlab-Token", "other", "Webhook-Id", "id1", "Webhook-Timestamp", "1700000100", "Webhook-Signature", standard("1700000100")}, 202},
+		"gitlab, both wrong":   {[]string{"X-Gitlab-Token", "other", "Webhook-Id", "id1", "Webhook-Timestamp", "1700000100", "Webhook-Signature", "v1,AAAA"}, 401},
 		"none":                 {nil, 401},
 		"empty":                {[]string{"X-Hub-Signature-256", ""}, 401},
 		"without prefix":       {[]string{"X-Hub-Signature-256", sum}, 401},
@@ -292,5 +295,30 @@ func TestWebhookVerifiesAllOfALargeBody(t *testing.T) {
 		if hook.ServeHTTP(rec, req); rec.Code != want {
 			t.Errorf("status %d, want %d", rec.Code, want)
 		}
+	}
+}
+
+func TestWebhookOfARenamedRepository(t *testing.T) {
+	t.Parallel()
+	b := newRepo(t)
+	b.push(map[string]string{"a": "1"})
+	backend := gitHTTP(b, nil)
+	server, ca := tlsServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if rest, ok := strings.CutPrefix(r.URL.RequestURI(), "/old.git"); ok {
+			http.Redirect(w, r, "/repo.git"+rest, http.StatusMovedPermanently)
+			return
+		}
+		backend.ServeHTTP(w, r)
+	}))
+	spec := Spec{Name: "shop", URL: server + "/old.git", Auth: Auth{Token: canary, CA: ca}}
+	w, events := watch(t, idleConfig, spec)
+	next(t, events)
+	for path, want := range map[string]int{"repo": 1, "old": 1, "other": 0} {
+		if got := w.Notify(func(s Spec) bool { return matchesAny(s, []string{path}) }); got != want {
+			t.Errorf("a webhook of %s matches %d sources, want %d", path, got, want)
+		}
+	}
+	if report := Test(testCtx(t), spec); !report.OK() || !strings.Contains(report.String(), server+"/repo.git") {
+		t.Errorf("the test does not name the new URL:\n%s", report)
 	}
 }
