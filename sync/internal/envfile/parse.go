@@ -111,10 +111,17 @@ func Parse(file string, data []byte, into map[string]string, format string, look
 	return explain(err, data)
 }
 
+// bareCR matches a carriage return before further text. The parser does not take it for the end of a line.
+var bareCR = regexp.MustCompile(`\r[ \t]*\S`)
+
 // CheckSize applies the limits of an env file and estimates the work of its substitutions.
 func CheckSize(data []byte) (int, *diag.Fault) {
 	if yamlfile.IsUTF16(data) || bytes.IndexByte(data[:min(len(data), 2)], 0) >= 0 {
 		return 0, diag.Faultf(1, "env-file", "the file is encoded in UTF-16; save it as UTF-8")
+	}
+	if at := bareCR.FindIndex(data); at != nil {
+		return 0, diag.Faultf(diag.LineAt(data, at[0]), "env-file",
+			"a line ends with CR alone, which hides what follows it; save the file with LF or CRLF line ends")
 	}
 	number, work := 0, 0
 	for line := range bytes.Lines(data) {

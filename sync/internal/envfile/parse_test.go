@@ -23,6 +23,8 @@ func TestParseVars(t *testing.T) {
 		"A=1\nB=${C:?}\n":    "f:2: required variable C",
 		"A=1\nB=hunter${2\n": "f:2: invalid variable reference",
 		"A=1\nB='hunter\n\n": "f:2: unterminated",
+		"A=1\rB=hunter\r":    "f:1: a line ends with CR",
+		"A=1\r\n# b\rB=2\n":  "f:2: a line ends with CR",
 		"A=1\nhunter!\n":     "f:2: invalid line",
 	} {
 		got := fmt.Sprint(ParseVars("f", []byte(text), map[string]string{}))
