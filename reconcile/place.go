@@ -123,6 +123,7 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 // placePreferringCurrent places a replacement on the node of the task it replaces, if it fits there.
 // That keeps node-local ports and cached images in use. A slot without a task prefers the node with its files.
 func (s *serviceRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule.Placement {
+	ask.ReusesRoom = true
 	bound := ask.Node != "" || ask.Home != ""
 	portsCollide := ask.Spec.NetworkMode == "host" && len(ask.Beside) > 0
 	if bound || portsCollide {

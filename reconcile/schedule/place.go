@@ -1,6 +1,9 @@
 package schedule
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Place finds the best node for a task. It reserves nothing; the caller does that with Take.
 func (b *Board) Place(a Ask) Placement {
@@ -26,11 +29,31 @@ func (b *Board) place(q *query, a *Ask) Placement {
 	case len(b.nodes) == 0:
 		return Placement{Refusal: "the cluster has no nodes"}
 	case a.Node != "":
-		return b.placeOn(q, a.Node)
+		return b.placeOn(q.remainder(a, a.Node), a.Node)
 	case a.Home != "":
-		return b.placeWithData(q, a.Home)
+		return b.placeWithData(q.remainder(a, a.Home), a.Home)
 	}
 	return b.best(q)
+}
+
+// remainder returns a query for one node, without the reservations that the task takes over there.
+func (q *query) remainder(a *Ask, node string) *query {
+	at := slices.IndexFunc(a.Instead, func(h Held) bool { return h.Node == node && !h.Leaving })
+	if !a.ReusesRoom || at < 0 {
+		return q
+	}
+	rest := &query{demand: q.demand}
+	cpu, memory, generic := reservations(a.Instead[at].Spec)
+	if rest.cpu <= cpu {
+		rest.cpu = 0
+	}
+	if rest.memory <= memory {
+		rest.memory = 0
+	}
+	rest.generic = slices.DeleteFunc(slices.Clone(rest.generic), func(need amount) bool {
+		return slices.ContainsFunc(generic, func(had amount) bool { return had.kind == need.kind && need.n <= had.n })
+	})
+	return rest
 }
 
 // adjustTask removes a task for the duration of a request (by is -1) or restores it (by is 1).

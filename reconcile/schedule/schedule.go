@@ -78,6 +78,9 @@ type Ask struct {
 	Stays bool
 	// Instead lists tasks that stop before this one starts. Their resources count as free.
 	Instead []Held
+	// ReusesRoom lets the task have the reservations of a running one in Instead, on its Home or Node. That node may
+	// seem overfull, because it counts both tasks of every other slot that is being replaced.
+	ReusesRoom bool
 	// Beside lists tasks that keep running until this one is ready.
 	Beside []Held
 	// Claimed lists, for services that this one avoids, the nodes that they need even while they have no task there.
