@@ -92,6 +92,9 @@ func (w *Worker) startAction(
 	if action.Verb == converge.Kill {
 		m.Unwell(action.Attempt, &j.task.Spec)
 	}
+	if action.Verb == converge.Renew {
+		m.NoteRenewal(action)
+	}
 	touched := slices.Clone(action.Containers)
 	for _, c := range j.task.Spec.Containers {
 		touched = append(touched, containerID(j.task.ID, c.Name, j.task.Spec.Name, action.Attempt))

@@ -115,7 +115,8 @@ func (w *Worker) reconcileChecks(ctx context.Context, group *sync.WaitGroup, ass
 				return newest[place{a.ID, c.Name}].Phase == converge.Created &&
 					slices.Contains(c.DependsOn, manifest.Dependency{Service: beside.Name, Condition: manifest.Healthy})
 			})
-			keep(beside.Name, checkKind{sidecar: beside.Name}, isAwaited || converge.RestartsAlone(&a.Spec, beside.Name))
+			isChecked := isAwaited || a.Spec.IsPod() || converge.RestartsAlone(&a.Spec, beside.Name)
+			keep(beside.Name, checkKind{sidecar: beside.Name}, isChecked)
 		}
 	}
 }

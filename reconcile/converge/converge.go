@@ -128,6 +128,8 @@ type Memory struct {
 	Stale   int       // attempt that must restart, because the output of a template has changed
 	StaleAt time.Time // when it does
 
+	Renewed map[string]Renewal // by container; see NoteRenewal
+
 	BesideWhy map[string]string // like Why, for each container in Beside
 	// NeverPassed marks the checks that have used up their retries without ever passing: "" for that of Why, and the
 	// others by container.
@@ -170,6 +172,7 @@ type Action struct {
 	Containers []string // ids: Kill, Stop, Remove, Limit, Resume, Reap and what Create and Renew remove first
 	Name       string   // Renew: the container
 	Renewals   int      // Renew: see [Container.Renewals]
+	Renewal    Renewal  // Renew: for [Memory.NoteRenewal]
 }
 
 // Input is the state that Next decides on.

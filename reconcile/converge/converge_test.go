@@ -405,6 +405,9 @@ func (h *host) perform(a converge.Action) {
 	if a.Verb == converge.Kill {
 		h.mem.Unwell(a.Attempt, &h.a.Spec)
 	}
+	if a.Verb == converge.Renew {
+		h.mem.NoteRenewal(a)
+	}
 	h.mem.Busy = true
 	out := h.next()
 	h.report(out.Reports[h.a.ID])

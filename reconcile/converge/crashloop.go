@@ -2,6 +2,7 @@ package converge
 
 import (
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -33,6 +34,62 @@ func (m *Memory) NoteExit(c Container) {
 	}
 }
 
+// Renewal describes the latest restarts of a container that restarts alone.
+type Renewal struct {
+	Lasted time.Duration // the longest run of the current streak
+	Why    string        // how the last run failed, such as "exited with code 1"; empty if it did not
+}
+
+// NoteRenewal records a Renew action, after which nothing else shows how the container had ended.
+func (m *Memory) NoteRenewal(a Action) {
+	renewed := map[string]Renewal{} // a copy, because an earlier input may hold the old map
+	maps.Copy(renewed, m.Renewed)
+	renewed[a.Name] = a.Renewal
+	m.Renewed = renewed
+}
+
+// longestRun returns [Renewal.Lasted] for a container that is about to be renewed.
+func (p *taskPlanner) longestRun(c *Container, renewals int) time.Duration {
+	ran := c.Exited.Sub(c.Started)
+	if c.isLive() {
+		ran = p.in.Now.Sub(c.Started)
+	}
+	if c.Started.IsZero() || ran >= StreakEnds {
+		return 0
+	}
+	if renewals > 1 {
+		return max(ran, p.mem.Renewed[c.Name].Lasted)
+	}
+	return ran
+}
+
+// crashLoopHold returns how long a container must run to end a crash loop.
+func crashLoopHold(lasted time.Duration) time.Duration {
+	return min(max(crashLoopFactor*lasted, minCrashLoop), StreakEnds)
+}
+
+// describeRenewals returns a problem if a running container that restarts alone is likely to fail again. In a pod, the
+// rule is that of [taskPlanner.reportCrashLoop].
+func (p *taskPlanner) describeRenewals(rep *state.Report, c *Container) string {
+	hold := minCrashLoop
+	problem := fmt.Sprintf("%s restarted %d times", c.Name, c.Renewals)
+	switch last, isKnown := p.mem.Renewed[c.Name]; {
+	case p.a.Spec.IsPod() && last.Why != "" && min(c.Renewals, rep.Failures) >= CrashLoopFailures:
+		hold = crashLoopHold(last.Lasted)
+		problem += ", last because it " + last.Why
+	case p.a.Spec.IsPod() && !isKnown && c.Renewals >= CrashLoopFailures && p.a.Last.Reason.ID == ReasonCrashLoop:
+		hold = StreakEnds // the agent has restarted
+	case c.Renewals <= CrashLoopFailures:
+		return ""
+	}
+	until := c.Started.Add(hold)
+	if p.isInFuture(c.Started) || !p.in.Now.Before(until) {
+		return ""
+	}
+	p.wake(until)
+	return problem
+}
+
 // reportCrashLoop adds a reason to the report of a ready task that is likely to crash again.
 func (p *taskPlanner) reportCrashLoop(rep *state.Report) {
 	main := p.container(p.a.Spec.Main().Name)
@@ -41,7 +98,7 @@ func (p *taskPlanner) reportCrashLoop(rep *state.Report) {
 		min(main.Streak, rep.Failures) < CrashLoopFailures {
 		return
 	}
-	hold, message := min(max(crashLoopFactor*p.mem.Lasted, minCrashLoop), StreakEnds), ""
+	hold, message := crashLoopHold(p.mem.Lasted), ""
 	if last := p.a.Last; last.Attempt == rep.Attempt && last.Reason.ID == ReasonCrashLoop {
 		message = last.Reason.Message
 		if p.mem.Lasted == 0 && len(p.mem.Ends) == 0 { // the agent has restarted

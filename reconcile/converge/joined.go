@@ -149,7 +149,7 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 			if t := p.mem.Trouble; t != nil {
 				failures = append(failures, own.Name+" cannot start: "+t.Reason.Message)
 			}
-			p.renew(rep, c, 1)
+			p.renew(rep, c, 1, "")
 		case own.Optional:
 			if c.Phase == Exited {
 				p.planJoinedExit(rep, c, cmp.Or(own.Restart, &p.a.Spec.Restart))
@@ -166,10 +166,9 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 		case p.failsCheck(own.Name):
 			why, _ := p.mem.checkError(own.Name)
 			failures = append(failures, strings.TrimSuffix(own.Name+" fails its health check: "+why, ": "))
-		case c.Renewals > CrashLoopFailures && !p.isInFuture(c.Started):
-			if until := c.Started.Add(minCrashLoop); p.in.Now.Before(until) {
-				failures = append(failures, fmt.Sprintf("%s restarted %d times", own.Name, c.Renewals))
-				p.wake(until)
+		default:
+			if problem := p.describeRenewals(rep, c); problem != "" {
+				failures = append(failures, problem)
 			}
 		}
 	}
@@ -213,7 +212,11 @@ func (p *taskPlanner) renewUnhealthy(rep *state.Report, c *Container) {
 	if p.in.Now.Sub(c.Started) >= StreakEnds {
 		renewals = 1
 	}
-	p.renew(rep, c, renewals)
+	why, _ := p.mem.checkError(c.Name)
+	if c.Name == p.a.Spec.Main().Name {
+		why, _ = p.mem.checkError("")
+	}
+	p.renew(rep, c, renewals, strings.TrimSuffix("failed its liveness probe: "+why, ": "))
 }
 
 // OwesStopReport reports whether a task's report would say that a joined service is stopped, but does not yet. The
@@ -280,17 +283,23 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 		p.wake(at)
 		return reasonf(ReasonExit, "%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
 	}
-	if p.renew(rep, c, renewals); !isFailure && renewals == 1 {
+	failure := ""
+	if isFailure {
+		failure = strings.TrimPrefix(problem, c.Name+" ")
+	}
+	if p.renew(rep, c, renewals, failure); !isFailure && renewals == 1 {
 		return state.Reason{}
 	}
 	return reasonf(ReasonExit, "%s", problem)
 }
 
-func (p *taskPlanner) renew(rep *state.Report, c *Container, renewals int) {
+// renew recreates a container. failure is for [Renewal.Why].
+func (p *taskPlanner) renew(rep *state.Report, c *Container, renewals int, failure string) {
 	if p.a.Spec.Exclusive && !p.in.Now.Before(p.a.Lease) {
 		return
 	}
 	action := Action{Attempt: rep.Attempt, Streak: p.cur[0].Streak, Failures: rep.Failures, Name: c.Name, Renewals: renewals}
+	action.Renewal = Renewal{Lasted: p.longestRun(c, renewals), Why: failure}
 	if c.ID != "" {
 		action.Containers = []string{c.ID}
 	}

@@ -47,7 +47,7 @@ var staleReason = state.Reason{ID: ReasonTemplateChanged, Message: "was stopped 
 
 // planRunning handles an attempt whose containers are all running.
 func (p *taskPlanner) planRunning(rep state.Report) state.Report {
-	rep.Phase, rep.Health = state.PhaseRunning, p.mem.Health
+	rep.Phase, rep.Health = state.PhaseRunning, p.attemptHealth()
 	if rep.Health == state.HealthUnknown {
 		rep.Health = state.HealthStarting
 	}
@@ -108,9 +108,24 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	return rep
 }
 
-// RestartsUnhealthy reports whether a task of the service is restarted when it fails its health check.
+// attemptHealth returns the result of the checks that can end the attempt: that of the main container, or in a Job's
+// pod those of all containers that still run.
+func (p *taskPlanner) attemptHealth() state.Health {
+	isUnhealthy := func(c Container) bool { return p.health(c.Name) == state.HealthUnhealthy }
+	switch {
+	case !p.a.Spec.IsPod() || !p.a.Spec.Job():
+	case slices.ContainsFunc(p.cur, isUnhealthy):
+		return state.HealthUnhealthy
+	case p.container(p.a.Spec.Main().Name) == nil:
+		return state.HealthHealthy
+	}
+	return p.mem.Health
+}
+
+// RestartsUnhealthy reports whether a task of the service is stopped when it fails its health check, and restarted if
+// its policy allows that. A liveness probe stops even a pod that is never restarted.
 func RestartsUnhealthy(spec *manifest.Service) bool {
-	return spec.Restart.Condition != manifest.RestartNever && !spec.KeepUnhealthy
+	return (spec.Restart.Condition != manifest.RestartNever || spec.IsPod()) && !spec.KeepUnhealthy
 }
 
 // planUnhealthy handles an attempt that fails its health check and reports whether it is being
