@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 
@@ -92,6 +93,20 @@ func TestJobsMeanWhatTheyMeanInNomad(t *testing.T) {
 		if want, isAbsent := strings.CutPrefix(c[1], "!"); strings.Contains(got, want) == isAbsent || isAbsent && len(b.Stacks) == 0 {
 			t.Errorf("%s\nwant %s\ngot %s", c[0], c[1], got)
 		}
+	}
+}
+
+// Policy rules read a service's labels from the stack's metadata.
+func TestMetaBecomesLabels(t *testing.T) {
+	const job = `job "j" {;meta {;owner = "ops";tier = "job";};group "g" {;meta { tier = "group" };task "t" {;` +
+		`driver = "docker";config { image = "app:1" };meta { role = "web" };};};}`
+	b := rendertest.Load(t, jobOptions(t, strings.ReplaceAll(job, ";", "\n"), &recorder{}))
+	if len(b.Stacks) != 1 {
+		t.Fatal(rendertest.Problems(b))
+	}
+	stack, want := &b.Stacks[0], map[string]string{"owner": "ops", "tier": "group", "role": "web"}
+	if got := stack.Metadata[stack.Services[0].Name].Labels; !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", stack.Metadata, want)
 	}
 }
 
