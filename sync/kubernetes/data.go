@@ -124,7 +124,7 @@ func (c *converter) declareSecret(d *dataObject, key string) string {
 // readSealedSecret takes the keys of a SealedSecret from stored variables, because only its controller can decrypt it.
 func (c *converter) readSealedSecret(o *object) {
 	encrypted := o.top().get("spec.encryptedData")
-	o.top().get("spec.template").whole()
+	o.top().get("spec.template") // so that each of its fields is looked up
 	d := &dataObject{o.ref("Secret", o.name), map[string]string{}, o.top().pos()}
 	for _, key := range encrypted.keys() {
 		var ok bool

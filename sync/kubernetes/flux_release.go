@@ -26,6 +26,7 @@ func (l *loader) expandRelease(ctx context.Context, o *object, objects []*object
 		namespace: cmp.Or(target, o.namespace, l.defaultNamespace()), pos: o.top().pos(),
 	}
 	l.findChart(ctx, r, spec, objects)
+	l.reportHookSettings(spec)
 	for _, name := range spec.get("chart.spec.valuesFiles").strings() {
 		data, ok := r.files[strings.TrimPrefix(path.Clean(name), r.dir+"/")]
 		r.values = append(r.values, string(data))
@@ -57,6 +58,18 @@ func (l *loader) expandRelease(ctx context.Context, o *object, objects []*object
 		}
 	}
 	return out
+}
+
+// reportHookSettings reports those settings of Flux's own actions that change which hooks run, and when.
+func (l *loader) reportHookSettings(spec node) {
+	for _, action := range []node{spec.get("install").whole(), spec.get("upgrade").whole()} {
+		if n := action.get("disableHooks"); n.isTrue() {
+			n.add(manifest.Warn, RuleIgnored, "has no effect; list the chart's hooks under skip: in gitops.yaml")
+		}
+		if n := action.get("disableWait"); n.isTrue() && !l.entry.DisableWait {
+			n.notice("has no effect; if pods wait for a post hook, set disableWait for the stack in gitops.yaml")
+		}
+	}
 }
 
 // findChart sets the files of a HelmRelease's chart.

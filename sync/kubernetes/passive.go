@@ -66,6 +66,7 @@ var passiveFields = []passive{
 		"ExternalSecret.spec.target.template.engineVersion ExternalSecret.spec.target.template.metadata " +
 		"ExternalSecret.spec.target.template.type ExternalSecret.spec.data[].sourceRef " +
 		"ExternalSecret.spec.dataFrom[].sourceRef RemoteRef.conversionStrategy RemoteRef.metadataPolicy Secret.type " +
+		"SealedSecret.spec.template.metadata SealedSecret.spec.template.type SealedSecret.spec.template.immutable " +
 		"StatefulSet.spec.volumeClaimTemplates[].apiVersion StatefulSet.spec.volumeClaimTemplates[].kind " +
 		"StatefulSet.spec.volumeClaimTemplates[].status",
 		needless, "has no counterpart here"},
@@ -73,13 +74,33 @@ var passiveFields = []passive{
 		"Flux.driftDetection Flux.maxHistory Flux.storageNamespace Flux.serviceAccountName Flux.persistentClient " +
 		"Flux.prune Flux.wait Flux.waitStrategy Flux.force Flux.healthChecks Flux.healthCheckExprs Flux.decryption " +
 		"Flux.deletionPolicy Flux.commonMetadata Flux.chart.metadata Flux.chart.spec.interval " +
-		"Flux.chart.spec.reconcileStrategy Flux.layerSelector Flux.type Flux.provider Flux.ignore Flux.insecure",
+		"Flux.chart.spec.reconcileStrategy Flux.layerSelector Flux.type Flux.provider Flux.ignore Flux.insecure " +
+		"Flux.accessFrom Flux.passCredentials Flux.buildMetadata",
 		needless, "configures Flux itself"},
 	{"Flux.dependsOn", noticed, "has no effect: a stack's workloads start together; to order them, make two stacks with dependsOn " +
 		"in gitops.yaml"},
 	{"Flux.suspend", noticed, "has no effect; set it for the stack in gitops.yaml"},
 	{"Flux.secretRef", noticed, "has no effect; store the login with `gitopsctl registry login`"},
 	{"Flux.verify Flux.chart.spec.verify", noticed, "has no effect; the chart is pinned by its digest, and no signature is checked"},
+	{"Flux.certSecretRef", noticed, "has no effect; put the certificates into the directory of --registry-certs-dir"},
+	{"Flux.ignoreMissingComponents Flux.chart.spec.ignoreMissingValuesFiles", noticed, "has no effect; a missing file is an error"},
+	{"Flux.kubeConfig", refused, "deploys to another cluster; remove it, and choose the cluster with only in gitops.yaml"},
+	{"Flux.ref.semver", refused, "is not supported in a GitRepository; set ref.tag or ref.commit"},
+	{"Flux.include Flux.proxySecretRef Flux.recurseSubmodules Flux.sparseCheckout Flux.ref.semverFilter " +
+		"Flux.postRenderStrategy *.spec.useDefaultGateways HTTPRoute.spec.rules[].filters[].requestRedirect.port " +
+		"HTTPRoute.spec.rules[].filters[].urlRewrite.hostname HTTPRoute.spec.rules[].filters[].urlRewrite.path.replaceFullPath " +
+		"*.spec.rules[].filters[].requestMirror ExternalSecret.spec.dataFrom[].rewrite[].transform", refused,
+		"is not supported; remove it"},
+	{"*.spec.rules[].matches[].method HTTPRoute.spec.rules[].matches[].queryParams", refused,
+		"is not supported; match by path or headers"},
+	{"*.spec.rules[].filters[].extensionRef HTTPRoute.spec.rules[].filters[].externalAuth HTTPRoute.spec.rules[].filters[].cors",
+		refused, "is not supported, and may restrict access; write it as route under services: in gitops.yaml"},
+	{"RemoteRef.version RemoteRef.property ExternalSecret.spec.dataFrom[].find", refused,
+		"is not supported here; store the values, and name them by their key"},
+	{"ExternalSecret.spec.target.template.templateFrom", refused, "is not supported; write the template under data"},
+	{"ExternalSecret.spec.target.immutable", noticed, "has no effect; the Secret follows its stored values"},
+	{"SealedSecret.spec.data", refused, "is a former format; seal the values again, which gives encryptedData"},
+	{"SealedSecret.spec.template.data", noticed, "has no effect; the Secret has only the keys of encryptedData"},
 	{"PodSpec.priorityClassName PodSpec.priority PodSpec.schedulerName", noticed,
 		"has no effect; set priority under services: in gitops.yaml"},
 	{"PodSpec.affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution " +
