@@ -25,6 +25,7 @@ func loadTwoStacks(t *testing.T, s, other string, deployed ...manifest.Stack) *m
 	o.Values.Deployed = func() (out []manifest.DeployedStack) {
 		for _, stack := range deployed {
 			d := manifest.DeployedStack{Name: stack.Name, Workloads: map[string]manifest.DeployedWorkload{}}
+			d.IsEmpty = len(stack.Services) == 0
 			for i := range stack.Services {
 				d.Workloads[stack.Services[i].Name], _ = stack.Services[i].Workload()
 				d.StableServices = append(d.StableServices, stack.Services[i].Name)
@@ -82,6 +83,18 @@ func TestNetworkPoliciesSelectAcrossStacks(t *testing.T) {
 	}
 }
 
+func TestStackOfOnlyNetworkPolicies(t *testing.T) {
+	const deny = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny, namespace: data}, spec: {podSelector: {}}}"
+	pods, want := deploymentIn("data", "db"), []string{"t/db[]"}
+	deployed := loadTwoStacks(t, deny, pods)
+	if got := ingressRules(deployed); len(deployed.Stacks) != 2 || !slices.Equal(got, want) || problemsOf(deployed) != "" {
+		t.Fatalf("got %q; %s", got, problemsOf(deployed))
+	}
+	if got := ingressRules(loadTwoStacks(t, deny+"}", pods, deployed.Stacks...)); !slices.Equal(got, want) {
+		t.Errorf("while its files are broken: got %q, want %q", got, want)
+	}
+}
+
 const (
 	setWithClaims = `{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db, namespace: shop}, spec: {
   selector: {matchLabels: {a: b}}, volumeClaimTemplates: [{metadata: {name: data}}], template: {metadata: {labels: {a: b}},
@@ -107,6 +120,19 @@ func TestClaimOfAStatefulSetByName(t *testing.T) {
 	}
 	if problems := problemsOf(loadTwoStacks(t, setWithClaims, podOnSetClaim)); !strings.Contains(problems, "does not show the data") {
 		t.Errorf("from another stack: %s", problems)
+	}
+}
+
+func TestAdviceFitsKubernetes(t *testing.T) {
+	const claim = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data-db-0, namespace: shop}}\n---\n" + podOnSetClaim
+	_, placeholder := renderAfter(t, nil, strings.Replace(deploymentIn("shop", "web"), "image: x", "image: <IMAGE>", 1))
+	for want, got := range map[string]string{
+		"different names or namespaces": problemsOf(loadTwoStacks(t, claim, claim)),
+		"set image under services:":     placeholder,
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("want %q in %s", want, got)
+		}
 	}
 }
 

@@ -107,7 +107,8 @@ func (c *converter) readContainer(w *workload, n node, name string) manifest.Con
 	} else if sealed := manifest.Placeholders(n.get("image").str()); len(sealed) > 0 {
 		c.in.Values.RefuseSealed(sealed[0], "an image", n.get("image").pos())
 	} else {
-		n.get("image").refuse("is %q, which is not an image reference: %v", n.get("image").str(), err)
+		n.get("image").refuse("is %q, which is not an image reference: %v; correct it, or set image under services: in gitops.yaml",
+			n.get("image").str(), err)
 	}
 	if policy := n.get("imagePullPolicy").oneOf("IfNotPresent", "Always", "Never"); policy != "IfNotPresent" {
 		k.PullPolicy = strings.ToLower(policy)

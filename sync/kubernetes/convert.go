@@ -193,7 +193,8 @@ func (c *converter) grantsNothing(binding *object) bool {
 
 // finish applies x-gitops and completes the stack.
 func (c *converter) finish() {
-	if len(c.workloads) == 0 {
+	hasOnlyPolicies := len(c.policies) > 0 && len(c.out.Claims) == 0
+	if len(c.workloads) == 0 && !hasOnlyPolicies {
 		advice := "check its path and values"
 		if len(c.out.Claims) > 0 {
 			advice = "to stop its last workload and keep the claims, leave the workload in Git with `replicas: 0`"

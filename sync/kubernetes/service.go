@@ -90,7 +90,7 @@ func (c *converter) readServicePorts(s *service, spec node, front manifest.Front
 			switch {
 			case kind != "NodePort" && kind != "LoadBalancer":
 			case isPublished || front.Slot > 0:
-				n.refuse("can be published only for all pods of one workload; change the selector, or use an Ingress")
+				n.refuse("can be published only for all pods of one workload; change the selector, or make the Service a ClusterIP")
 			default:
 				if kind == "LoadBalancer" {
 					published.Published = p.Port

@@ -13,6 +13,8 @@ type DeployedStack struct {
 	Ignores []string `json:"ignores,omitempty"`
 	// Workloads describes the services that were made from Kubernetes objects, by name.
 	Workloads map[string]DeployedWorkload `json:"workloads,omitempty"`
+	// IsEmpty is set if its applied release has no services, as with a stack of only NetworkPolicies.
+	IsEmpty bool `json:"empty,omitzero"`
 	// ExternalVolumes lists the real names of its external volumes.
 	ExternalVolumes []string `json:"externalVolumes,omitempty"`
 	// Open lists the hosts and published ports, such as 1883/tcp, that an earlier version opened to all clients.

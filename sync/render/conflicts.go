@@ -121,9 +121,13 @@ func checkSharedVolumes(b *manifest.Bundle) []manifest.Problem {
 		for _, v := range s.Volumes {
 			other := slices.IndexFunc(owners[v.Name], func(o *manifest.Stack) bool { return o != s })
 			if v.Own() && other >= 0 {
+				advice := "set external: true in the stack that does not own it"
+				if len(s.Claims) > 0 {
+					advice = "to separate them, give the claims different names or namespaces"
+				}
 				out = append(out, problemAt(manifest.Warn, "volume-shared", s.Name, s.Origin("volumes."+v.Key),
-					"volume %s is also declared by stack %s, so both use the same data; "+
-						"set external: true in the stack that does not own it", v.Name, owners[v.Name][other].Name))
+					"volume %s is also declared by stack %s, so both use the same data; %s",
+					v.Name, owners[v.Name][other].Name, advice))
 			}
 		}
 	}

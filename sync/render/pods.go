@@ -11,8 +11,8 @@ import (
 
 // This file resolves what the Kubernetes objects of one stack say about those of another.
 
-// linkPods applies the NetworkPolicies of all stacks. While a deployed stack with pods fails to render, its policies and
-// labels are unknown, so the other services also keep the rules that they have. So do the peers that are leaving.
+// linkPods applies the NetworkPolicies of all stacks. While a deployed stack that may have pods or policies fails to
+// render, those are unknown, so the other services also keep the rules that they have. So do the peers that are leaving.
 func (l *Loader) linkPods(b *manifest.Bundle, rendered []*Rendering) {
 	var all []*podpolicy.Stack
 	hasPolicies := false
@@ -30,7 +30,8 @@ func (l *Loader) linkPods(b *manifest.Bundle, rendered []*Rendering) {
 		deployed[d.Name] = d
 	}
 	isUnknown := slices.ContainsFunc(rendered, func(r *Rendering) bool {
-		return r.Stack == nil && len(deployed[r.Found.Name].Workloads) > 0
+		d := deployed[r.Found.Name]
+		return r.Stack == nil && (len(d.Workloads) > 0 || d.IsEmpty)
 	})
 	stacks := map[string]*manifest.Stack{}
 	for i := range b.Stacks {

@@ -189,6 +189,9 @@ func addRelease(v *state.View, d *manifest.DeployedStack, hash string, isApplied
 	if release == nil {
 		return
 	}
+	if isApplied {
+		d.IsEmpty = len(release.Value.Services) == 0
+	}
 	for _, vol := range release.Value.Stack.Volumes {
 		if vol.External && !slices.Contains(d.ExternalVolumes, vol.Name) {
 			d.ExternalVolumes = append(d.ExternalVolumes, vol.Name)
