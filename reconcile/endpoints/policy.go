@@ -2,9 +2,9 @@ package endpoints
 
 import (
 	"net/netip"
-	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/allowlist"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -55,23 +55,9 @@ func (c Connection) Evaluate() (egress, ingress Decision) {
 
 func (c Connection) decide(list *manifest.AllowList, owner, peer Party) Decision {
 	stack, _, _ := strings.Cut(owner.Service, "/")
-	hasPort := func(p manifest.PortRange) bool { return p.Contains(c.Protocol, c.Port) }
-	return Decision{list, slices.IndexFunc(list.Rules, func(r manifest.AllowRule) bool {
-		switch {
-		case len(r.Ports) > 0 && !slices.ContainsFunc(r.Ports, hasPort):
-			return false
-		case r.Service != "":
-			return slices.Contains(Selectors(peer.Service), r.Selector(stack))
-		case r.CIDR != "":
-			prefix, err := netip.ParsePrefix(r.CIDR)
-			return err == nil && prefix.Contains(peer.Addr)
-		}
-		return true
-	})}
+	other := allowlist.Peer{Service: peer.Service, Addr: peer.Addr}
+	return Decision{list, allowlist.FindRule(list, stack, other, c.Protocol, c.Port)}
 }
 
 // Selectors returns the values of [manifest.AllowRule.Selector] that match a service key.
-func Selectors(service string) []string {
-	stack, _, _ := strings.Cut(service, "/")
-	return []string{service, stack + "/*"}
-}
+func Selectors(service string) []string { return allowlist.Selectors(service) }

@@ -30,4 +30,6 @@ type LostName struct {
 	Stack   string `json:"stack"` // of the caller
 	Service string `json:"service"`
 	Where   string `json:"where"` // such as "variable DB_HOST"
+	// IsDenied is set if the name still exists, but a network policy has cut the service off from it.
+	IsDenied bool `json:"denied,omitzero" since:"9"`
 }

@@ -15,3 +15,6 @@ const RuleSecretPending = "secret-pending"
 
 // RuleNameLost is the warning that a service mentions a name which a commit has removed.
 const RuleNameLost = "name-lost"
+
+// RuleCallerDenied is the warning that a network policy has cut a service off from a name that it mentions.
+const RuleCallerDenied = "caller-denied"

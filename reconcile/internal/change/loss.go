@@ -28,15 +28,26 @@ type lossFinder struct {
 	files   MountedFiles
 	holders map[Holding]string         // a stack that has it
 	stacks  map[string]map[string]bool // by network
+	all     []data.User                // the services of all sources
 	own     []data.User                // the services of the source
+	callees map[Holding][]data.User    // all, by the names that clients call; built on first use
 	callers map[string][]data.User     // own, by each word of their settings; built on first use
 }
 
 // Losses is the filter of the plan's first lines. By the key of an updated service, it describes the names that leave a
-// network where they may be called, and the ports and routes that close or go to another stack.
+// network where they may be called, the ports and routes that close or go to another stack, and the callers that a
+// network policy cuts off.
 func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[string][]string {
 	var f *lossFinder
 	losses := map[string][]string{}
+	if r.mayDeny(updates) {
+		f = r.newLossFinder(updates, files)
+		for _, d := range f.findDenials(updates) {
+			if len(losses[d.cause]) < maxLostNames {
+				losses[d.cause] = append(losses[d.cause], d.String())
+			}
+		}
+	}
 	for _, key := range state.Keys(updates) {
 		dropped := updates[key].droppedHoldings()
 		if len(dropped) == 0 {
@@ -45,7 +56,7 @@ func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[str
 		if f == nil {
 			f = r.newLossFinder(updates, files)
 		}
-		losses[key] = append(f.describeEntrances(updates[key], dropped), f.describeNames(updates[key], dropped)...)
+		losses[key] = slices.Concat(losses[key], f.describeEntrances(updates[key], dropped), f.describeNames(updates[key], dropped))
 	}
 	return losses
 }
@@ -86,6 +97,7 @@ func (r *Revision) newLossFinder(updates map[string]Update, files MountedFiles) 
 }
 
 func (f *lossFinder) add(user data.User, isOwn bool) {
+	f.all = append(f.all, user)
 	for _, h := range Holdings(user.Spec) {
 		f.holders[h] = user.Stack
 	}

@@ -11,6 +11,7 @@ const maxLostNames = 50
 
 // LostNames is the filter of the warning about forgotten callers, which no check of a port can see. It returns the
 // mentions of names that the revision removes. Earlier ones stay until the name returns or the caller's stack changes.
+// It also returns the mentions of names that a network policy puts out of reach.
 func (r *Revision) LostNames(in TieInput, earlier []state.LostName) (all []state.LostName) {
 	updates := r.findUpdates(in)
 	var f *lossFinder
@@ -21,6 +22,12 @@ func (r *Revision) LostNames(in TieInput, earlier []state.LostName) (all []state
 		return f
 	}
 	for _, lost := range earlier {
+		if lost.IsDenied {
+			if finder().isStillDenied(lost, updates) {
+				all = append(all, lost)
+			}
+			continue
+		}
 		isSettled := r.Rendered(lost.Stack) == nil || in.IsChanged(lost.Stack)
 		if !isSettled && !finder().hasName(lost.Network, lost.Name) {
 			all = append(all, lost)
@@ -33,6 +40,13 @@ func (r *Revision) LostNames(in TieInput, earlier []state.LostName) (all []state
 			}
 			isKnown := func(lost state.LostName) bool { return slices.Contains(all, lost) }
 			all = append(all, slices.DeleteFunc(f.findCallers(updates[key], h), isKnown)...)
+		}
+	}
+	if r.mayDeny(updates) {
+		for _, d := range finder().findDenials(updates) {
+			if len(all) < maxLostNames && !slices.Contains(all, d.LostName) {
+				all = append(all, d.LostName)
+			}
 		}
 	}
 	return all[:min(len(all), maxLostNames)]

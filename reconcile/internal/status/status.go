@@ -266,16 +266,22 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	return st, true
 }
 
-// withLostNames adds a warning for each name that a stack mentions although it has left Git.
+// withLostNames adds a warning for each name that a stack mentions although it has left Git or is out of reach.
 func withLostNames(problems []manifest.Problem, stack string, all []state.LostName) []manifest.Problem {
 	for _, lost := range all {
 		if lost.Stack != stack {
 			continue
 		}
+		rule := manifest.RuleNameLost
 		message := fmt.Sprintf("%s mentions %s in its %s, but a commit has removed that name from network %s; "+
 			"if it still calls that name, correct it or revert the removal", lost.Service, lost.Name, lost.Where, lost.Network)
+		if lost.IsDenied {
+			rule = manifest.RuleCallerDenied
+			message = fmt.Sprintf("%s mentions %s in its %s, but a commit has made a network policy deny that connection; "+
+				"if it calls that name, correct the policy or the labels that it selects", lost.Service, lost.Name, lost.Where)
+		}
 		problems = append(slices.Clip(problems), manifest.Problem{
-			Severity: manifest.Warn, Rule: manifest.RuleNameLost, Stack: stack, Service: lost.Service, Message: message,
+			Severity: manifest.Warn, Rule: rule, Stack: stack, Service: lost.Service, Message: message,
 		})
 	}
 	return problems

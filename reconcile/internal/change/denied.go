@@ -1,0 +1,185 @@
+package change
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/allowlist"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file finds the callers that a network policy cuts off. A call that was never allowed does not count, because
+// services often share settings of which each uses only some.
+
+// denial is a call that the updates cut off.
+type denial struct {
+	state.LostName
+	cause string // the key of the updated service, which may be either end
+}
+
+func (d denial) String() string {
+	return fmt.Sprintf("a network policy cuts %s off from %s, which it mentions in its %s",
+		state.ServiceKey(d.Stack, d.Service), d.Name, d.Where)
+}
+
+// mayDeny reports whether the updates can change what a policy allows.
+func (r *Revision) mayDeny(updates map[string]Update) bool {
+	isAdded := false
+	for _, u := range updates {
+		if u.Next != nil && u.Next.Allow != nil && (u.Old == nil || !reflect.DeepEqual(u.Old.Allow, u.Next.Allow)) {
+			return true
+		}
+		isAdded = isAdded || u.Old == nil
+	}
+	return isAdded && slices.ContainsFunc(r.DeployedServices(), func(user data.User) bool { return user.Spec.Allow != nil })
+}
+
+// findDenials returns the mentions of names that their callers could reach before the updates, and cannot afterward.
+func (f *lossFinder) findDenials(updates map[string]Update) (all []denial) {
+	if f.callers == nil {
+		f.indexCallers()
+	}
+	before := indexCallees(f.DeployedServices())
+	for _, callee := range f.all {
+		for _, name := range calledNames(callee.Spec) {
+			callees := f.calleesOf(name)
+			if callees[0] != callee { // several may share a name
+				continue
+			}
+			firstLabel, _, _ := strings.Cut(name.Value, ".")
+			for _, caller := range f.callers[firstLabel] {
+				if !isLastingCaller(caller.Spec, name.Network) || f.canReach(caller, callees, name) {
+					continue
+				}
+				couldReach := func(old data.User) bool { return f.canReach(old, before[name], name) }
+				where := Mention(caller.Spec, name, f.files)
+				if where == "" || !slices.ContainsFunc(f.Predecessors(caller), couldReach) {
+					continue
+				}
+				lost := state.LostName{
+					Name: name.Value, Network: name.Network, Stack: caller.Stack, Service: caller.Spec.Name, Where: where,
+					IsDenied: true,
+				}
+				cause := keyOf(callee)
+				if _, isUpdated := updates[cause]; !isUpdated {
+					cause = keyOf(caller)
+				}
+				all = append(all, denial{lost, cause})
+			}
+		}
+	}
+	return all
+}
+
+// isStillDenied reports whether an earlier denial holds after the updates. It ends when the caller is replaced, because
+// the mention may have been no call.
+func (f *lossFinder) isStillDenied(lost state.LostName, updates map[string]Update) bool {
+	key := state.ServiceKey(lost.Stack, lost.Service)
+	if u := updates[key]; u.Old != nil && u.Next != nil && manifest.EffectOf(u.Old, u.Next) == manifest.Replace {
+		return false
+	}
+	at := slices.IndexFunc(f.own, func(user data.User) bool { return user.Stack == lost.Stack && user.Spec.Name == lost.Service })
+	return at >= 0 && slices.ContainsFunc([]Kind{KindName, KindFrontend}, func(kind Kind) bool {
+		name := Holding{kind, lost.Network, lost.Name}
+		callees := f.calleesOf(name)
+		return len(callees) > 0 && !f.canReach(f.own[at], callees, name)
+	})
+}
+
+func keyOf(user data.User) string { return state.ServiceKey(user.Stack, user.Spec.Name) }
+
+// isLastingCaller reports whether a service is on a network, and is no job that runs only once.
+func isLastingCaller(spec *manifest.Service, network string) bool {
+	return isAttached(spec, network) && (!spec.Job() || spec.Schedule != nil)
+}
+
+// calledNames returns the names by which clients call a service. Those of a pod use its Services.
+func calledNames(spec *manifest.Service) []Holding {
+	return slices.DeleteFunc(Holdings(spec), func(h Holding) bool { return h.Network == "" || h.Kind == KindName && spec.IsPod() })
+}
+
+// calleesOf returns the services that have a name after the updates.
+func (f *lossFinder) calleesOf(name Holding) []data.User {
+	if f.callees == nil {
+		f.callees = indexCallees(f.all)
+	}
+	return f.callees[name]
+}
+
+func indexCallees(users []data.User) map[Holding][]data.User {
+	index := map[Holding][]data.User{}
+	for _, user := range users {
+		for _, name := range calledNames(user.Spec) {
+			index[name] = append(index[name], user)
+		}
+	}
+	return index
+}
+
+// canReach reports whether the policies let a caller connect to some port behind a name.
+func (f *lossFinder) canReach(caller data.User, callees []data.User, name Holding) bool {
+	return slices.ContainsFunc(callees, func(callee data.User) bool {
+		egress := cmp.Or(caller.Spec.Allow, &manifest.Allow{}).Egress
+		ingress := cmp.Or(callee.Spec.Allow, &manifest.Allow{}).Ingress
+		if egress == nil && ingress == nil || keyOf(caller) == keyOf(callee) {
+			return true
+		}
+		// An end without a task is taken to be near the other one.
+		from := f.addressOf(caller, name.Network)
+		to := f.addressOf(callee, name.Network)
+		client := allowlist.Peer{Service: keyOf(caller), Addr: cmp.Or(from, to)}
+		server := allowlist.Peer{Service: keyOf(callee), Addr: cmp.Or(to, from)}
+		return slices.ContainsFunc(portsBehind(name, callee.Spec, egress, ingress), func(p manifest.PortRange) bool {
+			return admits(egress, caller.Stack, server, p) && admits(ingress, callee.Stack, client, p)
+		})
+	})
+}
+
+// admits reports whether a list allows the first port of a range. Without an address, a rule for a network may match.
+func admits(list *manifest.AllowList, stack string, peer allowlist.Peer, p manifest.PortRange) bool {
+	if list == nil {
+		return true
+	}
+	isForNetwork := func(r manifest.AllowRule) bool { return r.CIDR != "" }
+	isUnknown := !peer.Addr.IsValid() && slices.ContainsFunc(list.Rules, isForNetwork)
+	return isUnknown || allowlist.FindRule(list, stack, peer, p.Protocol, p.First) >= 0
+}
+
+// addressOf returns the address that a task of the service has on a network, if there is one.
+func (f *lossFinder) addressOf(user data.User, network string) netip.Addr {
+	for _, t := range f.View.TasksOf(keyOf(user)) {
+		if addr, err := netip.ParseAddr(t.Value.Addrs[network]); err == nil {
+			return addr
+		}
+	}
+	return netip.Addr{}
+}
+
+// portsBehind returns the ports to which a Service leads. Any other name stands for all ports, of which it returns
+// enough to find one that the lists have in common.
+func portsBehind(name Holding, callee *manifest.Service, lists ...*manifest.AllowList) (ports []manifest.PortRange) {
+	for _, front := range callee.Frontends {
+		if name.Kind != KindFrontend || front.Name != name.Value {
+			continue
+		}
+		for _, p := range front.Ports {
+			ports = append(ports, manifest.PortRange{First: p.Target, Last: p.Target, Protocol: p.Protocol})
+		}
+	}
+	if len(ports) > 0 {
+		return ports
+	}
+	ports = []manifest.PortRange{{First: 1, Last: 1, Protocol: "tcp"}}
+	for _, list := range lists {
+		for _, rule := range cmp.Or(list, &manifest.AllowList{}).Rules {
+			ports = append(ports, rule.Ports...)
+		}
+	}
+	return ports
+}
