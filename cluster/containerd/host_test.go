@@ -45,6 +45,26 @@ func TestSharedBindJoinsTheHostPeerGroup(t *testing.T) {
 	}
 }
 
+// A power cut can leave the directory of a snapshot without its record, so that the next one gets the same number.
+func TestSnapshotterAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	sup := &Supervisor{Dir: mountForTest(t, "tmpfs", ""), RunDir: filepath.Join(lab.dir, "after-power-cut")}
+	n.must(sup.prepare())
+	_, err := sup.start()
+	n.must(err)
+	defer func() { n.must(sup.Stop(n.ctx)) }()
+	n.must(sup.Ready(n.ctx))
+	snapshots := filepath.Join(sup.Dir, "root", "io.containerd.snapshotter.v1.overlayfs", "snapshots")
+	n.must(errors.Join(os.Mkdir(snapshots+"/1", 0o700), os.Mkdir(snapshots+"/1/fs", 0o700)))
+
+	o := nodeOptions()
+	o.Address = sup.Address()
+	r, err := Open(n.ctx, o)
+	n.must(err)
+	n.must(errors.Join(r.CheckSnapshotter(n.ctx), r.Close()))
+}
+
 // overlayfs cannot be stacked on itself, as when the agent runs in a container. The native snapshotter can.
 func TestSnapshotterOnOverlay(t *testing.T) {
 	t.Parallel()

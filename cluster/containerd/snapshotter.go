@@ -22,7 +22,12 @@ func (r *Runtime) CheckSnapshotter(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(r.in(ctx), taskTime)
 	defer cancel()
-	switch err := r.trySnapshot(ctx); {
+	err := r.trySnapshot(ctx)
+	if err != nil {
+		// A power cut can leave the directory of a snapshot that was never recorded. The attempt that meets it removes it.
+		err = r.trySnapshot(ctx)
+	}
+	switch {
 	case err == nil:
 		_ = r.mark(checked, r.o.Snapshotter) // without the mark, the check is repeated
 	case ctx.Err() != nil:
