@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -141,27 +142,71 @@ func scopeOf(e *edit, name string) manifest.VariableScope {
 	return e.scope
 }
 
+// revert gives variables their previous values. Those of one stack may be stored in several scopes.
 func (s store) revert(ctx context.Context, r feature.Request, selected api.VariableRemoval) (api.Result, error) {
-	e, err := s.open(selected.VariableScope)
-	if err == nil {
-		e, err = s.open(scopeOf(e, selected.Names[0]))
-	}
+	given, err := s.open(selected.VariableScope)
 	if err != nil {
 		return api.Result{}, err
+	}
+	var scopes []manifest.VariableScope
+	names := map[manifest.VariableScope][]string{}
+	for _, name := range selected.Names {
+		scope := scopeOf(given, name)
+		if names[scope] == nil {
+			scopes = append(scopes, scope)
+		}
+		names[scope] = append(names[scope], name)
+	}
+	var described []string
+	for _, scope := range scopes { // nothing is written unless every variable has a previous value
+		e, err := s.openReverted(scope, names[scope])
+		if err != nil {
+			return api.Result{}, err
+		}
+		described = append(described, e.describe(names[scope]))
+	}
+	// A log entry has room for only one set, and only one entry can complete the request.
+	partial := r
+	partial.Commit = func(ctx context.Context, _ string, changes ...state.Change) (api.Result, error) {
+		_, err := r.Leader.Propose(ctx, state.Command{Actor: r.Actor, Items: []state.Item{changes}})
+		return api.Result{}, err
+	}
+	var result api.Result
+	for i, scope := range scopes {
+		request := partial
+		if i == len(scopes)-1 {
+			request = r
+		}
+		e, err := s.openReverted(scope, names[scope])
+		if err == nil {
+			result, err = s.save(ctx, request, e, "reverted "+strings.Join(described, ", and "))
+		}
+		if err != nil {
+			return api.Result{}, err
+		}
+	}
+	return result, nil
+}
+
+// openReverted returns the edit that gives some variables of a scope their previous values.
+func (s store) openReverted(scope manifest.VariableScope, names []string) (*edit, error) {
+	e, err := s.open(scope)
+	if err != nil {
+		return nil, err
 	}
 	values, err := s.previous(e)
 	if err != nil {
-		return api.Result{}, err
+		return nil, err
 	}
-	for _, name := range selected.Names {
+	for _, name := range names {
 		switch value, isKept := values[name]; {
 		case !isKept:
-			return api.Result{}, api.Conflictf("no previous value of %s is stored; run `gitopsctl var set`", e.describe([]string{name}))
+			return nil, api.Conflictf("no previous value of %s is stored; run `gitopsctl var set`", e.describe([]string{name}))
 		case value == nil:
 			delete(e.variables, name)
 		default:
 			e.variables[name] = *value
 		}
 	}
-	return s.save(ctx, r, e, "reverted "+e.describe(selected.Names))
+	return e, nil
 }
