@@ -33,8 +33,9 @@ hash. NAME identifies the caller in the audit trail.
 
 A viewer can read everything except secrets. An operator can also sync, suspend, approve, roll
 back, restart and exec. An admin has the rights of root on a server. With --stack, a viewer or
-operator is limited to those stacks and has no access to nodes, sources or approvals. --source does
-the same for all present and future stacks of a source, and its previews.
+operator is limited to those stacks and has no access to nodes, sources or approvals. --source
+covers all present and future stacks of a source, and its previews. Such a token also sees that
+source and its refusals, and an operator can sync it.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl access create ci --role viewer --ttl 2160h > token\n" +

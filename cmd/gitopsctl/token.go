@@ -160,9 +160,10 @@ func (c *cli) rotateCmd() *cobra.Command {
   gossip     the key that encrypts gossip
   overlay    the keys that encrypt traffic between tasks on different nodes
 
-The old CA is trusted until every node has a new certificate. Tokens that pin it then stop
-working. If its key may be compromised, use --now: trust ends within seconds, once the reachable
-nodes have new certificates. Other nodes must then rejoin, and tokens must be recreated.
+The old CA is trusted for at least a day, and until every node has a new certificate. Tokens that
+pin it then stop working. If its key may be compromised, use --now: trust ends within seconds, once
+the reachable nodes have new certificates. Other nodes must then rejoin, and tokens must be
+recreated.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl rotate gossip\n" +

@@ -21,7 +21,8 @@ func (c *cli) uiCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ui", Short: "Open the web UI, already signed in",
 		Long: `Print a link that signs a browser in to the web UI with your rights, and open it if a browser is
-available. The link works once, within two minutes. The node must run with --ui.
+available. The link works once, within two minutes. The node must run with --ui, or the cluster must
+have a host for the UI (ingress set --ui-host).
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl ui\n  gitopsctl ui --no-browser",

@@ -51,8 +51,8 @@ func (c *cli) varSetCmd() *cobra.Command {
 		Long: `Set variables in one step. For a NAME alone, prompt for the value, or read it from standard input
 without the final newline.
 
-A sealed variable works in environment, env_file, command, entrypoint, healthcheck.test, configs and
-secrets. Other fields, such as image, labels and ports, need --plain.
+A sealed variable works in environment, env_file, command, entrypoint, healthcheck.test, configs,
+secrets, post_start, pre_stop and loki-url. Other fields, such as image and ports, need --plain.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl var set --stack shop DB_PASSWORD\n" +

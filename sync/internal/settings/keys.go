@@ -55,7 +55,7 @@ type Stack struct {
 	Name      string                     `yaml:"name" doc:"Stack name. Without path and files, the entry configures the discovered stack of this name."`
 	Path      string                     `yaml:"path" doc:"Stack directory, relative to gitops.yaml."`
 	Files     []string                   `yaml:"files" doc:"Compose files in merge order, relative to path."`
-	Format    string                     `yaml:"format" choices:"formats" doc:"Format of the files: compose, kubernetes, kustomize, helm or flux. Default compose. Others need path, files or chart."`
+	Format    string                     `yaml:"format" choices:"formats" doc:"Format of the files: compose, kubernetes, kustomize, helm, flux, nomad or ecs. Default compose. Others need path, files or chart."`
 	Only      []string                   `yaml:"only" doc:"Clusters that run the stack, by name or by labels such as env=prod,region!=us. Default: all."`
 	Clusters  map[string]stackCluster    `yaml:"clusters" doc:"Overrides by cluster name."`
 	Vars      map[string]yamlfile.Scalar `yaml:"vars" doc:"Variables for this stack. They override the top-level and cluster variables."`
