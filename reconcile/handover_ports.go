@@ -33,7 +33,9 @@ func (s *serviceRun) portDonors(target *manifest.Service) []string {
 // waited for that, nothing would be behind the ports meanwhile.
 func (s *serviceRun) yieldsInPlace(holder string, target *manifest.Service) bool {
 	next := s.wantedSpec(holder)
-	if next == nil || !change.GivesUpPorts(next, target) || !strings.HasPrefix(holder, s.name+"/") {
+	stack, _, _ := strings.Cut(holder, "/")
+	isRelated := stack == s.name || s.next.Ties != nil && slices.Contains(s.next.Ties.Takes, stack)
+	if next == nil || !change.GivesUpPorts(next, target) || !isRelated {
 		return false
 	}
 	current, known := s.spec(s.v.Services.Ref(holder).Value.Target)

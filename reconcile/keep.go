@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -154,9 +155,25 @@ func (s *stackRun) keepService(name string) {
 	}
 }
 
-// hasServed reports whether a service runs a spec that has been deployed.
+// keptSpec returns the spec that a kept service runs. If the stacks that it waits for need an operator, it gives up an
+// update that was never deployed, unless that may have migrated its data.
+func (s *stackRun) keptSpec(name string, svc *state.Service) string {
+	if s.tie.Culprit == "" || s.next.Stable == nil || s.ix.release(s.next.Stable.Release) == nil {
+		return svc.Target
+	}
+	served := s.ix.release(s.next.Stable.Release).Services[name]
+	if spec := s.ix.spec(served); spec == nil || spec.Job() || served == svc.Target {
+		return svc.Target
+	}
+	if migration.MigratedSince(s.v, state.ServiceKey(s.name, name), served) != "" {
+		return svc.Target
+	}
+	return served
+}
+
+// hasServed reports whether a service runs a spec that has been deployed, or is to end its update; see keptSpec.
 func (s *stackRun) hasServed(name string, svc *state.Service) bool {
-	if svc.Stable == svc.Target {
+	if svc.Stable == svc.Target || svc.Stable != "" && s.tie.Culprit != "" {
 		return true
 	}
 	stable := s.next.Stable

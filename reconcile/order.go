@@ -50,6 +50,11 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 		s.next.Delay = ties.ExplainWait(s.tie.Pending, nil)
 		return turnWaits
 	}
+	if job, until := s.ties.RunningJob(&s.next, spec, s.now.Log); job != "" {
+		s.plan.WakeAt(s.name, s.now.Log.Add(min(time.Second, until.Sub(s.now.Log))))
+		s.next.Delay = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s has run", spec.Name, job)
+		return turnWaits
+	}
 	awaited, hasFailed := s.ties.AwaitedCallee(&s.next, spec.Name)
 	if awaited != "" && (hasFailed || s.tie.Culprit != "") {
 		return turnNever

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -143,11 +144,16 @@ func (s *stackRun) findFailedTakeover(change.Deployment, *answers.Result) *state
 
 // findFailedTie finds the failure of another stack without which this one cannot work.
 func (s *stackRun) findFailedTie(change.Deployment, *answers.Result) *state.Reason {
-	if !s.tie.MustReturn || s.tie.Culprit == "" {
+	if !s.tie.MustReturn {
 		return nil
 	}
-	if own := s.collectResults().rolledBack; own != nil { // otherwise it would be retried when the other one is
-		return &own.Reason
+	for _, name := range s.names { // its own failure comes first, or it would be retried when the other one is
+		if svc := s.plannedService(name); svc.Bad == s.release.Services[name] && !svc.Along {
+			return new(plan.OfService(name, cmp.Or(svc.BadReason, svc.Reason)))
+		}
+	}
+	if s.tie.Culprit == "" {
+		return nil
 	}
 	return new(s.ties.Explain(s.tie.Culprit, nil))
 }

@@ -64,7 +64,7 @@ func (s *serviceRun) decideService() {
 	}
 	svc, want := e.Value, s.release.Services[s.service]
 	if s.isKept {
-		want = svc.Target
+		want = s.keptSpec(s.service, &svc)
 	}
 	if s.preempted[s.key] && s.dry == nil { // this plan already changes its tasks
 		if svc.Target != want && svc.Bad != want {
@@ -147,6 +147,9 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 	case returning:
 		if svc.Target != want {
 			svc.Baseline = nil
+		}
+		if svc.Baseline == nil && !s.isKept {
+			svc.Baseline = s.inheritedBaseline(want)
 		}
 		*svc = state.Service{
 			Target:   want,

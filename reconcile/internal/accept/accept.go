@@ -113,6 +113,7 @@ func Revision(v *state.View, in Intake) plan.Plan {
 		a.findTies(&next)
 		a.acceptStacks()
 		a.prune()
+		a.retryCallers(next.LostNames)
 		a.tieOtherStacks()
 		a.plan.Items = append(a.plan.Items, a.origins...)
 		a.recordSubmoduleStacks()

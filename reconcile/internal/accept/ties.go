@@ -2,23 +2,100 @@ package accept
 
 import (
 	"reflect"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file records which stacks of a revision depend on each other.
 
-// findTies computes the ties of the revision, and the names that it takes from their callers. A dry run has neither,
+// findTies computes the ties of the revision, and the names that it takes from their callers. A dry run has no ties,
 // because it lists all removals at once.
 func (a *acceptance) findTies(src *state.Source) {
-	if a.in.approved || a.v.Format < state.TiesFormat {
+	if a.v.Format < state.TiesFormat || a.in.approved && len(src.LostNames) == 0 {
 		return
 	}
 	in := change.TieInput{Removed: a.gone, IsChanged: a.isChanged, Files: a.in.MountedFiles}
-	a.ties = a.revision.Ties(in)
 	src.LostNames = a.revision.LostNames(in, src.LostNames)
+	if a.in.approved {
+		return
+	}
+	// The others must also wait if a stack stays only because its successor cannot be deployed.
+	in.Removed = slices.DeleteFunc(slices.Clone(a.revision.UnlistedStacks()), func(name string) bool {
+		return a.isPruneOff(a.v.Stacks.Ref(name).Value)
+	})
+	a.ties = a.revision.Ties(in)
+	for _, name := range in.Removed {
+		if _, isGone := slices.BinarySearch(a.gone, name); !isGone {
+			delete(a.ties, name)
+		}
+	}
+}
+
+// retryCallers deploys the stacks again that failed while a name that they mention was missing, once it is back.
+// stillLost lists the names that remain missing.
+func (a *acceptance) retryCallers(stillLost []state.LostName) {
+	for _, lost := range a.src.LostNames {
+		e := a.v.Stacks.Ref(lost.Stack)
+		if e != nil && !slices.Contains(stillLost, lost) && !a.writtenStacks()[lost.Stack] {
+			a.retry(e)
+		}
+	}
+}
+
+// retry deploys the wanted release of a stack again, if that has failed.
+func (a *acceptance) retry(e *state.Entry[state.Stack]) {
+	next := e.Value
+	if deployment.WentBack(next) {
+		next.Pinned = nil
+	}
+	last, _ := deployment.Latest(&e.Value)
+	release := a.v.Releases.Ref(next.Wanted.Release)
+	hasFailed := last.Release == next.Wanted.Release && (last.Kind == state.RolledBack || last.Kind == state.Stalled)
+	followsGit := next.Wanted.Decision == state.DecisionAccepted && deployment.FreezeReason(next, nil) == nil
+	if release == nil || !hasFailed || !followsGit || deployment.SuspendedInGit(next.Wanted) {
+		return
+	}
+	item := deployment.RestartRelocated(a.v, &next, release.Value, a.now())
+	for key, service := range a.v.Services.Below(next.Name + "/") {
+		isWritten := slices.ContainsFunc(item, func(c state.Change) bool { return c.Key == key })
+		svc := service.Value
+		switch {
+		case isWritten:
+			continue
+		case svc.Bad != "":
+			rollout.Retry(&svc)
+		case deployment.HasFailed(&svc) && !a.v.ServiceSpec(svc.Target).Job():
+			svc.Restart++
+			svc.Reason = state.Reason{}
+			deployment.BeginRollout(&svc, a.now())
+		default:
+			continue
+		}
+		item = append(item, state.Put(key, service.Version, svc))
+	}
+	a.tie(&e.Value, &next)
+	deployment.Follow(&next, state.Applied{Revision: next.Wanted.Revision, Release: next.Wanted.Release}, a.now())
+	a.plan.Items = append(a.plan.Items, append(item, state.Put(next.Name, e.Version, next)))
+	a.addStep(plan.ActAccept, plan.CauseRevision, next.Name, plan.Reasonf(plan.ReasonRevision, "deploying %s again", last.Change()))
+}
+
+// writtenStacks returns the stacks that the plan changes so far. It can write each only once.
+func (a *acceptance) writtenStacks() map[string]bool {
+	written := map[string]bool{}
+	for _, item := range a.plan.Items {
+		for _, c := range item {
+			if c.Table == "stacks" {
+				written[c.Key] = true
+			}
+		}
+	}
+	return written
 }
 
 // isChanged reports whether the revision changes what Git wants of a stack that it contains.
@@ -57,16 +134,13 @@ func (a *acceptance) tie(old, next *state.Stack) {
 
 // tieOtherStacks adds ties to the stacks that the revision leaves as they are.
 func (a *acceptance) tieOtherStacks() {
-	for i := 0; len(a.ties) > 0 && i < len(a.plan.Items); i++ { // a plan can write each stack only once
-		for _, c := range a.plan.Items[i] {
-			if c.Table == "stacks" {
-				delete(a.ties, c.Key)
-			}
-		}
+	if len(a.ties) == 0 {
+		return
 	}
+	written := a.writtenStacks()
 	for _, name := range state.Keys(a.ties) {
 		e := a.v.Stacks.Ref(name)
-		if e == nil || e.Value.Source != a.in.Source {
+		if e == nil || e.Value.Source != a.in.Source || written[name] {
 			continue
 		}
 		next := e.Value

@@ -323,9 +323,9 @@ func isOpening(before *state.Baseline, now *state.Sockets) bool {
 		!slices.ContainsFunc(now.Open, func(port string) bool { return !wasOpen(port) })
 }
 
-// ChangedStacks returns the stacks whose routes began or ceased to fail after an index, and those
-// that may be behind them.
-func ChangedStacks(v *state.View, after uint64) (stacks []string) {
+// ChangedStacks returns the stacks whose routes began or ceased to fail after an index, and those that may be behind
+// them. While a route fails, these also depend on the changes of other stacks.
+func ChangedStacks(v *state.View, after uint64, haveOthersChanged bool) (stacks []string) {
 	keys, _ := v.Since(after, "records")
 	for _, key := range keys {
 		node, _ := state.RecordNode(key)
@@ -334,7 +334,7 @@ func ChangedStacks(v *state.View, after uint64) (stacks []string) {
 			stacks = append(stacks, stack)
 		}
 	}
-	if len(stacks) == 0 {
+	if len(stacks) == 0 && !(haveOthersChanged && hasFault(v)) {
 		return nil
 	}
 	for name, e := range v.Stacks.All() {
@@ -343,4 +343,13 @@ func ChangedStacks(v *state.View, after uint64) (stacks []string) {
 		}
 	}
 	return stacks
+}
+
+func hasFault(v *state.View) bool {
+	for id := range v.Nodes.All() {
+		for range state.RouteFaults.OnNode(id).All(v) {
+			return true
+		}
+	}
+	return false
 }

@@ -80,14 +80,18 @@ func (c *Cluster) ServingPredecessor(stack *state.Stack, next *manifest.Service)
 }
 
 // FormerSelf returns the key of the leaving service that a new one continues under another name or stack, or "". They
-// have the same image, and the same name or a mount at the same path.
+// have the same Kubernetes Service, or the same image with the same name or a mount at the same path.
 func (c *Cluster) FormerSelf(stack *state.Stack, next *manifest.Service) string {
 	isMounted := func(m manifest.Mount) bool {
 		return slices.ContainsFunc(next.Main().Mounts, func(o manifest.Mount) bool { return o.Target == m.Target })
 	}
 	for _, old := range c.leavingServices() {
 		l := linkSpecs(old.spec, next)
-		if old.canPassTo(stack) && l.keepsRepository() && (l.passesName() || slices.ContainsFunc(old.spec.Main().Mounts, isMounted)) {
+		if !old.canPassTo(stack) {
+			continue
+		}
+		isSameProgram := l.keepsRepository() && (l.passesName() || slices.ContainsFunc(old.spec.Main().Mounts, isMounted))
+		if isSameProgram || l.passesFrontend() {
 			return old.key
 		}
 	}

@@ -14,6 +14,9 @@ import (
 // remoteAddress matches the address of another host, such as db:5432.
 var remoteAddress = regexp.MustCompile(`[\w.-]*[A-Za-z][\w.-]*:\d+\b`)
 
+// checkPath matches the fields of a container's health check and probes.
+var checkPath = regexp.MustCompile(`^containers\[[^]]*\]\.(health|probe|readiness|startup)\b`)
+
 // Edit summarizes the changes of one service.
 type Edit struct {
 	open         []string // the ports on which it has listened, without protocol
@@ -31,7 +34,8 @@ func EditOf(changes []manifest.Change, sockets []string) (e Edit) {
 	for _, c := range changes {
 		e.changesFiles = e.changesFiles || strings.HasSuffix(c.Path, ".digest")
 		c = c.Mask() // a warning must reveal nothing about a secret
-		if c.Effect != manifest.Replace || strings.HasSuffix(c.Path, ".image") {
+		dropsCheck := c.New == "" && checkPath.MatchString(c.Path)
+		if c.Effect != manifest.Replace || strings.HasSuffix(c.Path, ".image") || dropsCheck {
 			continue
 		}
 		oldOwn, oldRemote := splitWords(c.Old)
@@ -40,6 +44,39 @@ func EditOf(changes []manifest.Change, sockets []string) (e Edit) {
 		e.remotePorts = append(e.remotePorts, missingFrom(oldRemote, newRemote)...)
 	}
 	return e
+}
+
+// droppedAddresses returns the addresses of other hosts that the settings of a service lose. files may be nil.
+func droppedAddresses(old, next *manifest.Service, files MountedFiles) []string {
+	addressesOf := func(spec *manifest.Service) []string {
+		return remoteAddress.FindAllString(strings.Join(settingsOf(spec, files), "\n"), -1)
+	}
+	return missingFrom(addressesOf(old), addressesOf(next))
+}
+
+// calling returns the edit of a caller, with the ports of those dropped addresses that name a server.
+func (e Edit) calling(server *manifest.Service, dropped []string) Edit {
+	for _, address := range dropped {
+		host, port, _ := strings.Cut(address, ":")
+		isNamed := func(h Holding) bool { return h.Kind == KindName && h.Value == host }
+		if slices.ContainsFunc(Holdings(server), isNamed) {
+			e.remotePorts = append(slices.Clip(e.remotePorts), port)
+		}
+	}
+	return e
+}
+
+// EditBetween is [EditOf] for two specs, which may have different names.
+func EditBetween(old, next *manifest.Service, sockets []string) Edit {
+	if old.Name != next.Name { // a comparison pairs containers by name
+		renamed := *old
+		renamed.Name = next.Name
+		renamed.Containers = slices.Clone(old.Containers)
+		renamed.Containers[0].Name = next.Name
+		old = &renamed
+	}
+	_, fields := manifest.Compare(old, next)
+	return EditOf(fields, sockets)
 }
 
 // splitWords returns the words of a setting, and apart from them the ports of other hosts.

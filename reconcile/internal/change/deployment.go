@@ -20,6 +20,12 @@ type Deployment struct {
 // service.
 func WasHandedOver(svc *state.Service) bool { return svc.Step == state.StepDone && svc.Stable == "" }
 
+// StartsAnew reports whether a service has no task to update: it does not exist, is being removed, or has given way.
+func StartsAnew(v *state.View, key string) bool {
+	e := v.Services.Ref(key)
+	return e == nil || e.Value.Removing || WasHandedOver(&e.Value)
+}
+
 // Removed returns the services of the stable release that the applied one lacks, sorted by name.
 func (d Deployment) Removed() (removed []data.User) {
 	for _, name := range d.Stable.Names() {

@@ -27,7 +27,7 @@ func (r *Revision) GapBetween(removed *state.Task, next data.User) Gap {
 	}
 	l := link{old, next}
 	isRemoved := func(p data.User) bool { return p.Stack == removed.Stack && p.Spec.Name == removed.Service }
-	isNew := !r.View.Services.Has(state.ServiceKey(next.Stack, next.Spec.Name))
+	isNew := StartsAnew(r.View, state.ServiceKey(next.Stack, next.Spec.Name))
 	isSuccessor := isNew && slices.ContainsFunc(r.Predecessors(next), isRemoved)
 	switch {
 	case isNew && !next.Spec.ShareData && l.passesData():

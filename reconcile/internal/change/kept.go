@@ -2,6 +2,7 @@ package change
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -162,4 +163,11 @@ func stableSpec(v *state.View, stack *state.Stack, service string) string {
 func userOf(v *state.View, stack *state.Stack, hash string) data.User {
 	spec := v.ServiceSpec(hash)
 	return data.User{Stack: stack.Name, Declarations: &v.ReleaseOf(stack, spec.Name, hash).Stack, Spec: spec}
+}
+
+// MayBeWanted reports whether Git may still have a service of a stack. A later commit can have renamed it again.
+func MayBeWanted(v *state.View, stack *state.Stack, key string) bool {
+	_, service, _ := strings.Cut(key, "/")
+	release := v.Releases.Ref(stack.Wanted.Release)
+	return !stack.Wanted.Removal() && (release == nil || release.Value.Services[service] != "")
 }

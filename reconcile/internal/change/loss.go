@@ -183,7 +183,8 @@ func (f *lossFinder) findCallers(u Update, name Holding) (all []state.LostName) 
 	}
 	firstLabel, _, _ := strings.Cut(name.Value, ".")
 	for _, caller := range f.callers[firstLabel] {
-		isSelf := caller.Stack == u.Stack && caller.Spec.Name == u.Service
+		isUpdated := func(user data.User) bool { return user.Stack == u.Stack && user.Spec.Name == u.Service }
+		isSelf := isUpdated(caller) || slices.ContainsFunc(f.Predecessors(caller), isUpdated)
 		if isSelf || !isAttached(caller.Spec, name.Network) || f.findsElsewhere(caller.Spec, name) {
 			continue
 		}

@@ -23,12 +23,13 @@ type MountedFiles func(m manifest.Mount) map[string]string
 func Mention(spec *manifest.Service, name Holding, files MountedFiles) string {
 	host := hostOf(name)
 	pod, _ := spec.Workload()
+	isMentioned := func(text string) bool { return containsHost(text, host, "") }
 	if labels := strings.Split(name.Value, "."); name.Kind == KindFrontend && len(labels) > 2 && pod.Namespace != "" {
-		if namespace := labels[1]; namespace != pod.Namespace { // a pod finds only its own namespace without its name
-			host += "." + namespace
+		namespace := labels[1]
+		isMentioned = func(text string) bool { // a pod finds only its own namespace without its name
+			return containsHost(text, host+"."+namespace, "") || namespace == pod.Namespace && containsHost(text, host, ".")
 		}
 	}
-	isMentioned := func(text string) bool { return containsHost(text, host) }
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
 		for _, key := range state.Keys(c.Env) {
@@ -97,8 +98,9 @@ func hostOf(name Holding) string {
 	return host
 }
 
-// containsHost reports whether a text has a host name that is not part of a longer name or of a path.
-func containsHost(text, host string) bool {
+// containsHost reports whether a text has a host name that is not part of a longer name or of a path, and that none
+// of the characters in continuations follows.
+func containsHost(text, host, continuations string) bool {
 	const maxCredentials = 256
 	const nameCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
 	for from := 0; ; from++ {
@@ -111,7 +113,7 @@ func containsHost(text, host string) bool {
 		after := text[from+len(host):]
 		continuesName := before != "" && strings.ContainsAny(before[len(before)-1:], nameCharacters+".")
 		isInPath := strings.HasSuffix(before, "/") && !strings.HasSuffix(before, "//")
-		isContinued := after != "" && strings.Contains(nameCharacters, after[:1])
+		isContinued := after != "" && strings.Contains(nameCharacters+continuations, after[:1])
 		rest := after[:min(len(after), maxCredentials)]
 		end := strings.IndexAny(rest, "/@ \t\n")
 		isSchemeOrUser := strings.HasPrefix(after, "://") || end >= 0 && rest[end] == '@'

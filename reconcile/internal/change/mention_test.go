@@ -14,7 +14,7 @@ func TestContainsHost(t *testing.T) {
 		"www.app":                     false,
 		"app_data apps":               false,
 	} {
-		if got := containsHost(text, "app"); got != want {
+		if got := containsHost(text, "app", ""); got != want {
 			t.Errorf("%q: got %t", text, got)
 		}
 	}

@@ -52,9 +52,10 @@ type loss struct {
 // tying is one run of Revision.Ties.
 type tying struct {
 	*Revision
-	in      TieInput
-	pending []*pendingStack
-	ties    map[string]*state.Ties
+	in         TieInput
+	pending    []*pendingStack
+	unreadable []*pendingStack // those of them that do not render
+	ties       map[string]*state.Ties
 
 	// These are built only if something is lost.
 	holders     map[Holding][]holder
@@ -71,14 +72,15 @@ type tying struct {
 func (r *Revision) Ties(in TieInput) map[string]*state.Ties {
 	t := tying{Revision: r, in: in, ties: map[string]*state.Ties{}}
 	t.findPendingStacks()
-	if losses := t.findLosses(); len(losses) > 0 {
+	losses := t.findLosses()
+	if len(losses) > 0 {
 		t.indexHoldings()
 		for _, l := range losses {
 			t.tieNeighbors(l, t.tieSuccessors(l))
 		}
 		t.tieCallers()
 	}
-	t.tieMovedPorts()
+	t.tieEdits(losses)
 	return t.ties
 }
 
@@ -142,6 +144,9 @@ func (t *tying) findPendingStacks() {
 			p.stable = &t.View.Releases.Ref(to.Release).Value
 		}
 		t.pending = append(t.pending, p)
+		if p.isUnreadable() {
+			t.unreadable = append(t.unreadable, p)
+		}
 	}
 	for _, f := range t.Bundle.Found {
 		if e := t.View.Stacks.Ref(f.Name); !t.Unchanged[f.Name] || e != nil && e.Value.Outcome.Kind != state.Deployed {
@@ -167,8 +172,7 @@ func (t *tying) servedSpec(p *pendingStack, service string) (hash string, spec *
 
 func (t *tying) findLosses() (losses []loss) {
 	for _, p := range t.pending {
-		isBroken := p.next == nil && !p.isRemoved
-		if isBroken || p.stored.Applied == nil || p.isRemoved && t.needsSubnetOf(p.name) {
+		if p.isUnreadable() || p.stored.Applied == nil || p.isRemoved && t.needsSubnetOf(p.name) {
 			continue
 		}
 		for key := range t.View.Services.Below(p.name + "/") {
@@ -322,8 +326,8 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 
 // tieUnreadable keeps a port or route while a stack that the revision has broken may be its successor.
 func (t *tying) tieUnreadable(l loss, h Holding) {
-	for _, p := range t.pending {
-		if p.next != nil || p.isRemoved || !t.in.IsChanged(p.name) {
+	for _, p := range t.unreadable {
+		if !t.in.IsChanged(p.name) {
 			continue
 		}
 		t.await(l.stack.name, p.name)
@@ -376,16 +380,33 @@ func (t *tying) tieNeighbors(l loss, stoppers []string) {
 		default:
 			enders = stoppers
 		}
-		for _, neighbor := range t.neighbors[h.Network] {
-			if !isAwaited[h.Network] {
-				t.await(giver, neighbor)
-			}
+		callers := t.unreadableCallers(h)
+		if !isAwaited[h.Network] || len(enders) > 0 {
+			callers = append(callers, t.neighbors[h.Network]...)
+		}
+		for _, caller := range callers {
+			t.await(giver, caller)
 			for _, stack := range enders {
-				t.follow(stack, neighbor)
+				t.follow(stack, caller)
 			}
 		}
 		isAwaited[h.Network] = true
 	}
+}
+
+// unreadableCallers returns the stacks that mention a name without a successor, and do not render. Nothing shows whether
+// the revision changes them.
+func (t *tying) unreadableCallers(name Holding) (stacks []string) {
+	for _, p := range t.unreadable {
+		isCaller := func(service string) bool {
+			spec := t.View.ServiceSpec(p.stable.Services[service])
+			return isAttached(spec, name.Network) && Mention(spec, name, t.in.Files) != ""
+		}
+		if len(t.holders[name]) == 0 && slices.ContainsFunc(p.stable.Names(), isCaller) {
+			stacks = append(stacks, p.name)
+		}
+	}
+	return stacks
 }
 
 // tieCallers ties each new or changed service to the new names that it mentions, on the networks that another name leaves.
@@ -490,47 +511,4 @@ func changesSettings(old, next *manifest.Service) bool {
 		hasSameVariables := len(a.Env)+len(b.Env) == 0 || reflect.DeepEqual(a.Env, b.Env)
 		return hasSameCommand && hasSameVariables && slices.EqualFunc(a.Mounts, b.Mounts, hasSameContent)
 	})
-}
-
-// tieMovedPorts ties the two sides of a container port that moves between stacks. Neither works with the other's old
-// version.
-func (t *tying) tieMovedPorts() {
-	type edited struct {
-		holder
-		Edit
-	}
-	var all []edited
-	for _, p := range t.pending {
-		for _, to := range p.services() {
-			_, old := t.servedSpec(p, to.spec.Name)
-			if len(t.pending) == 1 || old == nil || to.spec.Job() || !changesSettings(old, to.spec) {
-				continue
-			}
-			_, fields := manifest.Compare(old, to.spec)
-			all = append(all, edited{to, EditOf(fields, openPorts(t.View, state.ServiceKey(p.name, to.spec.Name)))})
-		}
-	}
-	for _, server := range all {
-		for i := 0; server.mayMovePort() && i < len(all); i++ {
-			caller := &all[i]
-			isTied := caller.stack != server.stack && MovedContainerPort(server.Edit, caller.Edit) != ""
-			if isTied && SharesNetwork(server.spec, caller.spec) {
-				t.follow(server.stack.name, caller.stack.name)
-				t.follow(caller.stack.name, server.stack.name)
-			}
-		}
-	}
-}
-
-// openPorts returns the sockets on which a service listened before its current rollout.
-func openPorts(v *state.View, key string) []string {
-	if svc := &v.Services.Ref(key).Value; svc.Baseline != nil && svc.Step != state.StepDone {
-		return svc.Baseline.Open
-	}
-	for id, t := range v.TasksOf(key) {
-		if r := v.Reports.Ref(id); r != nil && t.Value.Desired == state.DesiredRun && r.Value.Sockets != nil {
-			return r.Value.Sockets.Open
-		}
-	}
-	return nil
 }

@@ -28,8 +28,8 @@ func jointDowntime(r *change.Revision, edits editCache, step plan.Step, stack *m
 		case other.Action == plan.ActRemove:
 			why = takeoverDowntime(r, stack, next, other)
 		case other.Stack == step.Stack && other.Service == step.Service:
-		case step.Action == plan.ActReplace && r.Rendered(other.Stack) != nil:
-			why = couplingDowntime(r.View, edits, &step, other, next, r.Rendered(other.Stack).Service(other.Service))
+		case step.Action != plan.ActUpdate && other.Changes():
+			why = couplingDowntime(r.View, edits.of(r, &step), edits.of(r, other))
 		}
 		if why.ID != "" {
 			why.Cause.Service = steps[i].Service
@@ -59,15 +59,44 @@ func adviseInPlace(v *state.View, step plan.Step, next *manifest.Service) string
 	return ""
 }
 
-// editCache has the summary of each service's changes, because every pair of them is compared.
-type editCache map[[2]string]change.Edit
+// side is a changed service with the task that serves in its place, which is nil if there is none.
+type side struct {
+	next *manifest.Service
+	task *state.Task
+	edit change.Edit
+}
 
-func (c editCache) of(s *plan.Step, r *state.Report) change.Edit {
+// editCache has the side of each step, because every pair of them is compared.
+type editCache map[[2]string]*side
+
+func (c editCache) of(r *change.Revision, s *plan.Step) *side {
 	key := [2]string{s.Stack, s.Service}
-	if _, isKnown := c[key]; !isKnown {
-		c[key] = change.EditOf(s.Fields, cmp.Or(r.Sockets, &state.Sockets{}).Open)
+	if c[key] == nil {
+		c[key] = sideOf(r, s)
 	}
 	return c[key]
+}
+
+func sideOf(r *change.Revision, s *plan.Step) *side {
+	stack := r.Rendered(s.Stack)
+	if stack == nil || stack.Service(s.Service) == nil || stack.Service(s.Service).Job() {
+		return &side{}
+	}
+	next := stack.Service(s.Service)
+	task, report := servingTask(r.View, s.Stack, s.Service)
+	for _, old := range r.Predecessors(data.User{Stack: s.Stack, Declarations: stack, Spec: next}) {
+		if task == nil {
+			task, report = servingTask(r.View, old.Stack, old.Spec.Name)
+		}
+	}
+	if task == nil {
+		return &side{}
+	}
+	open := cmp.Or(report.Sockets, &state.Sockets{}).Open
+	if s.Action == plan.ActCreate {
+		return &side{next, task, change.EditBetween(r.View.ServiceSpec(task.Spec), next, open)}
+	}
+	return &side{next, task, change.EditOf(s.Fields, open)}
 }
 
 // servingTask returns a ready task of a service with its report, or nil.
@@ -118,27 +147,23 @@ func pendingTakeoverDowntime(r *change.Revision, removal *plan.Step, steps []pla
 	return nil
 }
 
-// couplingDowntime returns a warning if the new tasks of a step and the old tasks of another cannot reach each other.
-func couplingDowntime(v *state.View, edits editCache, step, other *plan.Step, next, nextPeer *manifest.Service) state.Reason {
-	if nextPeer == nil || nextPeer.Job() || !other.Changes() || !change.SharesNetwork(next, nextPeer) {
+// couplingDowntime returns a warning if the new tasks of a service and the old tasks of a peer cannot reach each other.
+// A renamed service has none, because its old name stays meanwhile.
+func couplingDowntime(v *state.View, own, peer *side) state.Reason {
+	if own.task == nil || peer.task == nil || own.task.Service != own.next.Name || !change.SharesNetwork(own.next, peer.next) {
 		return state.Reason{}
 	}
-	task, report := servingTask(v, step.Stack, step.Service)
-	peerTask, peerReport := servingTask(v, other.Stack, other.Service)
-	if task == nil || peerTask == nil {
+	oldPeer := v.ServiceSpec(peer.task.Spec)
+	if !change.SharesNetwork(v.ServiceSpec(own.task.Spec), oldPeer) {
 		return state.Reason{}
 	}
-	oldPeer := v.ServiceSpec(peerTask.Spec)
-	if !change.SharesNetwork(v.ServiceSpec(task.Spec), oldPeer) {
-		return state.Reason{}
-	}
-	if !change.SharesNetwork(next, oldPeer) {
+	if !change.SharesNetwork(own.next, oldPeer) {
 		return plan.Reasonf(ReasonDowntime, "%s changes networks, and is cut off from %s until both are updated",
-			task.Key(), peerTask.Key())
+			own.task.Key(), peer.task.Key())
 	}
-	if port := change.MovedContainerPort(edits.of(step, report), edits.of(other, peerReport)); port != "" {
+	if port := change.MovedContainerPort(own.edit, peer.edit); port != "" {
 		return plan.Reasonf(ReasonDowntime, "%s appears to move from port %s, so requests from %s can fail until both are updated",
-			task.Key(), port, peerTask.Key())
+			own.task.Key(), port, peer.task.Key())
 	}
 	return state.Reason{}
 }

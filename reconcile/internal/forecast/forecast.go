@@ -160,6 +160,9 @@ func stopsEveryTask(v *state.View, step plan.Step, stack *manifest.Stack, next *
 	tasks, ready := deployment.TasksOf(v, state.ServiceKey(stack.Name, next.Name)), 0
 	slots := map[int]bool{}
 	for _, t := range tasks {
+		if isSurplus := t.Slot > max(1, next.Replicas) && next.Autoscale == nil && !next.IsGlobal(); isSurplus {
+			continue
+		}
 		slots[t.Slot] = true
 		if t.Desired == state.DesiredRun && t.Report.Ready() {
 			ready++

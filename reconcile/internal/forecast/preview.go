@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -34,8 +35,12 @@ func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) 
 	if err := plan.ApplyToFork(fork, now, first.Items...); err != nil {
 		return out, err
 	}
+	resumed := resumeTiedStacks(v, fork.View(), &first, now)
+	if err := plan.ApplyToFork(fork, now, resumed.Items...); err != nil {
+		return out, err
+	}
 	after := fork.View()
-	for _, s := range first.Steps {
+	for _, s := range slices.Concat(first.Steps, resumed.Steps) {
 		switch s.Action {
 		case plan.ActAccept:
 			out.Steps = append(out.Steps, serviceSteps(v, after, s)...)
@@ -55,6 +60,29 @@ func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) 
 		}
 	}
 	return out, nil
+}
+
+// resumeTiedStacks plans the stacks that another one had stopped, and that continue with an accepted revision.
+func resumeTiedStacks(before, after *state.View, accepted *plan.Plan, now plan.Now) (p plan.Plan) {
+	planned := accepted.Stacks()
+	current := ties.Checker{View: before}
+	next := ties.Checker{View: after}
+	for name, e := range before.Stacks.All() {
+		s := e.Value
+		_, isPlanned := slices.BinarySearch(planned, name)
+		if isPlanned || s.Wanted.Removal() || current.Culprit(&s) == "" || !next.MayResume(&s) {
+			continue
+		}
+		if deployment.WentBack(s) {
+			s.Pinned = nil
+			deployment.Follow(&s, state.Applied{Revision: s.Wanted.Revision, Release: s.Wanted.Release}, now.Log)
+			p.Items = append(p.Items, state.Item{state.Set(name, s)})
+		}
+		p.Steps = append(p.Steps, plan.Step{
+			Action: plan.ActAccept, Cause: plan.CauseRevision, Source: s.Source, Stack: name, Revision: s.Wanted.Revision,
+		})
+	}
+	return p
 }
 
 // Back previews a manual rollback of a stack to a stored release.
@@ -133,9 +161,9 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 	for _, name := range rel.Value.Names() {
 		spec, _ := after.Specs.Get(rel.Value.Services[name])
 		step := plan.Step{Cause: s.Cause, Source: s.Source, Stack: s.Stack, Service: name, Revision: s.Revision}
-		svc, known := before.Services.Get(state.ServiceKey(s.Stack, name))
+		svc, _ := before.Services.Get(state.ServiceKey(s.Stack, name))
 		was, ok := before.Specs.Get(svc.Value.Target)
-		if !known || !ok {
+		if !ok || change.StartsAnew(before, state.ServiceKey(s.Stack, name)) && !spec.Value.Service.Job() {
 			step.Action = plan.ActCreate
 			step.Reason = plan.Reasonf(plan.ReasonRevision, "%s of %s",
 				describeReplicas(&spec.Value.Service, spec.Value.Service.Replicas), spec.Value.Service.Main().Image)

@@ -24,7 +24,7 @@ func (c *Checker) AwaitedCallee(s *state.Stack, caller string) (key string, hasF
 		e, isKnown := c.View.Services.Get(key)
 		stack := c.stack(stackOf(key))
 		isUp := isKnown && e.Value.Step == state.StepDone && !e.Value.Removing && !change.WasHandedOver(&e.Value)
-		if !isUp && c.standingOf(stack.Name) != landed && !c.hasStoppedPredecessor(stack) {
+		if !isUp && change.MayBeWanted(c.View, stack, key) && c.standingOf(stack.Name) != landed && !c.hasStoppedPredecessor(stack) {
 			return key, e.Value.Step == state.StepPaused
 		}
 	}
@@ -93,18 +93,56 @@ func (c *Checker) AwaitedServer(s *state.Stack, job data.User) string {
 	return ""
 }
 
+// jobWait is how long after its start a job delays the services that it may use. A longer one must not hold up others.
+const jobWait = time.Minute
+
+// RunningJob is the converse of [Checker.AwaitedServer]. It returns the key of a job that another stack began before the
+// update of a service with data on its networks, and when that wait ends at the latest.
+func (c *Checker) RunningJob(s *state.Stack, server *manifest.Service, now time.Time) (key string, until time.Time) {
+	e := c.View.Services.Ref(state.ServiceKey(s.Name, server.Name))
+	if e == nil || server.Job() || len(data.Mounts(&c.View.AppliedRelease(s).Stack, server, nil)) == 0 {
+		return "", until
+	}
+	for _, key := range c.runningJobs() {
+		job := &c.View.Services.Ref(key).Value
+		until = job.Started.Add(jobWait)
+		isEarlier := job.Started.Before(s.Outcome.Started) && now.Before(until)
+		isOfOtherStack := stackOf(key) != s.Name && c.stack(stackOf(key)).Source == s.Source
+		if isEarlier && isOfOtherStack && change.SharesNetwork(c.View.ServiceSpec(job.Target), server) {
+			return key, until
+		}
+	}
+	return "", until
+}
+
+// runningJobs lists the jobs that unfinished deployments have begun.
+func (c *Checker) runningJobs() []string {
+	if c.jobs != nil {
+		return c.jobs
+	}
+	c.jobs = []string{}
+	for name, stack := range c.View.Stacks.All() {
+		if stack.Value.Outcome.Kind != "" {
+			continue
+		}
+		for key, e := range c.View.Services.Below(name + "/") {
+			if deployment.IsRollingOut(e.Value.Step) && RunsOnce(c.View.FindSpec(e.Value.Target)) {
+				c.jobs = append(c.jobs, key)
+			}
+		}
+	}
+	return c.jobs
+}
+
 // changingServers lists the services that are being updated and wait for no job, no callee and no operator.
 func (c *Checker) changingServers() []data.User {
 	if c.changing != nil {
 		return c.changing
 	}
 	c.changing = []data.User{}
-	for name, e := range c.View.Stacks.All() {
-		if e.Value.Outcome.Kind != "" || e.Value.Removing {
-			continue
-		}
+	for name := range c.View.Stacks.All() {
 		s := c.stack(name)
-		applied := c.View.AppliedRelease(s)
+		applied := c.releaseUnderWay(s)
 		if applied == nil || c.Check(s, false).IsHeld || slices.ContainsFunc(applied.Stack.DependsOn, c.isUndeployed) {
 			continue
 		}
@@ -117,6 +155,18 @@ func (c *Checker) changingServers() []data.User {
 		}
 	}
 	return c.changing
+}
+
+// releaseUnderWay returns the release that a stack deploys, or is about to continue with, or nil.
+func (c *Checker) releaseUnderWay(s *state.Stack) *state.Release {
+	switch wanted := c.View.Releases.Ref(s.Wanted.Release); {
+	case s.Removing:
+	case wanted != nil && (c.MayResume(s) || deployment.HasChangedSinceRevert(s)):
+		return &wanted.Value
+	case s.Outcome.Kind == "":
+		return c.View.AppliedRelease(s)
+	}
+	return nil
 }
 
 func (c *Checker) isUndeployed(stack string) bool { return c.stack(stack).Stable == nil }

@@ -52,6 +52,7 @@ type Checker struct {
 	View      *state.View
 	standings map[string]standing
 	changing  []data.User // see changingServers
+	jobs      []string    // see runningJobs
 }
 
 // Check returns the verdict on a stack. With isLettingGo, the stack keeps nothing for others.
@@ -79,7 +80,7 @@ func (c *Checker) Check(s *state.Stack, isLettingGo bool) Verdict {
 		}
 	}
 	isCurrent := s.Applied != nil && s.Applied.Release == s.Wanted.Release
-	v.IsHeld = v.IsHeld && isCurrent
+	v.IsHeld = isCurrent && c.followsUnavailable(s)
 	v.MustReturn = v.MustReturn && isCurrent
 	v.IsSuccessorGone = c.isSuccessorGone(s, v.Culprit)
 	return v
@@ -104,9 +105,26 @@ func (c *Checker) add(v *Verdict, s *state.Stack, name string) {
 	}
 	if slices.Contains(s.Ties.Follows, name) {
 		hasGoneBack := deployment.WentBack(*other)
-		v.IsHeld = v.IsHeld || hasGoneBack || standing == arriving || standing == held || standing == failed
-		v.MustReturn = v.MustReturn || standing == failed || hasGoneBack && culprit != ""
+		v.MustReturn = v.MustReturn || standing == failed || hasGoneBack && (culprit != "" || c.standingOf(s.Name) == failed)
 	}
+}
+
+// followsUnavailable reports whether a stack needs a version that is not being deployed, directly or through others.
+func (c *Checker) followsUnavailable(s *state.Stack) bool {
+	isSeen := map[string]bool{s.Name: true}
+	for queue := slices.Clone(s.Ties.Follows); len(queue) > 0; queue = queue[1:] {
+		name := queue[0]
+		other := c.stack(name)
+		switch standing := c.standingOf(name); {
+		case isSeen[name] || standing <= ready:
+		case standing == arriving, standing == held, standing == failed, deployment.WentBack(*other):
+			return true
+		case other.Ties != nil:
+			queue = append(queue, other.Ties.Follows...)
+		}
+		isSeen[name] = true
+	}
+	return false
 }
 
 func partnersOf(s *state.Stack) []string {
