@@ -83,6 +83,9 @@ func (c *routeCheck) addBackends(fault state.Entry[state.RouteFault]) (hasFailed
 		if !isReturning && !isSuspect(backend, fault) || !c.Routed.IsBehind(c.View, backend, c.Stack) {
 			continue
 		}
+		if change.IsKept(backend) { // its tasks stop for their successors, and no rollout brings them back
+			continue
+		}
 		tasks := changeOf(c.View, backend)
 		failsFirst := !isReturning && c.failsFirst(backend)
 		isUp := tasks.areRunning || tasks.areServing && tasks.starting == nil
