@@ -58,8 +58,10 @@ func isSuperseded(v *state.View, t state.Task, spec *manifest.Service) bool {
 		return false
 	case spec.Job(): // until its turn comes, a job runs its deployed version on schedule and on request
 		return want == "" || !fits(svc.Target) || spec.Schedule == nil && t.Request == ""
+	case (want == "" || stack.Value.Wanted.Removal()) && isReturning(v, &stack.Value, t):
+		return false
 	case svc.Stable == "":
-		return want != "" || !isReturning(v, &stack.Value, t)
+		return true
 	}
 	target := v.Specs.Ref(svc.Target)
 	isHeldBack := target != nil && t.Slot <= target.Value.Service.Partition
