@@ -31,7 +31,8 @@ func (d denial) String() string {
 // mayDeny reports whether the updates can change what a policy allows.
 func (r *Revision) mayDeny(updates map[string]Update) bool {
 	isAdded := false
-	for _, u := range updates {
+	for _, key := range state.Keys(updates) {
+		u := updates[key]
 		if u.Next != nil && u.Next.Allow != nil && (u.Old == nil || !reflect.DeepEqual(u.Old.Allow, u.Next.Allow)) {
 			return true
 		}

@@ -27,7 +27,7 @@ func (t *tying) tieEdits(losses []loss) {
 	all := t.findEdits(losses)
 	t.tieMovedPorts(all)
 	for _, p := range t.unreadable {
-		t.tieCallersOfUnreadable(p, all)
+		t.tieCallersOfUnreadable(p, all, losses)
 	}
 }
 
@@ -96,15 +96,17 @@ func (t *tying) tieMovedPorts(all []edited) {
 
 // tieCallersOfUnreadable ties a stack that does not render to the callers whose new upstream it may have. They stop
 // mentioning one of its names, or one that leaves in the commit that breaks it.
-func (t *tying) tieCallersOfUnreadable(p *pendingStack, all []edited) {
+func (t *tying) tieCallersOfUnreadable(p *pendingStack, all []edited, losses []loss) {
 	var names []Holding
 	for _, name := range p.stable.Names() {
 		spec := t.View.ServiceSpec(p.stable.Services[name])
 		names = append(names, slices.DeleteFunc(Holdings(spec), func(h Holding) bool { return !isCalled(spec, h) })...)
 	}
-	for h := range t.lostNames {
-		if len(t.holders[h]) == 0 && t.in.IsChanged(p.name) {
-			names = append(names, h)
+	for _, l := range losses {
+		for _, h := range l.holdings {
+			if t.lostNames[h] && len(t.holders[h]) == 0 && t.in.IsChanged(p.name) {
+				names = append(names, h)
+			}
 		}
 	}
 	for _, caller := range all {
