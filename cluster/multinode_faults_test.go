@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -240,6 +241,36 @@ func TestGossipKeyIsNewSinceItWasOff(t *testing.T) {
 			m.cut(false)
 		}
 		hearEachOther(a, b, c, d)
+	})
+}
+
+// A copy of a machine takes its place at another address, and is shut down again. The original has an old gossip key,
+// and a replica in which its address never changed.
+func TestOriginalReturnsAfterItsCopy(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b := a.join("b", state.RoleWorker)
+		end(b)
+		original, home := t.TempDir(), b.address
+		if err := os.CopyFS(original, os.DirFS(b.dir)); err != nil {
+			t.Fatal(err)
+		}
+		b.address = w.machine("copy").address
+		b.start()
+		a.until("the node has the copy's address", func(v *state.View) bool {
+			e, _ := v.Nodes.Get(b.id())
+			return e.Value.Port == b.at(b.port) && e.Value.Incarnation == b.starts
+		})
+		a.do(api.Operation{Kind: api.OpRotate, What: api.RotateGossip})
+		a.until("only the new key is left", func(v *state.View) bool {
+			r, err := a.member.OpenKeyring(v)
+			return err == nil && r.Turn == 0 && len(r.Keys) == 1
+		})
+		end(b)
+		b.dir = original
+		b.address = home
+		b.start()
+		hearEachOther(a, b)
 	})
 }
 

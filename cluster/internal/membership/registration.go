@@ -226,8 +226,8 @@ func (m *Manager) proposeNodeRecord(ctx context.Context, v *state.View, last *st
 	return failed
 }
 
-// announceAddress sends a changed address to every known server. The leader still replicates to the
-// old address, so this node cannot know which server leads.
+// announceAddress sends this node's address to every known server, if the cluster may have another. The leader then
+// replicates to that one, so this node cannot know which server leads.
 func (m *Manager) announceAddress(
 	ctx context.Context, v *state.View, self state.Entry[state.Node], last *state.Item,
 ) error {
@@ -235,7 +235,9 @@ func (m *Manager) announceAddress(
 	next.Addr, next.Port, next.Gossip = m.cfg.Record.Addr, m.cfg.Record.Port, m.cfg.Record.Gossip
 	item := state.Item{state.Put(m.cfg.ID, self.Version, next)}
 	hasMoved := self.Value.Port != "" && next.Port != self.Value.Port
-	if !hasMoved || m.Port() == nil || reflect.DeepEqual(item, *last) {
+	// A copy of this machine may have moved the node while it was off, which its own replica cannot know.
+	isUnheard := m.IsCaughtUp() && self.Value.Incarnation != m.Incarnation
+	if !hasMoved && !isUnheard || m.Port() == nil || reflect.DeepEqual(item, *last) {
 		return store.ErrNoQuorum
 	}
 	var servers []*api.Client
