@@ -134,6 +134,7 @@ func (p *taskPlanner) isAwaited(name string) bool {
 func (p *taskPlanner) planJoined(rep *state.Report) {
 	var failures, stopped, stops []string
 	next := "" // of the first failure that has one
+	podCause := state.CauseJoined
 	for _, own := range p.a.Spec.Containers {
 		c := cmp.Or(p.findApart(own.Name), p.container(own.Name))
 		if c == nil || !RestartsAlone(&p.a.Spec, own.Name) {
@@ -158,6 +159,7 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 			if problem := p.planJoinedExit(rep, c, cmp.Or(own.Restart, &p.a.Spec.Restart)); problem.Message != "" {
 				failures = append(failures, problem.Message)
 				next = cmp.Or(next, problem.Next)
+				podCause = cmp.Or(problem.Cause.Code, podCause)
 			}
 		case p.a.Spec.IsPod() && p.mem.Beside[own.Name] == state.HealthUnhealthy:
 			why, _ := p.mem.checkError(own.Name)
@@ -179,7 +181,7 @@ func (p *taskPlanner) planJoined(rep *state.Report) {
 	switch {
 	case p.a.Spec.IsPod() && len(failures) > 0 && (isPodDown || rep.Reason.ID == ""):
 		rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: "has a failing container: " + strings.Join(failures, ", and ")}
-		rep.Reason.Cause.Code = state.CauseJoined
+		rep.Reason.Cause.Code = podCause
 		rep.Reason.Next = next
 	case rep.Reason.ID != "" || !rep.Ready():
 	case len(failures) > 0:
@@ -281,7 +283,9 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 	wait := backoff(c.ID, renewals-1, cmp.Or(policy.Delay, manifest.DefaultDelay).Std())
 	if at := c.Exited.Add(wait); p.in.Now.Before(at) && !p.isInFuture(c.Exited) && wait > 0 {
 		p.wake(at)
-		return reasonf(ReasonExit, "%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
+		why := reasonf(ReasonExit, "%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
+		why.Cause.Code = state.CauseBackoff
+		return why
 	}
 	failure := ""
 	if isFailure {

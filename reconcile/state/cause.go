@@ -29,6 +29,7 @@ const (
 	CauseOtherStack     CauseCode = "other-stack"     // the failed dependency is another stack
 	CauseOwnStack       CauseCode = "own-stack"       // it is a service of the same stack
 	CauseJoined         CauseCode = "joined"          // a joined service fails, not its task
+	CauseBackoff        CauseCode = "backoff"         // a container of a pod has exited, and waits for its restart
 	CauseStackRollback  CauseCode = "stack-rollback"  // the whole stack rolls back because of one service
 	CauseNeverPassed    CauseCode = "never-passed"    // a health check has used up its retries without ever passing
 	CauseNotReplicating CauseCode = "not-replicating" // the node is alive, but the log does not reach it
@@ -84,7 +85,7 @@ func (r Reason) IsOfOtherStack() bool {
 
 // IsOfJoined reports whether the reason of a task is a failure of one of its joined services.
 func (r Reason) IsOfJoined() bool {
-	return r.Cause.Code == CauseJoined || sentence.IsJoinedFailure(r.Message)
+	return r.Cause.Code == CauseJoined || r.Cause.Code == CauseBackoff || sentence.IsJoinedFailure(r.Message)
 }
 
 // HasStopped reports whether a joined service of the task is stopped on request.

@@ -114,6 +114,7 @@ func Revision(v *state.View, in Intake) plan.Plan {
 		a.acceptStacks()
 		a.prune()
 		a.retryCallers(next.LostNames)
+		a.retryFrontends()
 		a.tieOtherStacks()
 		a.plan.Items = append(a.plan.Items, a.origins...)
 		a.recordSubmoduleStacks()

@@ -5,9 +5,6 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -35,54 +32,6 @@ func (a *acceptance) findTies(src *state.Source) {
 			delete(a.ties, name)
 		}
 	}
-}
-
-// retryCallers deploys the stacks again that failed while a name that they mention was missing, once it is back.
-// stillLost lists the names that remain missing.
-func (a *acceptance) retryCallers(stillLost []state.LostName) {
-	for _, lost := range a.src.LostNames {
-		e := a.v.Stacks.Ref(lost.Stack)
-		if e != nil && !slices.Contains(stillLost, lost) && !a.writtenStacks()[lost.Stack] {
-			a.retry(e)
-		}
-	}
-}
-
-// retry deploys the wanted release of a stack again, if that has failed.
-func (a *acceptance) retry(e *state.Entry[state.Stack]) {
-	next := e.Value
-	if deployment.WentBack(next) {
-		next.Pinned = nil
-	}
-	last, _ := deployment.Latest(&e.Value)
-	release := a.v.Releases.Ref(next.Wanted.Release)
-	hasFailed := last.Release == next.Wanted.Release && (last.Kind == state.RolledBack || last.Kind == state.Stalled)
-	followsGit := next.Wanted.Decision == state.DecisionAccepted && deployment.FreezeReason(next, nil) == nil
-	if release == nil || !hasFailed || !followsGit || deployment.SuspendedInGit(next.Wanted) {
-		return
-	}
-	item := deployment.RestartRelocated(a.v, &next, release.Value, a.now())
-	for key, service := range a.v.Services.Below(next.Name + "/") {
-		isWritten := slices.ContainsFunc(item, func(c state.Change) bool { return c.Key == key })
-		svc := service.Value
-		switch {
-		case isWritten:
-			continue
-		case svc.Bad != "":
-			rollout.Retry(&svc)
-		case deployment.HasFailed(&svc) && !a.v.ServiceSpec(svc.Target).Job():
-			svc.Restart++
-			svc.Reason = state.Reason{}
-			deployment.BeginRollout(&svc, a.now())
-		default:
-			continue
-		}
-		item = append(item, state.Put(key, service.Version, svc))
-	}
-	a.tie(&e.Value, &next)
-	deployment.Follow(&next, state.Applied{Revision: next.Wanted.Revision, Release: next.Wanted.Release}, a.now())
-	a.plan.Items = append(a.plan.Items, append(item, state.Put(next.Name, e.Version, next)))
-	a.addStep(plan.ActAccept, plan.CauseRevision, next.Name, plan.Reasonf(plan.ReasonRevision, "deploying %s again", last.Change()))
 }
 
 // writtenStacks returns the stacks that the plan changes so far. It can write each only once.

@@ -18,8 +18,15 @@ type Blame struct {
 	OtherSuspects []string // the other stacks that were changing when the errors began
 }
 
-// beganInDeployment reports whether errors began in the applied revision, or in an unfinished one that it replaced.
+// beganInDeployment reports whether errors began in the applied revision, in an earlier attempt at it that was rolled
+// back, or in an unfinished one that it replaced.
 func (c *routeCheck) beganInDeployment(fault state.RouteFault) bool {
+	isEarlierAttempt := func(o state.Outcome) bool {
+		return o.Release == c.outcome.Release && o.To.Commit != "" && fault.Deployment.Equal(o.Started)
+	}
+	if slices.ContainsFunc(c.Stack.History, isEarlierAttempt) {
+		return true
+	}
 	for _, o := range c.Stack.History {
 		if o.Kind != state.Superseded {
 			break

@@ -25,6 +25,9 @@ func addLosses(steps []plan.Step, r *change.Revision, files change.MountedFiles)
 		}
 		svc, _ := r.View.Services.Get(key)
 		update := change.Update{Stack: s.Stack, Service: s.Service, Old: r.View.FindSpec(svc.Value.Target)}
+		if s.Action == plan.ActRemove && svc.Value.Removing && !change.WasHandedOver(&svc.Value) {
+			continue // an earlier commit has taken it from its clients
+		}
 		if s.Action != plan.ActRemove {
 			next := r.Rendered(s.Stack)
 			if next == nil {

@@ -53,6 +53,32 @@ func (c *Checker) OpeningCallee(s *state.Stack, caller string, now time.Time) st
 	return ""
 }
 
+// CalleesUp returns since when the new callees of a service have been ready, given that the old ones have stopped. It is
+// zero otherwise, and while a job runs whose result the service may need.
+func (c *Checker) CalleesUp(s *state.Stack, caller string) (up time.Time) {
+	if s.Ties == nil || s.Pinned != nil {
+		return up
+	}
+	isTakenOver := false
+	for _, key := range s.Ties.Calls[caller] {
+		e := c.View.Services.Ref(key)
+		if e == nil || e.Value.Step != state.StepDone {
+			return time.Time{}
+		}
+		isTakenOver = isTakenOver || c.hasStoppedPredecessor(c.stack(stackOf(key)))
+		for _, t := range c.View.TasksOf(key) {
+			if t.Value.Done.After(up) {
+				up = t.Value.Done
+			}
+		}
+	}
+	isOfSource := func(job string) bool { return c.stack(stackOf(job)).Source == s.Source }
+	if !isTakenOver || slices.ContainsFunc(c.runningJobs(), isOfSource) {
+		return time.Time{}
+	}
+	return up
+}
+
 func (c *Checker) hasStoppedPredecessor(s *state.Stack) bool {
 	stacks := []string{s.Name}
 	if s.Ties != nil {
