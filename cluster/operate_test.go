@@ -466,6 +466,34 @@ func TestPinnedAndSuspended(t *testing.T) {
 	}
 }
 
+func TestRollbackPassesTheGuardsOfACommit(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.push("fleet", revision{id: "c1", stacks: "shop\n  db db:1 volume=data replicas=2 monitor=1ms"})
+	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
+	deployed := func(commit string) {
+		t.Helper()
+		r.until(commit+" is Deployed", func(v *state.View) bool {
+			r.obey(v)
+			e, _ := v.Stacks.Get("shop")
+			return e.Value.Outcome.Kind == state.Deployed && strings.HasPrefix(e.Value.Outcome.Revision.Commit, commit)
+		})
+	}
+	deployed("c1")
+	r.push("fleet", revision{id: "c2", stacks: "shop\n  db db:1 volume=data monitor=1ms"})
+	deployed("c2")
+	op := api.Operation{Kind: api.OpRollback, ID: "1", Actor: "ann", Stack: "shop"}
+	if _, err := r.Operate(t.Context(), op); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "several replicas") {
+		t.Fatalf("a rollback to a second writer: %v", err)
+	}
+	op.ID = "2"
+	op.Force = true
+	if _, err := r.Operate(t.Context(), op); err != nil {
+		t.Fatal(err)
+	}
+	deployed("c1")
+}
+
 // A second rollback that names no revision would go to the release that the first one left: it changes nothing. The first one may be sent again.
 func TestRollbackOfARollback(t *testing.T) {
 	t.Parallel()

@@ -3,11 +3,14 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"io"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -63,6 +66,11 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	}
 	if err := l.checkRollback(ctx, v, &next, to); err != nil {
 		return api.Result{}, err
+	}
+	if !op.Force {
+		if err := l.checkRollbackHolds(v, to); err != nil {
+			return api.Result{}, err
+		}
 	}
 	undone := ""
 	if next.Applied != nil {
@@ -132,4 +140,19 @@ func (n *Node) checkRollback(ctx context.Context, v *state.View, s *state.Stack,
 		return err
 	}
 	return n.reviewer.CheckOperation(ctx, spec, admission.PolicyItems(steps, s.Name))
+}
+
+// checkRollbackHolds refuses a rollback that would need an approval as a commit.
+func (n *Node) checkRollbackHolds(v *state.View, to state.Applied) error {
+	spec, _ := reconcile.Rendered(v, to.Release)
+	open := filediff.Opener(func(digest string) (io.ReadCloser, error) { return n.cfg.Blobs.Open(digest) })
+	var risks []string
+	for _, why := range reconcile.RollbackHolds(v, &spec, open.ChangedFiles) {
+		risks = append(risks, why.Message+" ["+why.ID+"]")
+	}
+	if len(risks) == 0 {
+		return nil
+	}
+	return api.Conflictf("a rollback of %s to %s needs approval: %s; if this is intended, add --force",
+		spec.Name, to.Revision, strings.Join(risks, "; "))
 }

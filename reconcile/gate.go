@@ -31,7 +31,7 @@ func (s *stackRun) passGate() bool {
 	followsHook := deployment.AwaitsFailureHook(st) && !w.Removal()
 	willRevert := followsHook && s.rollbackRelease() != nil
 	isKept := change.IsKept(st) // it has passed its gate
-	hasGate := isPending && (rel.Stack.Gated() || builds.AreNeeded(s.v, w.Release))
+	hasGate := isPending && (deployment.GateOf(s.v, st, rel).Gated() || builds.AreNeeded(s.v, w.Release))
 	gated := hasGate || isPending && (hasAwaitedReturn || followsHook || isKept)
 	frozen := st.Pinned != nil || st.Suspended != nil || deployment.SuspendedInGit(w)
 	if !gated || frozen || willRevert {
@@ -80,7 +80,7 @@ func (s *stackRun) gateReason(rel *state.Release) *state.Reason {
 	if s.next.Approved == s.next.Wanted.Approval() {
 		return nil
 	}
-	why, opens := deployment.ClosedGate(s.name, &rel.Stack, s.next.Wanted.Revision, s.now)
+	why, opens := deployment.ClosedGate(s.name, deployment.GateOf(s.v, &s.next, rel), s.next.Wanted.Revision, s.now)
 	if !opens.IsZero() {
 		s.plan.WakeAt(s.name, plan.RecheckAt(s.now, opens))
 	}
@@ -90,7 +90,7 @@ func (s *stackRun) gateReason(rel *state.Release) *state.Reason {
 // waitReason returns what the wanted release waits for: approval, then its builds, then a window.
 func (s *stackRun) waitReason(rel *state.Release) *state.Reason {
 	var why *state.Reason
-	if rel.Stack.Gated() {
+	if deployment.GateOf(s.v, &s.next, rel).Gated() {
 		why = s.gateReason(rel)
 	}
 	if why != nil && why.ID == ReasonApproval {

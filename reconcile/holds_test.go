@@ -43,6 +43,11 @@ func TestHoldsConcernOnlyTheirStacks(t *testing.T) {
 		named    = "shop volume=data@rows\n  web web:1\n  db db:1 volume=data"
 		copied   = "\ncopy volume=data@rows\n  db db:1 volume=data"
 		site     = "proxy\n  nginx nginx:1 external-net=front\nshop\n  web web:1 external-net="
+		redis    = "shop\n  web web:1\n  kv redis:7 volume=data"
+		pg       = "shop\n  web web:1\n  db postgres:15 volume=data:/var/lib/postgresql/data"
+		called   = "shop\n  web web:1 external-net=back env.DB_HOST=db\nstore\n  db db:1 external-net=back"
+		second   = "\ncopy\n  db db:1 external-net=back"
+		twins    = "%s volume=data@%s_data\n  db db:1 volume=data\n%s volume=data@%s_data\n  db db:1 volume=data"
 		writer   = "shop:data.second-writer"
 		bothHeld = "copy:data.starts-empty shop:data.starts-empty"
 	)
@@ -53,6 +58,22 @@ func TestHoldsConcernOnlyTheirStacks(t *testing.T) {
 		"without pruning": {db, "settings prune=off\ncopy\n  db db:1 volume=data", bothHeld},
 		"base image":      {"vpn\n  wg debian:12 volume=data", "status\n  web debian:12", ""},
 		"data image":      {"one\n  kv kv:1 anonymous=/data", "two\n  cache kv:1", "one:data.starts-empty two:data.starts-empty"},
+
+		"swapped volumes": {db + " volume=cache", "shop\n  web web:1\n  db db:1 volume=cache:/data volume=data:/cache", "shop:data.starts-empty"},
+		"new PGDATA":      {pg, pg + " env.PGDATA=/var/lib/postgresql/data/pgdata", "shop:data.starts-empty"},
+		"default PGDATA":  {pg, pg + " env.PGDATA=/var/lib/postgresql/data/", ""},
+		"moved PGDATA":    {pg, "shop\n  web web:1\n  db postgres:15 volume=data:/pg env.PGDATA=/pg", ""},
+		"two renames":     {fmt.Sprintf(twins, "a1", "a1", "b1", "b1"), fmt.Sprintf(twins, "a2", "a1", "b2", "b1"), ""},
+
+		"called name":           {called, called + second, "copy:name.takeover"},
+		"uncalled name":         {called, called + "\ncopy\n  web web:1 external-net=back", ""},
+		"name of its own stack": {"shop\n  web web:1 external-net=back env.DB_HOST=db\n  db db:1 external-net=back", "shop\n  web web:1 external-net=back env.DB_HOST=db\n  db db:1 external-net=back" + second, ""},
+		"moved name":            {called, "shop\n  web web:1 external-net=back env.DB_HOST=db" + second, ""},
+
+		"replica of a database": {redis, redis + "\n  replica redis:7 volume=data command=--replicaof,kv,6379", writer},
+		"copy in a shell":       {redis, redis + "\n  kv2 redis:7 volume=data command=sh,-c,exec,redis-server,--save,no", writer},
+		"copy at another path":  {pg, pg + "\n  db2 postgres:15 volume=data:/pg env.PGDATA=/pg", writer},
+		"client of a database":  {pg, pg + "\n  dump postgres:15 volume=data:/pg command=pg_dump,-U,postgres", ""},
 
 		"copied service":         {db, db + "\n  db2 db:2 volume=data port=5433:5432", writer},
 		"copy with options":      {db, db + "\n  db2 db:1 volume=data command=db-server", writer},
@@ -192,6 +213,9 @@ func TestPlanListsWhatClientsLose(t *testing.T) {
 		{"  db db:1 net=f@front", "", "the name db of shop/db leaves network front"},
 		{"  web web:1 net=f@front", "blog\n  web web:1 net=f@front", ""},
 		{"  db db:1", "", ""},
+		{"  blog web:1 net=f@front", "  www web:1 net=f@front", "the name blog of shop/blog leaves network front"},
+		{"  row web:1 net=f@front", "  www web:1 net=f@front", "the name row of shop/row leaves network front"},
+		{"  rows web:1 net=f@front", "  www web:1 net=f@front", "but proxy/nginx mentions it in its file /conf/app.py"},
 		{"  db db:1 port=80:80", "  db db:1 port=81:80", "shop/db closes port 80/tcp"},
 		{"  db db:1 port=80:80", "  db2 db:1 port=80:80", ""},
 		{"  db db:1 port=80:80", "blog\n  db db:1 port=80:80", "shop/db gives port 80/tcp to stack blog"},
@@ -207,7 +231,10 @@ func TestPlanListsWhatClientsLose(t *testing.T) {
 		at := slices.IndexFunc(in.Bundle.Stacks, func(s manifest.Stack) bool { return s.Name == "proxy" })
 		in.Bundle.Stacks[at].Services[0].Main().Mounts[0].Digest = "sha256:1"
 		in.MountedFiles = func(manifest.Mount) map[string]string {
-			return map[string]string{"/conf/site": "proxy_pass http://web;"}
+			return map[string]string{
+				"/conf/site":   "server_name blog.test; proxy_pass http://web.shop;",
+				"/conf/app.py": "for row in connect('host=rows'): print(row)",
+			}
 		}
 		plan, err := reconcile.Forecast(w.view(), in, w.time())
 		if err != nil {
@@ -301,5 +328,55 @@ func TestStatusWarnsOfANameThatIsStillMentioned(t *testing.T) {
 				t.Errorf("warning: %t, want %t; %v", got, c.warns, st.Problems)
 			}
 		})
+	}
+}
+
+func TestRemovalOfRequiredApprovalNeedsOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, after string
+		waits         bool
+	}{
+		"removed":             {"shop approval\n  web web:1", "shop\n  web web:2", true},
+		"removed alone":       {"shop approval\n  web web:1", "shop\n  web web:1", true},
+		"added alone":         {"shop\n  web web:1", "shop approval\n  web web:1", false},
+		"added with a change": {"shop\n  web web:1", "shop approval\n  web web:2", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, run := threeNodes(t)
+			for i, files := range []string{"shop\n  web web:1", c.before, c.after} {
+				run(fmt.Sprintf("commit c%d", i), files)
+				run("settle", "")
+			}
+			s := w.view().Stacks.Ref("shop").Value
+			if waits := s.Applied.Release != s.Wanted.Release; waits != c.waits || waits != (s.Waits != nil) {
+				t.Errorf("it waits: %t, for %v", waits, s.Waits)
+			}
+			if c.waits {
+				run("approve-stack shop", "")
+				run("settle", "")
+			}
+			if s = w.view().Stacks.Ref("shop").Value; s.Applied.Release != s.Wanted.Release {
+				t.Errorf("it still waits, for %v", s.Waits)
+			}
+		})
+	}
+}
+
+func TestCallerOfAMovedContainerPortIsNamed(t *testing.T) {
+	const files = "shop\n  app app:1 net=site@site env.API=http://api:%d\nback\n  api on-%d:1 net=site@site env.PORT=%[2]d"
+	w, run := threeNodes(t)
+	for i, c := range []struct {
+		called, opened int
+		warns          bool
+	}{{8000, 8000, false}, {8001, 8001, false}, {8001, 8002, true}, {8001, 8001, false}} {
+		run(fmt.Sprintf("commit c%d", i), fmt.Sprintf(files, c.called, c.opened))
+		run("settle", "")
+		st, _ := reconcile.StatusOf(w.view(), "shop")
+		isWarning := func(p manifest.Problem) bool {
+			return strings.HasPrefix(p.Message, "app mentions api:8001 in its variable API")
+		}
+		if slices.ContainsFunc(st.Problems, isWarning) != c.warns {
+			t.Errorf("%+v: got %v", c, st.Problems)
+		}
 	}
 }

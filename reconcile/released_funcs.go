@@ -318,6 +318,13 @@ func RoleOf(v *state.View, vol state.Volume) CopyRole { return data.RoleOf(v, vo
 // Accept plans the effect of a revision: which stacks follow it, are blocked, fail, or are removed.
 func Accept(v *state.View, in Intake) Plan { return accept.Revision(v, in) }
 
+// RollbackHolds returns the reasons for which a commit would wait that returned one stack to an earlier version.
+func RollbackHolds(
+	v *state.View, earlier *manifest.Stack, changedFiles func(was, next manifest.Mount) ([]string, error),
+) []state.Reason {
+	return accept.RollbackHolds(v, earlier, changedFiles)
+}
+
 // Earlier gathers every spec that the stack could roll back to into one stack, for policy to evaluate.
 func Earlier(v *state.View, stack string) (manifest.Stack, bool) { return accept.Earlier(v, stack) }
 

@@ -28,7 +28,7 @@ const (
 	OpSuspend         OperationKind = "suspend"           // Stack, Reason: do not follow Git
 	OpResume          OperationKind = "resume"            // Stack: follow Git again
 	OpApprove         OperationKind = "approve"           // Source, Revision (commit or its beginning; empty = the one that waits); or Stack
-	OpRollback        OperationKind = "rollback"          // Stack, Revision (empty = the last that was Deployed), Reason. Pins the stack
+	OpRollback        OperationKind = "rollback"          // Stack, Revision (empty = the last that was Deployed), Reason, Force. Pins the stack
 	OpUnpin           OperationKind = "unpin"             // Stack: follow Git again after a rollback
 	OpRestart         OperationKind = "restart"           // Stack, Service (empty = all): replace each task, by the update policy
 	OpPromote         OperationKind = "promote"           // Stack, Service (empty = all), Full: end the step that a canary is in, or all

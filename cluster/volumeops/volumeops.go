@@ -170,7 +170,7 @@ func (s *service) rollBackStacks(ctx context.Context, l control.Leader) error {
 			continue
 		}
 		_, err := s.Backend.Operate(ctx, api.Operation{
-			ID: "volume-" + id, Kind: api.OpRollback, Actor: op.Actor, Stack: op.Stack,
+			ID: "volume-" + id, Kind: api.OpRollback, Actor: op.Actor, Stack: op.Stack, Force: true, // the data goes back too
 			Revision: op.Rollback.Revision.Commit, Reason: "the data is being restored, by " + op.Actor,
 		})
 		switch {

@@ -14,7 +14,8 @@ func (c *cli) rollbackCmd() *cobra.Command {
 		Short: "Roll a stack back and pin it",
 		Long: `Roll a stack back to the last Deployed revision, or to any earlier commit of its source, following
 the rollback policy of its services. The stack ignores new commits until you run unpin. To roll back
-further, specify a commit. A revision that the current policy denies is not started.
+further, specify a commit. A revision that the current policy denies is not started. One that
+would need approval as a commit, such as one that puts data at risk, needs --force.
 
 With --with-data, also restore the snapshots that beforeUpdate took when the stack left that
 revision. The command states which writes this discards, and stops the stack for the swap.
@@ -42,6 +43,7 @@ revision. The command states which writes this discards, and stops the stack for
 		},
 	}
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
+	cmd.Flags().BoolVar(&op.Force, "force", false, "go ahead although the change would need approval as a commit")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait for the outcome")
 	cmd.Flags().BoolVar(&withData, "with-data", false, "also restore the data from before the update")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt of --with-data")

@@ -5,3 +5,13 @@ package state
 const FormerPaths = Records[map[string]string]("former-paths")
 
 func init() { Declare(FormerPaths) }
+
+// FormerPathOf returns the former path of its data to which a task has written, or "". Those files end with the task.
+func FormerPathOf(v *View, t *Task) string {
+	for _, e := range FormerPaths.OnNode(t.Node).All(v) {
+		if path := e.Value[t.ID]; path != "" && t.Desired != DesiredStop {
+			return path
+		}
+	}
+	return ""
+}

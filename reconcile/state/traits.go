@@ -79,6 +79,7 @@ var reasonTraits = map[string]Traits{
 	"data.unknown":          {NoFault, ByApproval, ClassHold, ""},
 	"data.source-missing":   {NoFault, ByApproval, ClassHold, ""},
 	"data.starts-empty":     {NoFault, ByApproval, ClassHold, ""},
+	"name.takeover":         {NoFault, ByApproval, ClassHold, ""},
 	"network.deserted":      {NoFault, ByApproval, ClassHold, ""},
 	"port.takeover":         {NoFault, ByApproval, ClassHold, ""},
 

@@ -199,6 +199,13 @@ func checkStop(v *state.View, op *Operation, now reconcile.Now) string {
 	if key := unlistedService(v, tasks); key != "" {
 		return key + " uses the data but is no longer in Git, so it could not start again; prune it first"
 	}
+	for i := range tasks {
+		node, _ := v.Nodes.Get(tasks[i].Node)
+		if path := state.FormerPathOf(v, &tasks[i]); path != "" && node.Value.Gone == nil {
+			return tasks[i].Key() + " has written to " + path + ", where its data is no longer mounted, and a stop would delete that; " +
+				"see `gitopsctl explain data.moved`"
+		}
+	}
 	var changes state.Item
 	if op.Kind == Move {
 		changes = reassignVolumes(v, op)

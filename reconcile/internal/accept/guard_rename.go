@@ -38,7 +38,15 @@ func (a *acceptance) checkRename(old *state.Stack, volumes []state.Volume) (h ho
 	if a.prunesVolumes(*old) {
 		fate = "would be deleted with the old stack"
 	}
-	for _, newName := range a.revision.NewNames(old) {
+	newNames := a.revision.NewNames(old)
+	keepsData := func(name string) bool {
+		isLost := func(vol state.Volume) bool { return a.isLostByRename(vol, old, name) }
+		return a.revision.Rendered(name) != nil && !slices.ContainsFunc(volumes, isLost)
+	}
+	if slices.ContainsFunc(newNames, keepsData) { // the others only look like it
+		return h
+	}
+	for _, newName := range newNames {
 		at := slices.IndexFunc(volumes, func(vol state.Volume) bool { return a.isLostByRename(vol, old, newName) })
 		if next := a.revision.Rendered(newName); at < 0 || next != nil && a.wasAccepted(next) {
 			continue

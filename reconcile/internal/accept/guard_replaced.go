@@ -1,7 +1,6 @@
 package accept
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -40,21 +39,12 @@ func (a *acceptance) checkReplacedFiles() []hold {
 // checkFormerPaths holds each stack in which the revision replaces a task that has written to the former path of its data.
 func (a *acceptance) checkFormerPaths() []hold {
 	const format = "the commit would delete what %s: stop its clients and save that with `gitopsctl cp` first"
-	paths := map[string]string{} // by task
-	for node := range a.v.Nodes.All() {
-		for _, e := range state.FormerPaths.OnNode(node).All(a.v) {
-			maps.Copy(paths, e.Value)
-		}
-	}
 	return a.holdEach("data.moved", format, func(next *manifest.Stack, found *findings) {
-		for _, id := range state.Keys(paths) {
-			t, isKnown := a.v.Tasks.Get(id)
-			if !isKnown || t.Value.Stack != next.Name || t.Value.Desired == state.DesiredStop {
-				continue
-			}
+		for _, t := range a.v.Tasks.Below(next.Name + "/") {
+			path := state.FormerPathOf(a.v, &t.Value)
 			spec := next.Service(t.Value.Service)
-			if spec != nil && manifest.EffectOf(a.v.ServiceSpec(t.Value.Spec), spec) == manifest.Replace {
-				found.texts = append(found.texts, t.Value.Key()+" has written to "+paths[id])
+			if path != "" && spec != nil && manifest.EffectOf(a.v.ServiceSpec(t.Value.Spec), spec) == manifest.Replace {
+				found.texts = append(found.texts, t.Value.Key()+" has written to "+path)
 			}
 		}
 		found.texts = slices.Compact(found.texts)

@@ -29,9 +29,15 @@ func (w writer) name() string { return state.ServiceKey(w.Stack, w.Spec.Name) }
 
 func writersOf(user data.User, mounts []data.Mount) (all []writer) {
 	for _, m := range mounts {
-		if isCommonData(m) && !user.Spec.Job() {
-			all = append(all, writer{user, m, writerKey{m.ID, m.Target, change.ProgramOf(user.Spec.Container(m.Container))}})
+		if !isCommonData(m) || user.Spec.Job() {
+			continue
 		}
+		c := user.Spec.Container(m.Container)
+		key := writerKey{m.ID, m.Target, change.ProgramOf(c)}
+		if change.RunsDatabase(c) { // an option can point it to any path
+			key.target = ""
+		}
+		all = append(all, writer{user, m, key})
 	}
 	return all
 }

@@ -30,6 +30,7 @@ var stackGuards = []func(a *acceptance) []hold{
 	(*acceptance).checkMissingSources,
 	(*acceptance).checkGeneratedValues,
 	(*acceptance).checkTakenPorts,
+	(*acceptance).checkTakenNames,
 	(*acceptance).checkDesertedNetworks,
 }
 

@@ -51,7 +51,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	old := &entry.Value
 	next := a.listedStack(*old, f)
 	release := a.evaluate(old, &next.Wanted, spec, problems)
-	frozen, isGated := a.findDelay(old, &next, spec)
+	frozen, isGated := a.findDelay(old, &next, spec, &release)
 	if frozen != nil && !deployment.WentBack(next) || next.Wanted.Decision != state.DecisionAccepted {
 		next.Wanted.Problems = append(next.Wanted.Problems, a.pendingSecrets(old)...)
 	}
@@ -172,7 +172,9 @@ func (a *acceptance) findBlocker(old *state.Stack, spec *manifest.Stack, w state
 
 // findDelay ends the pins and waits of next that the revision makes obsolete. It returns why the stack does not follow
 // Git, or else whether Decide has to apply the release when its gate opens.
-func (a *acceptance) findDelay(old, next *state.Stack, spec *manifest.Stack) (frozen *state.Reason, isGated bool) {
+func (a *acceptance) findDelay(
+	old, next *state.Stack, spec *manifest.Stack, release *state.Release,
+) (frozen *state.Reason, isGated bool) {
 	isNewRelease := next.Wanted.Release != old.Wanted.Release
 	isOlderRollback := deployment.WentBack(*old) && !deployment.HasRevertEntry(old)
 	endsRollback := deployment.HasChangedSinceRevert(next) || isOlderRollback && isNewRelease
@@ -196,7 +198,7 @@ func (a *acceptance) findDelay(old, next *state.Stack, spec *manifest.Stack) (fr
 		next.Pinned = old.Pinned
 		return frozen, frozen == nil
 	}
-	hasGate := spec != nil && (spec.Gated() || spec.HasBuilds() || deployment.AwaitsFailureHook(old))
+	hasGate := spec != nil && (deployment.GateOf(a.v, old, release).Gated() || spec.HasBuilds() || deployment.AwaitsFailureHook(old))
 	return frozen, frozen == nil && hasGate && !deployment.IsUpToDate(*old, next.Wanted)
 }
 

@@ -3,9 +3,11 @@ package change
 import (
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -113,4 +115,41 @@ func MovedContainerPort(server, caller Edit) string {
 		}
 	}
 	return ""
+}
+
+// closedAddresses returns the names of an updated service with each port on which it listens, and which its settings
+// no longer have, such as api:8000.
+func (r *Revision) closedAddresses(u Update) (all []Holding) {
+	key := state.ServiceKey(u.Stack, u.Service)
+	if u.Old == nil || u.Next == nil || !r.View.Services.Has(key) {
+		return nil
+	}
+	for _, socket := range openPorts(r.View, key) {
+		port, _, _ := strings.Cut(socket, "/")
+		if !setsPort(u.Old, port) || setsPort(u.Next, port) || !setsOtherPort(u.Old, u.Next) {
+			continue
+		}
+		for _, h := range Holdings(u.Next) {
+			if address := (Holding{KindName, h.Network, h.Value + ":" + port}); h.Kind == KindName && !slices.Contains(all, address) {
+				all = append(all, address)
+			}
+		}
+	}
+	return all
+}
+
+// ownWords returns the words of a service's variables and commands, without the addresses of other hosts.
+func ownWords(spec *manifest.Service) []string {
+	words, _ := splitWords(strings.Join(settingsOf(spec, nil), " "))
+	return words
+}
+
+func setsPort(spec *manifest.Service, port string) bool { return slices.Contains(ownWords(spec), port) }
+
+// setsOtherPort reports whether the settings gain what may be a port. Otherwise the old one may be the image's default.
+func setsOtherPort(old, next *manifest.Service) bool {
+	return slices.ContainsFunc(missingFrom(ownWords(next), ownWords(old)), func(word string) bool {
+		_, err := strconv.ParseUint(word, 10, 16)
+		return err == nil
+	})
 }

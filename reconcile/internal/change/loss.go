@@ -50,13 +50,20 @@ func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[str
 	}
 	for _, key := range state.Keys(updates) {
 		dropped := updates[key].droppedHoldings()
-		if len(dropped) == 0 {
+		closed := r.closedAddresses(updates[key])
+		if len(dropped)+len(closed) == 0 {
 			continue
 		}
 		if f == nil {
 			f = r.newLossFinder(updates, files)
 		}
 		losses[key] = slices.Concat(losses[key], f.describeEntrances(updates[key], dropped), f.describeNames(updates[key], dropped))
+		for _, address := range closed {
+			if mentions := f.findMentions(updates[key], address); len(mentions) > 0 {
+				text := fmt.Sprintf("%s appears to stop listening at %s, but %s", key, address.Value, strings.Join(mentions, ", and "))
+				losses[key] = append(losses[key], text)
+			}
+		}
 	}
 	return losses
 }
@@ -181,14 +188,15 @@ func (f *lossFinder) findCallers(u Update, name Holding) (all []state.LostName) 
 	if f.callers == nil {
 		f.indexCallers()
 	}
-	firstLabel, _, _ := strings.Cut(name.Value, ".")
+	host, _, _ := strings.Cut(name.Value, ":")
+	firstLabel, _, _ := strings.Cut(host, ".")
 	for _, caller := range f.callers[firstLabel] {
 		isUpdated := func(user data.User) bool { return user.Stack == u.Stack && user.Spec.Name == u.Service }
 		isSelf := isUpdated(caller) || slices.ContainsFunc(f.Predecessors(caller), isUpdated)
 		if isSelf || !isAttached(caller.Spec, name.Network) || f.findsElsewhere(caller.Spec, name) {
 			continue
 		}
-		if where := Mention(caller.Spec, name, f.files); where != "" {
+		if where := Call(caller.Spec, name, u.Stack, f.files); where != "" {
 			all = append(all, state.LostName{
 				Name: name.Value, Network: name.Network, Stack: caller.Stack, Service: caller.Spec.Name, Where: where,
 			})

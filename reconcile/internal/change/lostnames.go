@@ -2,7 +2,9 @@ package change
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -34,7 +36,7 @@ func (r *Revision) LostNames(in TieInput, earlier []state.LostName) (all []state
 		}
 	}
 	for _, key := range state.Keys(updates) {
-		for _, h := range updates[key].droppedHoldings() {
+		for _, h := range append(updates[key].droppedHoldings(), r.closedAddresses(updates[key])...) {
 			if h.Network == "" || finder().holders[h] != "" {
 				continue
 			}
@@ -53,6 +55,11 @@ func (r *Revision) LostNames(in TieInput, earlier []state.LostName) (all []state
 }
 
 func (f *lossFinder) hasName(network, name string) bool {
+	if host, port, isAddress := strings.Cut(name, ":"); isAddress {
+		return slices.ContainsFunc(f.all, func(user data.User) bool {
+			return slices.Contains(Names(user.Spec, network), host) && setsPort(user.Spec, port)
+		})
+	}
 	return f.holders[Holding{KindName, network, name}] != "" || f.holders[Holding{KindFrontend, network, name}] != ""
 }
 

@@ -22,8 +22,41 @@ type MountedFiles func(m manifest.Mount) map[string]string
 // It returns "" if they do not, and never a value. files may be nil.
 func Mention(spec *manifest.Service, name Holding, files MountedFiles) string {
 	host := hostOf(name)
+	return findMention(spec, name, files, func(text string) bool { return containsHost(text, host, "") })
+}
+
+// sourceFile matches the files of programs, in which only a string can be a host name.
+var sourceFile = regexp.MustCompile(`\.(py|[cm]?js|ts|php|rb|go|java|lua|pl)$`)
+
+// stringLiteral matches the strings of such a file that stand on one line.
+var stringLiteral = regexp.MustCompile("\"[^\"\n]*\"|'[^'\n]*'|`[^`\n]*`")
+
+// Call is [Mention] for warnings and approvals, where a false one costs more. It skips identifiers in programs, and
+// other domains that begin with the name, such as blog.example.com. stack is the one that has the name.
+func Call(spec *manifest.Service, name Holding, stack string, files MountedFiles) string {
+	host := hostOf(name)
+	isCalled := func(text string) bool {
+		return containsHost(text, host, ".") || containsHost(text, host+"."+stack, "") || containsHost(text, host+"."+name.Network, "")
+	}
+	if files == nil {
+		return findMention(spec, name, nil, isCalled)
+	}
+	return findMention(spec, name, func(m manifest.Mount) map[string]string {
+		all := files(m)
+		texts := make(map[string]string, len(all))
+		for _, path := range state.Keys(all) {
+			texts[path] = all[path]
+			if sourceFile.MatchString(path) {
+				texts[path] = strings.Join(stringLiteral.FindAllString(all[path], -1), "\n")
+			}
+		}
+		return texts
+	}, isCalled)
+}
+
+func findMention(spec *manifest.Service, name Holding, files MountedFiles, isMentioned func(text string) bool) string {
+	host := hostOf(name)
 	pod, _ := spec.Workload()
-	isMentioned := func(text string) bool { return containsHost(text, host, "") }
 	if labels := strings.Split(name.Value, "."); name.Kind == KindFrontend && len(labels) > 2 && pod.Namespace != "" {
 		namespace := labels[1]
 		isMentioned = func(text string) bool { // a pod finds only its own namespace without its name

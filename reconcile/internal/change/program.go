@@ -2,6 +2,7 @@ package change
 
 import (
 	"path"
+	"regexp"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -11,6 +12,9 @@ import (
 // program or its task. Options and numbers do not count, so a copy on another port is the same program.
 func ProgramOf(c *manifest.Container) string {
 	repository := repositoryOf(&manifest.Service{Containers: []manifest.Container{{Image: c.Image}}})
+	if RunsDatabase(c) {
+		return repository + " "
+	}
 	var words []string
 	for _, command := range []*[]string{c.Entrypoint, c.Command} {
 		if command == nil {
@@ -27,4 +31,22 @@ func ProgramOf(c *manifest.Container) string {
 		words = nil
 	}
 	return repository + " " + strings.Join(words, " ")
+}
+
+var (
+	databaseImage = regexp.MustCompile(`(^|/)(postgres|postgresql|postgis|mysql|mariadb|mongo|redis|valkey)(:[^/]*|@.*)?$`)
+	// databaseCommand matches options for the image's entrypoint, or a server where a shell expects a program.
+	databaseCommand = regexp.MustCompile(
+		`^(-|$)|(^|sh -\w*c |exec |entrypoint\S* |[;&\n] *)(\S*/)?(postgres|mysqld|mariadbd|mongod|redis-server|valkey-server)(\s|$)`)
+)
+
+// RunsDatabase reports whether a container starts the server of a well-known database image, with any options.
+func RunsDatabase(c *manifest.Container) bool {
+	var words []string
+	for _, command := range []*[]string{c.Entrypoint, c.Command} {
+		if command != nil {
+			words = append(words, *command...)
+		}
+	}
+	return databaseImage.MatchString(c.Image) && databaseCommand.MatchString(strings.Join(words, " "))
 }

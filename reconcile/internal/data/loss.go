@@ -1,7 +1,9 @@
 package data
 
 import (
+	"cmp"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -80,6 +82,9 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 			if len(paths) == 0 && m.data.Node != "" && l.leavesCopies(old.Spec, next.Spec, m.data) {
 				paths = []string{m.Target}
 			}
+			if len(paths) == 0 {
+				paths = movedPostgresData(old, next, was, now, m.Mount)
+			}
 			for _, target := range paths {
 				out = append(out, EmptyStart{
 					Stack: next.Stack, Service: next.Spec.Name, From: old.Stack, Target: target, Data: m.data,
@@ -89,6 +94,23 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 		}
 	}
 	return out
+}
+
+// movedPostgresData returns the new value of PGDATA if it leaves the database in a mount behind. PostgreSQL creates an
+// empty one wherever that variable points.
+func movedPostgresData(old, next User, was, now *manifest.Container, m manifest.Mount) []string {
+	const variable, usual = "PGDATA", "/var/lib/postgresql/data"
+	from := path.Clean(cmp.Or(was.Env[variable], usual))
+	to := path.Clean(cmp.Or(now.Env[variable], usual))
+	wasInMount := from == m.Target || was.Env[variable] != "" && isWithin(from, m.Target)
+	if from == to || !wasInMount {
+		return nil
+	}
+	holder := cmp.Or(MountAt(now, to), CoveringMount(now, to))
+	if holder != nil && resolve(next, now.Name, *holder, to) == resolve(old, was.Name, m, from) {
+		return nil
+	}
+	return []string{to}
 }
 
 // leavesCopies reports whether a global service would start on a node without the data, because it was replicated
@@ -167,7 +189,10 @@ func (l *Locator) emptiedPaths(
 		hasNewRoot := IsPathKind(o.VolumeKind()) && IsPathKind(m.VolumeKind()) &&
 			old.Declarations.DataRoot != next.Declarations.DataRoot
 		isPersistent := o.Kind != manifest.MountContent || o.Seed || o.Checkout
-		return isPersistent && key != MountKey(old.Stack, m) && !hasNewRoot && l.writtenCopy(key) != nil
+		servesElsewhere := slices.ContainsFunc(was.Mounts, func(other manifest.Mount) bool { // as when two are swapped
+			return other.Target != o.Target && !other.ReadOnly && MountKey(old.Stack, other) == key
+		})
+		return isPersistent && key != MountKey(old.Stack, m) && !hasNewRoot && !servesElsewhere && l.writtenCopy(key) != nil
 	}
 	replacement := MountAt(now, m.Target)
 	if replacement == nil && isDeclared {

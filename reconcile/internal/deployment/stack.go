@@ -2,6 +2,7 @@ package deployment
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -119,6 +120,18 @@ func HasProtectedData(v *state.View, stack *state.Stack) bool {
 		policy := v.ServiceSpec(rel.Services[name]).Backup
 		return policy != nil && policy.BeforeUpdate && !IsFailureHook(rel, name)
 	})
+}
+
+// GateOf returns the settings that decide when a stack may move from its applied release to another. The removal of
+// `approval: required` needs an approval, and adding it needs none unless a service changes too.
+func GateOf(v *state.View, s *state.Stack, next *state.Release) *manifest.Stack {
+	applied := v.AppliedRelease(s)
+	if applied == nil || applied.Stack.Approval == next.Stack.Approval {
+		return &next.Stack
+	}
+	settings := next.Stack
+	settings.Approval = applied.Stack.Approval || !maps.Equal(applied.Services, next.Services)
+	return &settings
 }
 
 // ClosedGate returns what an unapproved change of a gated stack waits for, or nil, and the wall time at which

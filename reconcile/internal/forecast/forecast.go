@@ -140,11 +140,15 @@ func withHeldChanges(steps []plan.Step, v *state.View, in accept.Intake, now pla
 // pendingGate returns what the changes of a stack would wait for, or nil. spec is nil for a removal, which uses
 // the applied settings.
 func pendingGate(v *state.View, s plan.Step, spec *manifest.Stack, now plan.Now) *state.Reason {
-	if e, _ := v.Stacks.Get(s.Stack); spec == nil && e.Value.Applied != nil {
-		rel, _ := v.Releases.Get(e.Value.Applied.Release)
-		spec = &rel.Value.Stack
+	e, _ := v.Stacks.Get(s.Stack)
+	next := v.AppliedRelease(&e.Value)
+	if spec != nil {
+		next = &state.Release{Stack: *spec} // without its services, because the step changes one
 	}
-	if spec == nil || !spec.Gated() {
+	if next == nil {
+		return nil
+	}
+	if spec = deployment.GateOf(v, &e.Value, next); !spec.Gated() {
 		return nil
 	}
 	why, _ := deployment.ClosedGate(s.Stack, spec, s.Revision, now)

@@ -135,10 +135,21 @@ func Refresh(v *state.View, stack string, refs []Ref, now time.Time) (items []st
 	return applyRefresh(v, stack, refs, now, delaysRefresh(v, stack))
 }
 
+func writtenFormerPath(v *state.View, service string) (path string) {
+	for _, t := range v.TasksOf(service) {
+		path = cmp.Or(path, state.FormerPathOf(v, &t.Value))
+	}
+	return path
+}
+
 func applyRefresh(v *state.View, stack string, refs []Ref, now time.Time, delay bool) ([]state.Item, string) {
 	var items []state.Item
 	var changed, restarted []string
 	for key, e := range v.Services.Below(stack + "/") {
+		if path := writtenFormerPath(v, key); path != "" {
+			changed = append(changed, key+" keeps its images, because new tasks would delete what it has written to "+path)
+			continue
+		}
 		var item state.Item
 		var tags []string
 		for _, ref := range refs {

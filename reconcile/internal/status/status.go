@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -275,6 +276,10 @@ func withLostNames(problems []manifest.Problem, stack string, all []state.LostNa
 		rule := manifest.RuleNameLost
 		message := fmt.Sprintf("%s mentions %s in its %s, but a commit has removed that name from network %s; "+
 			"if it still calls that name, correct it or revert the removal", lost.Service, lost.Name, lost.Where, lost.Network)
+		if strings.Contains(lost.Name, ":") {
+			message = fmt.Sprintf("%s mentions %s in its %s, but a commit appears to have moved that service to another port; "+
+				"if it still calls that port, correct it or revert the move", lost.Service, lost.Name, lost.Where)
+		}
 		if lost.IsDenied {
 			rule = manifest.RuleCallerDenied
 			message = fmt.Sprintf("%s mentions %s in its %s, but a commit has made a network policy deny that connection; "+
