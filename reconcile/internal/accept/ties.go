@@ -61,7 +61,7 @@ func (a *acceptance) isChanged(name string) bool {
 }
 
 // tie sets the ties of a stack whose wanted state has been updated. A new version starts over, but still awaits the
-// stacks that an earlier commit changed, for as long as it gives something up.
+// stacks that an earlier commit changed, for as long as it gives something up. It follows those of an unfinished one.
 func (a *acceptance) tie(old, next *state.Stack) {
 	found, givesUp := a.ties[next.Name]
 	delete(a.ties, next.Name)
@@ -75,6 +75,11 @@ func (a *acceptance) tie(old, next *state.Stack) {
 		next.Ties = change.MergeTies(found, &state.Ties{Awaits: old.Ties.Awaits})
 	default:
 		next.Ties = change.MergeTies(found, nil)
+	}
+	isUnfinished := old.Ties != nil && !old.Ties.IsReleased && old.Outcome.Kind == "" && old.Pinned == nil
+	isRevert := old.Stable != nil && old.Stable.Release == next.Wanted.Release
+	if !a.in.approved && isUnfinished && !isRevert && !next.Wanted.Removal() { // it builds on the version that it replaces
+		next.Ties = change.MergeTies(next.Ties, &state.Ties{Follows: old.Ties.Follows, Takes: old.Ties.Takes})
 	}
 	if !a.in.approved && !isSameVersion && change.IsKeeping(old) && !next.Wanted.Removal() {
 		next.Ties = change.MergeTies(next.Ties, &state.Ties{Keeps: old.Ties.Keeps}) // the new version may take them back

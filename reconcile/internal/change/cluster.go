@@ -24,21 +24,28 @@ type leavingService struct {
 	spec  *manifest.Service // nil if it is unknown
 }
 
-// leavingServices lists the services that have left Git or will be removed.
+// leavingServices lists the services that have left Git or will be removed. Those that an earlier commit has ended
+// come last, because they serve nobody.
 func (c *Cluster) leavingServices() []leavingService {
 	if c.leaving != nil {
 		return c.leaving
 	}
 	c.leaving = []leavingService{}
+	var ended []leavingService
 	for name := range c.View.Stacks.All() {
 		stack := &c.View.Stacks.Ref(name).Value
 		applied := c.View.AppliedRelease(stack)
 		for key, e := range c.View.Services.Below(name + "/") {
-			if d := DepartureOf(stack, applied, key[len(name)+1:]); d.hasLeftGit() || d.WillBeRemoved() {
+			switch d := DepartureOf(stack, applied, key[len(name)+1:]); {
+			case !d.hasLeftGit() && !d.WillBeRemoved():
+			case e.Value.Removing:
+				ended = append(ended, leavingService{d, key, stack, c.View.FindSpec(e.Value.Target)})
+			default:
 				c.leaving = append(c.leaving, leavingService{d, key, stack, c.View.FindSpec(e.Value.Target)})
 			}
 		}
 	}
+	c.leaving = append(c.leaving, ended...)
 	return c.leaving
 }
 
