@@ -3,6 +3,7 @@ package operate
 import (
 	"fmt"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -122,22 +123,35 @@ func isSameProgram(own, command []string) bool {
 	if len(b) == 0 {
 		return true
 	}
+	if len(command) == 2 && (command[1] == "--version" || command[1] == "--help") {
+		return false
+	}
 	common := min(len(a), len(b))
 	return common > 0 && slices.Equal(a[:common], b[:common])
 }
 
-// programOf returns the words of a command before its first option. For a shell, they are those of its script.
+var interpreter = regexp.MustCompile(`^(python[\d.]*|node|ruby|perl)$`)
+
+// programOf returns the words of a command before its first option. For a shell, they are those of its script. For
+// an interpreter, they include the module or the code that it runs.
 func programOf(command []string) []string {
 	isShell := len(command) > 0 && slices.Contains([]string{"sh", "ash", "bash", "dash"}, path.Base(command[0]))
 	if isShell && len(command) > 2 && strings.HasPrefix(command[1], "-") && strings.HasSuffix(command[1], "c") {
 		command = strings.Fields(strings.TrimPrefix(command[2], "exec "))
+	}
+	if len(command) > 2 && interpreter.MatchString(path.Base(command[0])) {
+		arguments := slices.DeleteFunc(slices.Clone(command[1:]), func(word string) bool { return word == "-u" })
+		if len(arguments) > 1 && slices.Contains([]string{"-c", "-e", "-m"}, arguments[0]) {
+			arguments = arguments[1:]
+		}
+		command = append(command[:1:1], arguments...)
 	}
 	var words []string
 	for _, word := range command {
 		if strings.HasPrefix(word, "-") {
 			break
 		}
-		words = append(words, path.Base(word))
+		words = append(words, strings.TrimSuffix(path.Base(word), ".py"))
 	}
 	return words
 }
