@@ -258,7 +258,8 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 		if cover.UndoesRestore {
 			failover += ", which UNDOES THE LAST RESTORE"
 		}
-		return awaitNodeReason("%s", out).Advise("To start it on its standby copy, run %s", failover)
+		return awaitNodeReason("%s", out).Advise("To start it on its standby copy, run %s", failover).
+			Advise("%s", volumes.RecoveryHint(s.v, s.name, target, vol))
 	}
 	why := awaitNodeReason("%s", out).Advise("%s", volumes.RecoveryHint(s.v, s.name, target, vol))
 	return why.Advise("To abandon the data and start empty on another node, "+

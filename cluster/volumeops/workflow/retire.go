@@ -62,7 +62,7 @@ func (op *Operation) noteRetired(v *state.View, warning string) {
 func retiredNotices(v *state.View) (notices []api.Notice) {
 	for id, e := range Operations.All(v) {
 		op := &e.Value
-		if !op.Retired || !op.OldData || op.Phase != Done {
+		if !op.Retired || !op.OldData || op.Phase != Done || !v.Nodes.Has(op.lostNode()) {
 			continue
 		}
 		n := api.Notice{Action: "when you no longer need it, run `gitopsctl volume discard " + id + "`"}
