@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/url"
 	"regexp"
 	"slices"
@@ -65,7 +66,7 @@ var (
 	MetricBackupSize = newGauge("gitopsd_backup_size_bytes",
 		"Size of the data in the last successful backup.", "stack", "service", "replica")
 	MetricBackupSuspect = newGauge("gitopsd_backup_suspect",
-		"1 if the last backup has no file, or is an implausibly small dump or a live copy of a database.",
+		"1 if the last backup succeeded, but may not restore the data.",
 		"stack", "service", "replica")
 	MetricRetentionFailing = newGauge("gitopsd_backup_retention_failing",
 		"1 if old snapshots could not be deleted after the last backup.", "stack", "service", "replica")
@@ -279,7 +280,7 @@ type Snapshot struct {
 	Volumes     map[string]string    `json:"volumes,omitempty"` // path by SnapshotVolumeName
 	// DiskBytes is the space that each volume took on disk, by SnapshotVolumeName. Older snapshots lack it.
 	DiskBytes map[string]int64 `json:"diskBytes,omitempty"`
-	// Suspect says why the snapshot seems to lack the data: it has no file, or is an implausibly small dump.
+	// Suspect says why the snapshot may not restore the data.
 	Suspect string `json:"suspect,omitempty"`
 	// Foreign is set unless this cluster took the snapshot, or the one whose state it was restored from.
 	Foreign bool `json:"foreign,omitempty"`
@@ -297,9 +298,19 @@ func SnapshotVolumeName(vol state.Volume) string {
 	return "named:" + vol.Name
 }
 
-// NameOf returns the key of a volume's data in Volumes, or "" if the snapshot lacks it. A data directory or seed may have
-// been a written repository mount.
+// Has reports whether the snapshot has the data of this very volume, even if another stack owned it then.
+func (s Snapshot) Has(vol state.Volume) bool { return s.nameIn(s.Stack, vol) != "" }
+
+// NameOf returns the key of a volume's data in Volumes, or else that of its counterpart in the snapshot's stack. It
+// returns "" if the snapshot has neither.
 func (s Snapshot) NameOf(vol state.Volume) string {
+	return cmp.Or(s.nameIn(s.Stack, vol), s.nameIn(vol.Stack, vol))
+}
+
+// nameIn returns the key that a stack would give a volume, if Volumes has it. A data directory or seed may have been a
+// written repository mount.
+func (s Snapshot) nameIn(stack string, vol state.Volume) string {
+	vol.Stack = stack
 	kinds := []manifest.MountKind{vol.Kind}
 	if vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent {
 		kinds = append(kinds, manifest.VolumeWorkCopy, manifest.VolumeWorkCopyFile)

@@ -100,24 +100,33 @@ func (j *job) backUp(ctx context.Context, index int, part workflow.Part) (taken 
 	case dump:
 		err = j.backUpStream(ctx, repo, &s, dumpFile, func(ctx context.Context, w *spool) error {
 			err := j.exec(ctx, part, "dump", worker.ExecRequest{Command: part.Policy.Dump, Stdout: w})
-			s.Suspect = workflow.CheckDumpSize(j.View(), j.op.Stack, part, w.size, found.bytes)
+			s.Suspect = cmp.Or(workflow.CheckDumpSize(j.View(), j.op.Stack, part, w.size, found.bytes),
+				workflow.CheckDumpShrinkage(j.View(), j.op.Stack, part, w.size))
 			return err
 		})
 	default:
-		if found.files == 0 {
-			s.Suspect = "it has no file; check that the program writes to the mounted path"
-		}
+		s.Suspect = checkFiles(part, found)
 		err = j.backUpFiles(ctx, repo, &s, part)
 	}
 	if errors.Is(err, restic.ErrIncomplete) && s.ID != "" { // it must not pass for a good one
 		err = errors.Join(err, repo.Forget(ctx, []string{s.ID}, false))
 	}
-	taken = workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump, Suspect: s.Suspect}
-	if s.Consistency == manifest.ConsistencyLive && found.database != "" {
-		taken.Suspect = fmt.Sprintf("it is a live copy of a database (%.100q), which may be corrupt; "+
+	return workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump, Suspect: s.Suspect}, err
+}
+
+// checkFiles returns why a snapshot of a part's files may not restore its data, or "".
+func checkFiles(part workflow.Part, found survey) string {
+	switch {
+	case part.FormerPath != "":
+		return fmt.Sprintf("it lacks what the service writes to %.200s, where its data is no longer mounted; "+
+			"see `gitopsctl explain data.moved`", part.FormerPath)
+	case found.files == 0:
+		return "it has no file; check that the program writes to the mounted path"
+	case part.Policy.Consistency == manifest.ConsistencyLive && found.database != "":
+		return fmt.Sprintf("it is a live copy of a database (%.100q), which may be corrupt; "+
 			"use consistency: stopped, or dump and restore commands", found.database)
 	}
-	return taken, err
+	return ""
 }
 
 // measure records the disk space of each volume in s, and returns the sum of what it finds.
@@ -269,14 +278,14 @@ func (t *tail) String() string {
 	return string(bytes.TrimSpace(t.data))
 }
 
-// expire deletes temporary and expired snapshots, but only after a successful backup. A small dump or an empty
-// snapshot must not displace good ones.
+// expire deletes temporary and expired snapshots, but only after a successful backup. One that seems to lack the
+// data must not displace good ones.
 func (j *job) expire(ctx context.Context, part workflow.Part) error {
 	policy, succeeded := part.Policy, j.op.Error == "" && part.Snapshot.ID != ""
 	hasRules := policy.KeepLast > 0 || policy.KeepWithin > 0
 	preuploaded := policy.Consistency == manifest.ConsistencyStopped && !j.op.Cold
-	isSmall := part.Snapshot.Suspect != "" && (part.Snapshot.Dump || part.Snapshot.Bytes == 0)
-	if !succeeded || (isSmall || !hasRules) && !preuploaded {
+	lacksData := part.Snapshot.Suspect != "" && (part.Snapshot.Dump || part.Snapshot.Bytes == 0 || part.FormerPath != "")
+	if !succeeded || (lacksData || !hasRules) && !preuploaded {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, expireTimeout)
@@ -285,29 +294,27 @@ func (j *job) expire(ctx context.Context, part workflow.Part) error {
 	if err != nil {
 		return err
 	}
-	all, err := repo.Snapshots(ctx, j.op.Stack)
+	all, err := repo.AllSnapshots(ctx)
 	if err != nil {
 		return err
 	}
-	latest := j.describe(part)
-	needed := workflow.NeededSnapshots(j.View(), j.op.Stack)
-	expired := slices.DeleteFunc(workflow.Expired(all, latest, policy), func(id string) bool {
-		return isSmall || slices.ContainsFunc(needed, func(prefix string) bool { return strings.HasPrefix(id, prefix) })
+	v, latest := j.View(), j.describe(part)
+	series := workflow.JoinSeries(v, j.op.Stack, part, all)
+	needed := workflow.NeededSnapshots(v)
+	expired := slices.DeleteFunc(workflow.Expired(series, latest, policy), func(id string) bool {
+		return lacksData || slices.ContainsFunc(needed, func(prefix string) bool { return strings.HasPrefix(id, prefix) })
 	})
 	var unusable []string
-	for _, s := range all {
+	for _, s := range series {
 		if workflow.IsSameReplica(s, latest) && isPreupload(s) {
 			unusable = append(unusable, s.ID)
 		}
 	}
-	if len(expired) > 0 {
-		remaining := slices.DeleteFunc(all, func(s api.Snapshot) bool { return slices.Contains(expired, s.ID) })
-		values, err := j.expiredValues(ctx, repo, latest, remaining)
-		expired = append(expired, values...)
-		if err != nil {
-			return err
-		}
+	values, err := j.expiredValues(ctx, repo, all, expired)
+	if err != nil {
+		return err
 	}
+	expired = append(expired, values...)
 	return repo.Forget(ctx, append(unusable, expired...), len(expired) > 0)
 }
 

@@ -62,20 +62,38 @@ func (j *job) saveValues(ctx context.Context, repo *restic.Repository, s *api.Sn
 	return repo.BackupValues(ctx, s, res.Values)
 }
 
-// expiredValues returns the snapshots of generated values that no remaining snapshot needs.
-func (j *job) expiredValues(ctx context.Context, repo *restic.Repository, own api.Snapshot, remaining []api.Snapshot) (ids []string, err error) {
+// expiredValues returns the snapshots of generated values that the services of the expired snapshots no longer need.
+func (j *job) expiredValues(
+	ctx context.Context, repo *restic.Repository, all []api.Snapshot, expired []string,
+) (ids []string, err error) {
 	if !j.hasMemory() {
 		return nil, nil
 	}
-	all, err := repo.ValueSnapshots(ctx, own.Stack)
-	for _, values := range all {
-		_, isRecent := workflow.Operations.Get(j.View(), values.Operation) // its snapshot may not have been listed
-		isNeeded := slices.ContainsFunc(remaining, func(s api.Snapshot) bool { return restic.BelongsTo(values, s) })
-		if values.Cluster == own.Cluster && values.Service == own.Service && !isRecent && !isNeeded {
-			ids = append(ids, values.ID)
+	var remaining []api.Snapshot
+	owners := map[[3]string]bool{}
+	stacks := map[string]bool{}
+	for _, s := range all {
+		if slices.Contains(expired, s.ID) {
+			owners[[3]string{s.Cluster, s.Stack, s.Service}] = true
+			stacks[s.Stack] = true
+		} else {
+			remaining = append(remaining, s)
 		}
 	}
-	return ids, err
+	for stack := range stacks {
+		stored, err := repo.ValueSnapshots(ctx, stack)
+		if err != nil {
+			return nil, err
+		}
+		for _, values := range stored {
+			_, isRecent := workflow.Operations.Get(j.View(), values.Operation) // its snapshot may not have been listed
+			isNeeded := slices.ContainsFunc(remaining, func(s api.Snapshot) bool { return restic.BelongsTo(values, s) })
+			if owners[[3]string{values.Cluster, stack, values.Service}] && !isRecent && !isNeeded {
+				ids = append(ids, values.ID)
+			}
+		}
+	}
+	return ids, nil
 }
 
 // stageValues hands the values of a snapshot to the leader. It returns a warning if the data may lack some.

@@ -61,7 +61,7 @@ func (j *job) fillScratch(
 	ctx context.Context, repo *restic.Repository, s api.Snapshot, part workflow.Part, root string,
 ) error {
 	for _, vol := range part.Outermost() {
-		if vol.Unwritten && s.NameOf(vol) == "" { // the commit has all its files
+		if vol.Unwritten && !s.Has(vol) { // the commit has all its files
 			continue
 		}
 		dir := volume.Dir(root, "", vol)

@@ -214,7 +214,7 @@ func (s *service) listSnapshots(ctx context.Context, r api.Reader, q api.Snapsho
 	return slices.CompactFunc(all, func(a, b api.Snapshot) bool { return a.ID == b.ID }), nil
 }
 
-// readSnapshots lists the usable snapshots in one repository, as a node sees it.
+// readSnapshots lists the usable snapshots of a stack and of its volumes in one repository, as a node sees it.
 func (s *service) readSnapshots(ctx context.Context, node string, q api.SnapshotQuery) ([]api.Snapshot, error) {
 	if node != s.ID && s.Peers.CanForward(ctx) {
 		client, err := s.Peers.Client(node)
@@ -233,10 +233,14 @@ func (s *service) readSnapshots(ctx context.Context, node string, q api.Snapshot
 	if err != nil {
 		return nil, err
 	}
-	found, err := repo.Snapshots(ctx, q.Stack)
+	found, err := repo.AllSnapshots(ctx)
 	if err != nil {
 		return nil, api.Conflictf("%v", err)
 	}
+	parts := workflow.PartsOf(s.View(), q.Stack)
+	found = slices.DeleteFunc(found, func(s api.Snapshot) bool {
+		return s.Stack != q.Stack && !slices.ContainsFunc(parts, func(p workflow.Part) bool { return p.Inherits(s) })
+	})
 	for i := range found {
 		found[i].Foreign = isForeign(s.View(), &found[i])
 	}

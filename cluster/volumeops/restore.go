@@ -44,7 +44,7 @@ func (j *job) openSnapshot(
 	if s, err = repo.Snapshot(ctx, part.Snapshot.ID); err != nil {
 		return nil, s, err
 	}
-	if isOwn := s.Stack == j.op.Stack && s.Source == part.Source; !isOwn && !j.op.Foreign {
+	if !j.op.MayUse(part, s) {
 		return nil, s, fmt.Errorf("snapshot %.8s belongs to another stack or source; an admin can pass --from", s.ID)
 	}
 	if s.Trigger == workflow.Preupload {

@@ -23,6 +23,8 @@ TARGET is STACK, STACK/SERVICE or a volume. It needs a backup policy (x-gitops: 
 
 Exit codes: 0 success, 2 error.`
 
+var errNoBackup = errors.New("no backed-up volume")
+
 func volumeKeys(volumes []state.Volume) (keys []string) {
 	for _, vol := range volumes {
 		keys = append(keys, state.VolumeKey(vol.Node, vol.Kind, vol.Name))
@@ -56,7 +58,7 @@ func (c *cli) findBackups(ctx context.Context, target string) ([]api.VolumeBacku
 	}
 	vol, err := api.FindVolume(volumes, target)
 	if api.KindOf(err) == api.NotFound {
-		return nil, fmt.Errorf("%s has no backed-up volume: check the name; %s", target, api.NoBackupHint)
+		return nil, fmt.Errorf("%s has %w: check the name; %s", target, errNoBackup, api.NoBackupHint)
 	}
 	b := owners[vol.Key]
 	b.Volumes = []state.Volume{vol.Volume}
@@ -73,7 +75,7 @@ func (c *cli) volumeBackupCmd() *cobra.Command {
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c.scanWorkCopies(cmd.Context())
+			c.scanWorkCopies(cmd.Context(), args[0])
 			backups, err := c.findBackups(cmd.Context(), args[0])
 			if err != nil {
 				return err
@@ -138,16 +140,9 @@ func (c *cli) findSnapshots(ctx context.Context, target, repository string) ([]a
 	}
 	all, err := api.ListSnapshots.Call(ctx, c.daemon(), api.SnapshotQuery{Stack: backups[0].Stack})
 	return slices.DeleteFunc(all, func(s api.Snapshot) bool {
-		matches := func(b api.VolumeBackup) bool { return len(volumesIn(s, b)) > 0 }
-		return target != s.Stack && !slices.ContainsFunc(backups, matches)
+		matches := func(b api.VolumeBackup) bool { return slices.ContainsFunc(b.Volumes, s.Has) }
+		return target != backups[0].Stack && !slices.ContainsFunc(backups, matches)
 	}), err
-}
-
-// volumesIn returns the volumes of b that a snapshot contains.
-func volumesIn(s api.Snapshot, b api.VolumeBackup) []state.Volume {
-	return slices.DeleteFunc(slices.Clone(b.Volumes), func(vol state.Volume) bool {
-		return s.NameOf(vol) == ""
-	})
 }
 
 // snapshotChoice is the input and result of chooseSnapshots.
@@ -163,6 +158,14 @@ type snapshotChoice struct {
 	inPlace   bool // a selected dump is for a host path
 }
 
+// volumesIn returns the volumes of b that a snapshot can fill. Only --from fills one with the data of another.
+func (choice *snapshotChoice) volumesIn(s api.Snapshot, b api.VolumeBackup) []state.Volume {
+	return slices.DeleteFunc(slices.Clone(b.Volumes), func(vol state.Volume) bool {
+		isImported := s.Stack == choice.from && s.NameOf(vol) != ""
+		return !isImported && !s.Has(vol)
+	})
+}
+
 func (choice *snapshotChoice) describeLoss() string {
 	loss := strings.Join(choice.described, ", ") + "; later writes are discarded"
 	if choice.inPlace {
@@ -174,7 +177,9 @@ func (choice *snapshotChoice) describeLoss() string {
 // chooseSnapshots resolves the arguments TARGET [SNAPSHOT].
 func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapshotChoice) error {
 	backups, err := c.findBackups(ctx, args[0])
-	if err != nil {
+	if errors.Is(err, errNoBackup) {
+		return fmt.Errorf("%w; to use the snapshots of a removed policy, commit that policy again", err)
+	} else if err != nil {
 		return err
 	}
 	if choice.nodeLost {
@@ -222,12 +227,15 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 	node := b.Volumes[0].Node
 	own := slices.DeleteFunc(slices.Clone(all), func(s api.Snapshot) bool { return s.Foreign })
 	isSuspect := func(s api.Snapshot) bool {
-		isConfirmed := s.ID == b.Snapshot && b.Suspect == ""
-		return s.Suspect != "" && !isConfirmed && !choice.takesNewest
+		why := s.Suspect
+		if s.ID == b.Snapshot { // a rehearsal may have confirmed it, and earlier releases did not mark every snapshot
+			why = b.Suspect
+		}
+		return why != "" && !choice.takesNewest
 	}
 	good := slices.DeleteFunc(slices.Clone(own), isSuspect)
 	for _, s := range slices.Backward(slices.Concat(all, slices.DeleteFunc(slices.Clone(all), isSuspect), own, good)) {
-		volumes := volumesIn(s, b)
+		volumes := choice.volumesIn(s, b)
 		isSeparate := b.Replica == node || s.Replica == s.NodeID || slices.Contains(b.RejectedNodes, s.NodeID)
 		otherNode := !anyNode && isSeparate && s.NodeID != node
 		if len(volumes) == 0 || otherNode || s.Repository != cmp.Or(choice.selection.Repository, b.Repository) {
@@ -239,8 +247,12 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 		if s.Foreign {
 			origin = cleanLine(fmt.Sprintf(", taken by ANOTHER CLUSTER, %s, on node %s", s.Cluster, s.Node))
 		}
-		isSkipped := func(o api.Snapshot) bool { return o.Time.After(s.Time) && isSuspect(o) && len(volumesIn(o, b)) > 0 }
-		if at := slices.IndexFunc(own, isSkipped); at >= 0 {
+		isSkipped := func(o api.Snapshot) bool {
+			return o.Time.After(s.Time) && isSuspect(o) && len(choice.volumesIn(o, b)) > 0
+		}
+		if isSuspect(s) {
+			origin += "; it is suspect"
+		} else if at := slices.IndexFunc(own, isSkipped); at >= 0 {
 			origin += fmt.Sprintf("; the newer %.8s is suspect", own[at].ID)
 		}
 		var names []string

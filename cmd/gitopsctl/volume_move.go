@@ -51,7 +51,7 @@ func (c *cli) moveVolumesOff(ctx context.Context, name string) (api.NodeInfo, er
 	if err := c.switchOverFrom(ctx, node.Name); err != nil {
 		return node, fmt.Errorf("%s was not drained: %w", node.Name, err)
 	}
-	c.scanWorkCopies(ctx)
+	c.scanWorkCopies(ctx, "")
 	for tried := map[string]bool{}; ; {
 		all, err := c.daemon().Volumes(ctx)
 		at := slices.IndexFunc(all, func(v api.VolumeInfo) bool {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +23,7 @@ Exit codes: 0 success, 2 error.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.volumeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c.scanWorkCopies(cmd.Context())
+			c.scanWorkCopies(cmd.Context(), args[0])
 			vol, err := c.findVolume(cmd.Context(), args[0])
 			if err != nil {
 				return err
@@ -45,11 +46,17 @@ Exit codes: 0 success, 2 error.`,
 }
 
 // scanWorkCopies makes the next list of volumes include the repository mounts that were written a moment ago.
-func (c *cli) scanWorkCopies(ctx context.Context) {
+// It scans the stack that target begins with, or all if there is none.
+func (c *cli) scanWorkCopies(ctx context.Context, target string) {
 	ctx, cancel := c.limit(ctx, readLimit)
 	defer cancel()
+	stack, _, _ := strings.Cut(target, "/")
+	_, err := api.ScanWorkCopies.Call(ctx, c.daemon(), api.StackQuery{Stack: stack})
+	if err != nil && stack != "" && api.KindOf(err) != api.Conflict {
+		_, err = api.ScanWorkCopies.Call(ctx, c.daemon(), api.StackQuery{})
+	}
 	// Older daemons lack the route, and the command's own request reports other refusals.
-	if _, err := api.ScanWorkCopies.Call(ctx, c.daemon(), api.StackQuery{}); api.KindOf(err) == api.Conflict {
+	if api.KindOf(err) == api.Conflict {
 		c.note("WARNING: recent writes may be left out: %v", err)
 	}
 }

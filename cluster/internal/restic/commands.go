@@ -130,11 +130,6 @@ func (r *Repository) Backup(ctx context.Context, s *api.Snapshot, in Input, prog
 	return err
 }
 
-// Snapshots lists the snapshots of a stack, oldest first.
-func (r *Repository) Snapshots(ctx context.Context, stack string) ([]api.Snapshot, error) {
-	return r.list(ctx, "--tag="+markerTag+","+encodeTag("stack", stack))
-}
-
 // AllSnapshots lists the snapshots of all stacks, oldest first.
 func (r *Repository) AllSnapshots(ctx context.Context) ([]api.Snapshot, error) {
 	return r.list(ctx, "--tag="+markerTag)

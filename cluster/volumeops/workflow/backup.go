@@ -32,6 +32,9 @@ type history struct {
 	// Saved lists the volumes in the last snapshot of each replica. Earlier releases did not record them.
 	Saved map[string][]state.Volume `json:"saved,omitempty"`
 	Dumps map[string]dumpRecord     `json:"dumps,omitempty"` // by replica
+	// The source and the repository of the last snapshot. Earlier releases did not record them.
+	Source     string `json:"source,omitempty"`
+	Repository string `json:"repository,omitempty"`
 	// The schedule of rehearsals, and the time up to which its ticks are handled.
 	VerifyCron string    `json:"verifyCron,omitempty"`
 	VerifyTick time.Time `json:"verifyTick,omitzero"`
@@ -394,14 +397,18 @@ func (p *planner) recordBackup(op *Operation) (item state.Item) {
 	return item
 }
 
-// addResults reports whether the operation concerns the service. It drops replicas that are gone.
-func (h *history) addResults(op *Operation, service string, current []Part) (added bool) {
+func (h *history) ensureMaps() {
 	if h.Results == nil {
 		h.Results = map[string]api.BackupResult{}
 	}
 	if h.Saved == nil {
 		h.Saved = map[string][]state.Volume{}
 	}
+}
+
+// addResults reports whether the operation concerns the service. It drops replicas that are gone.
+func (h *history) addResults(op *Operation, service string, current []Part) (added bool) {
+	h.ensureMaps()
 	for _, part := range op.Parts {
 		if part.Service != service {
 			continue
@@ -411,6 +418,8 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 		if op.Error == "" && s.ID != "" {
 			result.LastSuccess, result.Snapshot, result.Bytes, result.Suspect = s.Time, s.ID, s.Bytes, s.Suspect
 			h.Saved[part.Replica] = part.Volumes
+			h.Source = part.Source
+			h.Repository = part.Policy.Repository
 			h.recordDump(part)
 		}
 		h.Results[part.Replica], added = result, true
@@ -480,8 +489,4 @@ func (p *planner) collectRecords() {
 	})
 	collect(state.UpdateGates.Key(""), exists)
 	collect(AbsentSnapshots.Key(""), func(name, _ string) bool { return p.v.Records.Ref(Repositories.Key(name)) != nil })
-	collect(histories.Key(""), func(stack, service string) bool {
-		_, rel := applied(p.v, stack)
-		return p.v.ServiceSpec(rel.Services[service]).Backup != nil
-	})
 }

@@ -36,6 +36,19 @@ func (h history) incompleteness(p Part, result api.BackupResult) string {
 	return ""
 }
 
+// findFormerPath returns the path at which the service's data is no longer mounted, but which it still writes to on
+// the part's node, or "".
+func findFormerPath(v *state.View, stack string, part Part) string {
+	for _, paths := range state.FormerPaths.OnNode(part.Node).All(v) {
+		for id, e := range v.TasksOf(state.ServiceKey(stack, part.Service)) {
+			if path := paths.Value[id]; path != "" && (part.Slot == 0 || e.Value.Slot == part.Slot) {
+				return path
+			}
+		}
+	}
+	return ""
+}
+
 // isJointDump reports whether a part is one dump for several volumes.
 func (p Part) isJointDump() bool {
 	return p.Policy.Consistency == manifest.ConsistencyDump && len(p.Outermost()) > 1

@@ -111,6 +111,7 @@ func (p *planner) recordRehearsal(op *Operation) state.Item {
 		dump.Confirmed = 0
 		if r.VerifiedByCommand && dump.Command != "" {
 			r.Suspect, dump.Confirmed = "", r.Bytes // the dump is small, but has the data
+			dump.Good = r.Bytes
 		}
 		h.setDump(part.Replica, dump)
 	})
@@ -120,6 +121,7 @@ func (p *planner) recordRehearsal(op *Operation) state.Item {
 type dumpRecord struct {
 	Command   string `json:"command"`             // hash of the one that wrote the last snapshot
 	Confirmed int64  `json:"confirmed,omitempty"` // size of its dump that passed the last rehearsal's command
+	Good      int64  `json:"good,omitempty"`      // size of its last dump that was not suspect
 }
 
 func (h *history) setDump(replica string, dump dumpRecord) {
@@ -138,9 +140,14 @@ func (h *history) recordDump(part Part) {
 	if part.Snapshot.Dump {
 		command = manifest.Hash(part.Policy.Dump)
 	}
-	if command != h.Dumps[part.Replica].Command {
-		h.setDump(part.Replica, dumpRecord{Command: command})
+	dump := h.Dumps[part.Replica]
+	if command != dump.Command {
+		dump = dumpRecord{Command: command}
 	}
+	if part.Snapshot.Suspect == "" {
+		dump.Good = part.Snapshot.Bytes
+	}
+	h.setDump(part.Replica, dump)
 }
 
 // isDumpConfirmed reports whether the last rehearsal vouches for a dump: it passed a command on a dump of the same
@@ -163,4 +170,17 @@ func CheckDumpSize(v *state.View, stack string, part Part, dump, disk int64) str
 	return fmt.Sprintf("the dump has only %d bytes for %d MiB of files; check that the dump command selects the "+
 		"right database, or confirm its content with `gitopsctl volume verify %s --restore -- COMMAND`",
 		dump, disk>>20, state.ServiceKey(stack, part.Service))
+}
+
+// CheckDumpShrinkage returns why a new dump of a part is implausibly small beside the last good one, or "".
+func CheckDumpShrinkage(v *state.View, stack string, part Part, size int64) string {
+	const minBytes, ratio = 64 << 10, 10
+	key := state.ServiceKey(stack, part.Service)
+	e, _ := histories.Get(v, key)
+	last := e.Value.Dumps[part.Replica]
+	if last.Good < minBytes || size >= last.Good/ratio || last.Command != manifest.Hash(part.Policy.Dump) {
+		return ""
+	}
+	return fmt.Sprintf("the dump has shrunk from %d to %d bytes; check that the service still has its data, "+
+		"and confirm that with `gitopsctl volume verify %s --restore -- COMMAND`", last.Good, size, key)
 }

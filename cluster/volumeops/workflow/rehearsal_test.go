@@ -50,3 +50,29 @@ func TestRehearsalConfirmsOnlySimilarDumps(t *testing.T) {
 	rehearse()
 	expect("after a rehearsal without a command", 800, false)
 }
+
+func TestShrunkDumpStaysSuspectUntilARehearsal(t *testing.T) {
+	w := newWorld(t, manifest.Backup{Consistency: manifest.ConsistencyDump, Dump: []string{"dump"}}, shop)
+	backUp := func(size int64, isSuspect bool) {
+		t.Helper()
+		why := CheckDumpShrinkage(w.view(), "shop", PartsOf(w.view(), "shop")[0], size)
+		if (why != "") != isSuspect {
+			t.Errorf("a dump of %d bytes gets %q", size, why)
+		}
+		w.hangs = Snapshotting
+		w.start(Operation{Kind: Backup, Trigger: Manual})
+		id := w.last().ID
+		taken := map[int]Snapshot{0: {ID: id, Time: w.now.Wall, Bytes: size, Dump: true, Suspect: why}}
+		w.apply(state.Item{Reports.OnNode("n1").Set(id, Report{Phase: Snapshotting, Done: true, Snapshots: taken})})
+		w.run(0)
+	}
+	backUp(4<<20, false)
+	backUp(1<<20, false)
+	backUp(4000, true)
+	backUp(4000, true)
+	parts := PartsOf(w.view(), "shop")
+	parts[0].Snapshot.ID = lastResult(w.view(), "shop", parts[0]).Snapshot
+	parts[0].Policy.Verify = &manifest.BackupVerify{Command: []string{"check"}}
+	w.start(Operation{Kind: Verify, Rehearse: true, Trigger: Manual, Parts: parts})
+	backUp(4000, false)
+}

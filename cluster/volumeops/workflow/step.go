@@ -51,11 +51,13 @@ func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (ite
 		p.startScheduled(stack)
 		p.startRehearsals(stack)
 		p.startBeforeUpdate(stack)
+		p.inheritResults(stack)
 	}
 	p.items = append(p.items, reconcile.ResolvePendingImages(v, now.Log)...)
 	p.startFinalSnapshots()
 	p.collectOperations()
 	p.collectRecords()
+	p.collectHistories()
 	p.collectStagedValues()
 	return p.items, p.wake
 }
@@ -309,6 +311,9 @@ func (p *planner) admit(op *Operation) string {
 		mayUseFiles := op.Trigger == Update || (op.Kind == Backup && isScaledAway(p.v, key, spec, *part))
 		if op.Rehearse && op.Trigger == Scheduled { // a backup may have finished since it was queued
 			part.Snapshot.ID = cmp.Or(lastResult(p.v, op.Stack, *part).Snapshot, part.Snapshot.ID)
+		}
+		if op.Kind == Backup { // a task that is stopped for the backup no longer reports it
+			part.FormerPath = findFormerPath(p.v, op.Stack, *part)
 		}
 		if op.Trigger == Prune || (mayUseFiles && cannotDump && !part.InPlace) {
 			part.Policy.Consistency = manifest.ConsistencyStopped

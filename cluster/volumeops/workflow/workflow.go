@@ -104,6 +104,8 @@ type Part struct {
 	Snapshot Snapshot       `json:"snapshot,omitzero"`
 	// InPlace marks host paths and devices. They can only be dumped, and are never swapped or emptied.
 	InPlace bool `json:"inPlace,omitempty"`
+	// FormerPath is where the service wrote its data instead of the volumes when the backup began.
+	FormerPath string `json:"formerPath,omitempty"`
 }
 
 // Snapshot is the snapshot that a part produced or uses.

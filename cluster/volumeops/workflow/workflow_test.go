@@ -249,6 +249,9 @@ func TestScheduleRunsOnceAndStopsOneReplicaAtATime(t *testing.T) {
 	w.expect("preparing snapshotting db:1 preparing snapshotting db:1 snapshotting", reconcile.Healthy)
 	w.expectNotice("")
 	w.push("b", "shop\n  web web:1")
+	for key, e := range w.view().Volumes.All() { // the last results stay as long as their volumes
+		w.apply(state.Item{state.Delete[state.Volume](key, e.Version)})
+	}
 	if w.run(25 * time.Hour); w.view().Records.Len() != 1 {
 		t.Errorf("%d records are left besides the repository", w.view().Records.Len()-1)
 	}

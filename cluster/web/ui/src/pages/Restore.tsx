@@ -5,7 +5,7 @@ import { CommitID } from "../components/text";
 import { formatDateTime } from "../format";
 
 /** Mirrors api.SnapshotVolumeName. */
-function nameInSnapshot({ name, kind, stack }: BackupVolume) {
+function nameInSnapshot({ name, kind }: BackupVolume, stack: string) {
   const prefix = stack + (kind === "volume" ? "_" : "/");
   return name.startsWith(prefix) ? `${kind}:${name.slice(prefix.length)}` : `named:${name}`;
 }
@@ -16,7 +16,7 @@ function volumesIn(snapshot: Snapshot, backup: Backup) {
   const isSeparate =
     backup.replica === node || snapshot.replica === snapshot.nodeId || backup.rejectedNodes?.includes(snapshot.nodeId);
   if ((isSeparate && snapshot.nodeId !== node) || snapshot.repository !== backup.repository) return [];
-  return backup.volumes.filter((volume) => snapshot.volumes?.[nameInSnapshot(volume)]);
+  return backup.volumes.filter((volume) => snapshot.volumes?.[nameInSnapshot(volume, snapshot.stack)]);
 }
 
 /** A button that restores a snapshot, if it fits one of the stack's backups. */
@@ -24,21 +24,17 @@ export function Restore({ snapshot, backups }: { snapshot: Snapshot; backups: Ba
   const fitting = backups.filter((backup) => volumesIn(snapshot, backup).length > 0);
   const isLost = fitting.some(({ nodeLost }) => nodeLost);
   const targets = fitting.filter(({ nodeLost }) => !isLost || nodeLost);
-  if (targets.length === 0) return null;
+  const stack = targets[0]?.stack; // the snapshot may be from before a rename
+  if (!stack) return null;
   const items = targets.map((backup) => ({
     snapshot: snapshot.id,
     service: backup.service,
     volumes: volumesIn(snapshot, backup).map(({ node, kind, name }) => `${node}/${kind}/${name.replace(/^\//, "")}`),
   }));
-  const operation = { kind: isLost ? "volume.recover" : "volume.restore", stack: snapshot.stack, payload: { items } };
+  const operation = { kind: isLost ? "volume.recover" : "volume.restore", stack, payload: { items } };
   return (
     <OpenDialog kind={operation.kind} label="Restore">
-      <Confirm
-        operation={operation}
-        effect={{ data: targets }}
-        subject={`${snapshot.stack}/${snapshot.service}`}
-        danger
-      >
+      <Confirm operation={operation} effect={{ data: targets }} subject={`${stack}/${targets[0]?.service}`} danger>
         {() => (
           <>
             {targets
