@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/cockroachdb/datadriven"
@@ -143,5 +144,16 @@ func addRoutes(in *reconcile.Intake, args []datadriven.CmdArg) {
 				svc.IgnoresAnswers = true
 			}
 		}
+	}
+}
+
+func TestServedPortThatClosesIsAnOutage(t *testing.T) {
+	w, run := threeNodes(t)
+	run("commit c1", "git\n  gitea on-22-3000:1 port=222:22 port=3000:3000")
+	run("settle", "")
+	run("listen git/gitea.1.1 on-22-3001", "")
+	w.settleFor(time.Minute, false)
+	if got := run("down", ""); !strings.Contains(got, "port.closed: published port 3000") {
+		t.Errorf("a minute after one of two ports has moved: %s", got)
 	}
 }

@@ -117,6 +117,13 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 		out.Baseline = Baseline(s.View, s.Key) // it has served
 	}
 	all, sockets := converge.Entrances(s.Target, &newest.Value), newest.Value.Sockets
+	served := func(e converge.Entrance) bool { return out.Baseline != nil && out.Baseline.Entrances[e.Name] != "" }
+	isNewlyOpen := func(e converge.Entrance) bool { return open[e.Name] && !e.InRange && !served(e) }
+	isClosedAgain := func(e converge.Entrance) bool { return !open[e.Name] && served(e) }
+	isStarting := s.uptimeAt(newest) < startTime(s.Target) // it may open its ports one after another
+	if isStarting && slices.ContainsFunc(all, isNewlyOpen) && !slices.ContainsFunc(all, isClosedAgain) {
+		out.Baseline = Baseline(s.View, s.Key)
+	}
 	closed := slices.DeleteFunc(slices.Clone(all), func(e converge.Entrance) bool {
 		isOptional := e.InRange && len(open) > 0
 		isInvisible := strings.HasSuffix(e.Port, "/udp") || mayForward(s.Target)
@@ -125,18 +132,22 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	if len(closed) == 0 {
 		return
 	}
-	e := closed[max(0, slices.IndexFunc(closed, func(e converge.Entrance) bool { return e.IsRoute }))]
-	hasServed := out.Baseline != nil && out.Baseline.Entrances[e.Name] != ""
+	e := closed[max(0, slices.IndexFunc(closed, served))]
+	if route := slices.IndexFunc(closed, func(e converge.Entrance) bool { return e.IsRoute }); route >= 0 {
+		e = closed[route]
+	}
+	hasServed := served(e)
+	hasMoved := hasServed && slices.ContainsFunc(sockets.Open, func(port string) bool { return !slices.Contains(out.Baseline.Open, port) })
 	isElsewhere := len(unusedPorts(all, sockets)) > 0 || hasWrongAddress(sockets, e.Port)
 	grace := startTime(s.Target)
 	if isElsewhere {
 		grace = max(firstUseGrace, grace-normalStartTime)
 	}
-	if converge.MayOpenLate(e.Port, out.Baseline, &newest.Value) {
+	if !hasMoved && converge.MayOpenLate(e.Port, out.Baseline, &newest.Value) {
 		grace = max(grace, s.Target.Update.Deadline.Std()-s.uptimeAt(newest))
 	}
 	isDue := c.hasPassed(newest.At.Add(grace))
-	isOutage := e.IsRoute || len(open) == 0 && (isElsewhere || hasServed)
+	isOutage := e.IsRoute || hasServed || len(open) == 0 && isElsewhere
 	why := describeClosed(e, sockets)
 	switch {
 	case !isOutage:
