@@ -380,3 +380,23 @@ func TestCallerOfAMovedContainerPortIsNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanSaysThatAnotherSourceMentionsALostName(t *testing.T) {
+	w, run := threeNodes(t)
+	run("source other yes", "")
+	run("commit c1 source=other", "blog\n  site site:1 external-net=front env.UPSTREAM=api")
+	run("commit c1", "shop\n  api api:1 external-net=front")
+	run("settle", "")
+	in, err := scenario.Intake("fleet", "c2", "shop\n  api2 api:1 external-net=front")
+	if err != nil {
+		t.Fatal(err)
+	}
+	plan, err := reconcile.Forecast(w.view(), in, w.time())
+	got := fmt.Sprint(plan.Steps)
+	for _, s := range plan.Steps {
+		got += fmt.Sprint(s.Warnings)
+	}
+	if err != nil || !strings.Contains(got, "a service of another source mentions it") || strings.Contains(got, "UPSTREAM") {
+		t.Errorf("got %s, %v", got, err)
+	}
+}

@@ -260,9 +260,9 @@ func (s *serviceRun) assignTask(
 		svc.Reason = state.Reason{}
 	}
 	svc.Gen++
-	adopted, _ := state.Hostnames.Get(s.v, state.SlotKey(s.key, m.Slot))
+	hostname, kept := s.keepHostname(svc, target, m.Slot)
 	t := &state.Task{
-		Hostname: adopted.Value,
+		Hostname: hostname,
 		ID:       id,
 		Stack:    s.name,
 		Service:  s.service,
@@ -289,7 +289,7 @@ func (s *serviceRun) assignTask(
 	s.board().Take(node, s.key, target)
 	s.noteCreated(t, target)
 	s.noteWorkCopies(target, node)
-	item := append(s.recordVolumes(node, target, m.Slot), state.PutRef(t.ID, 0, t))
+	item := append(append(s.recordVolumes(node, target, m.Slot), kept...), state.PutRef(t.ID, 0, t))
 	st := plan.TaskStep(ActCreate, causeOf(m.Why), t, m.Why)
 	switch {
 	case m.Why.ID == rollout.ReasonUpdate, causeOf(m.Why) == CauseHeal:

@@ -476,3 +476,23 @@ func TestRevertLeavesAKeptPortOpen(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestRenamedServiceWithDataKeepsItsHostname(t *testing.T) {
+	w, run := threeNodes(t)
+	for i, c := range []struct{ key, want string }{
+		{"shop/rabbit", ""}, {"shop/broker", "rabbit-1"}, {"mall/mq", "rabbit-1"}, {"mall/rabbit", ""},
+	} {
+		stack, name, _ := strings.Cut(c.key, "/")
+		run(fmt.Sprintf("commit c%d", i), fmt.Sprintf("%s volume=data@rows\n  %s mq:1 volume=data\n  web%d web:1", stack, name, i)+idleStacks)
+		run("settle", "")
+		run("restart "+c.key, "")
+		run("settle", "")
+		var got []string
+		for _, task := range w.view().Tasks.Below(stack + "/") {
+			got = append(got, task.Value.Hostname)
+		}
+		if !slices.Equal(got, []string{c.want, ""}) {
+			t.Errorf("%s and its neighbor have the host names %q, want %q", c.key, got, c.want)
+		}
+	}
+}

@@ -36,8 +36,8 @@ type Directories struct {
 	IsPartial bool            `json:"isPartial,omitempty"`
 }
 
-// Hostnames hold, by [SlotKey], the host names of containers that were adopted with their data. A program such as
-// RabbitMQ finds its data by that name.
+// Hostnames hold, by [SlotKey], the host names of containers that were adopted or renamed with their data. A program
+// such as RabbitMQ finds its data by that name.
 const Hostnames Records[string] = "hostname"
 
 // Rebuilt marks, by name, the sources that have accepted no revision since the state was restored from a backup.

@@ -55,6 +55,9 @@ func (f *lossFinder) findDenials(updates map[string]Update) (all []denial) {
 			}
 			firstLabel, _, _ := strings.Cut(name.Value, ".")
 			for _, caller := range f.callers[firstLabel] {
+				if f.isOfOtherSource(state.LostName{Stack: caller.Stack}) {
+					continue
+				}
 				if !isLastingCaller(caller.Spec, name.Network) || f.canReach(caller, callees, name) {
 					continue
 				}

@@ -31,7 +31,7 @@ type lossFinder struct {
 	all     []data.User                // the services of all sources
 	own     []data.User                // the services of the source
 	callees map[Holding][]data.User    // all, by the names that clients call; built on first use
-	callers map[string][]data.User     // own, by each word of their settings; built on first use
+	callers map[string][]data.User     // all, by each word of their settings; built on first use
 }
 
 // Losses is the filter of the plan's first lines. By the key of an updated service, it describes the names that leave a
@@ -114,7 +114,7 @@ func (f *lossFinder) add(user data.User, isOwn bool) {
 		}
 		f.stacks[at.Network][user.Stack] = true
 	}
-	if isOwn { // the plan must reveal no settings of another source
+	if isOwn {
 		f.own = append(f.own, user)
 	}
 }
@@ -173,7 +173,11 @@ func (f *lossFinder) describeNames(u Update, dropped []Holding) (texts []string)
 
 // findMentions says where the other services on a name's network mention it.
 func (f *lossFinder) findMentions(u Update, name Holding) (mentions []string) {
-	for _, caller := range f.findCallers(u, name) {
+	callers := f.findCallers(u, name)
+	if slices.ContainsFunc(callers, f.isOfOtherSource) { // the plan must reveal none of its settings
+		mentions = append(mentions, "a service of another source mentions it")
+	}
+	for _, caller := range slices.DeleteFunc(callers, f.isOfOtherSource) {
 		if len(mentions) == maxMentions {
 			return append(mentions, "so do others")
 		}
@@ -181,6 +185,11 @@ func (f *lossFinder) findMentions(u Update, name Holding) (mentions []string) {
 		mentions = append(mentions, fmt.Sprintf("%s mentions it in its %s", key, caller.Where))
 	}
 	return mentions
+}
+
+func (f *lossFinder) isOfOtherSource(caller state.LostName) bool {
+	e := f.View.Stacks.Ref(caller.Stack)
+	return e != nil && e.Value.Source != f.Source
 }
 
 // findCallers returns the services that mention a name which an update drops, and that can no longer resolve it.
@@ -216,7 +225,7 @@ func (f *lossFinder) findsElsewhere(caller *manifest.Service, name Holding) bool
 func (f *lossFinder) indexCallers() {
 	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '_' && r != '-' }
 	f.callers = map[string][]data.User{}
-	for _, user := range f.own {
+	for _, user := range f.all {
 		for _, text := range settingsOf(user.Spec, f.files) {
 			for word := range strings.FieldsFuncSeq(text, isSeparator) {
 				if known := f.callers[word]; len(known) == 0 || known[len(known)-1] != user {

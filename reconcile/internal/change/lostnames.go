@@ -40,8 +40,8 @@ func (r *Revision) LostNames(in TieInput, earlier []state.LostName) (all []state
 			if h.Network == "" || finder().holders[h] != "" {
 				continue
 			}
-			isKnown := func(lost state.LostName) bool { return slices.Contains(all, lost) }
-			all = append(all, slices.DeleteFunc(f.findCallers(updates[key], h), isKnown)...)
+			isSkipped := func(lost state.LostName) bool { return slices.Contains(all, lost) || f.isOfOtherSource(lost) }
+			all = append(all, slices.DeleteFunc(f.findCallers(updates[key], h), isSkipped)...)
 		}
 	}
 	if r.mayDeny(updates) {
