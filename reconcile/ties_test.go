@@ -369,6 +369,29 @@ func TestJobWaitsForWhatChangesWithIt(t *testing.T) {
 	}
 }
 
+func TestJobWaitsForAVolumeOperation(t *testing.T) {
+	const stacks = "data\n db db:1 net=n@shared env.V=%d volume=v\nshop\n migrate done:1 job net=n@shared env.V=%d"
+	for _, c := range []struct {
+		why      string
+		database int
+		waits    bool
+	}{{"volume.held", 1, true}, {"volume.held", 2, true}, {"service.stopped", 2, false}} {
+		w := newPlanWorld(t)
+		w.pushAndWatch(site(fmt.Sprintf(stacks, 1, 1)), func() {})
+		w.put(state.Holds.Set("data/1", state.Hold{Reason: state.Reason{ID: c.why}}))
+		w.pushAndWatch(site(fmt.Sprintf(stacks, c.database, 2)), func() {})
+		if waits := w.outcomeOf("shop").Kind == ""; waits != c.waits {
+			t.Errorf("%+v: the site is %s", c, w.summary())
+		}
+		e, _ := state.Holds.Get(w.view(), "data/1")
+		w.put(state.Holds.Delete("data/1", e.Version))
+		w.pushAndWatch(site(fmt.Sprintf(stacks, c.database, 2)), func() {})
+		if w.outcomeOf("shop").Kind != state.Deployed {
+			t.Errorf("%+v: after the hold, the site is %s", c, w.summary())
+		}
+	}
+}
+
 func TestMovedStopFirstServiceNeverRunsTwice(t *testing.T) {
 	w := newPlanWorld(t)
 	w.pushAndWatch(site("shop\n cron cron:1"), func() {})

@@ -160,7 +160,8 @@ func (c *Checker) runningJobs() []string {
 	return c.jobs
 }
 
-// changingServers lists the services that are being updated and wait for no job, no callee and no operator.
+// changingServers lists the services that are being updated and wait for no job, no callee and no operator, and those
+// that an operation on their volumes has interrupted.
 func (c *Checker) changingServers() []data.User {
 	if c.changing != nil {
 		return c.changing
@@ -168,6 +169,7 @@ func (c *Checker) changingServers() []data.User {
 	c.changing = []data.User{}
 	for name := range c.View.Stacks.All() {
 		s := c.stack(name)
+		c.changing = append(c.changing, c.interruptedServers(s)...)
 		applied := c.releaseUnderWay(s)
 		if applied == nil || c.Check(s, false).IsHeld || slices.ContainsFunc(applied.Stack.DependsOn, c.isUndeployed) {
 			continue
@@ -181,6 +183,19 @@ func (c *Checker) changingServers() []data.User {
 		}
 	}
 	return c.changing
+}
+
+func (c *Checker) interruptedServers(s *state.Stack) (all []data.User) {
+	applied := c.View.AppliedRelease(s)
+	if applied == nil {
+		return nil
+	}
+	for _, e := range c.View.Services.Below(s.Name + "/") {
+		if spec := c.View.FindSpec(e.Value.Target); c.isInterrupted(s, &e.Value) && !spec.Job() && !RunsOnce(spec) {
+			all = append(all, data.User{Stack: s.Name, Declarations: &applied.Stack, Spec: spec})
+		}
+	}
+	return all
 }
 
 // releaseUnderWay returns the release that a stack deploys, or is about to continue with, or nil.
@@ -201,7 +216,7 @@ func (c *Checker) isChanging(s *state.Stack, applied *state.Release, service str
 	e, _ := c.View.Services.Get(state.ServiceKey(s.Name, service))
 	svc, want := &e.Value, applied.Services[service]
 	hasNotBegun := svc.Target != want && svc.Bad != want
-	return (hasNotBegun || deployment.IsRollingOut(svc.Step)) && !c.awaitsOperator(svc)
+	return (hasNotBegun || deployment.IsRollingOut(svc.Step)) && !c.awaitsOperator(s, svc)
 }
 
 // waits reports whether the update of a service comes after a job or a callee. known has the results so far.

@@ -252,7 +252,7 @@ func (c *Checker) classifyDeployment(s *state.Stack) standing {
 		return failed
 	case isReady:
 		return ready
-	case c.hasService(s, c.awaitsOperator):
+	case c.hasService(s, func(svc *state.Service) bool { return c.awaitsOperator(s, svc) }):
 		return stuck
 	}
 	return rolling
@@ -288,10 +288,22 @@ func (c *Checker) ReleasedBy(s *state.Stack) string {
 }
 
 // awaitsOperator reports whether a rollout continues only after a command.
-func (c *Checker) awaitsOperator(svc *state.Service) bool {
+func (c *Checker) awaitsOperator(s *state.Stack, svc *state.Service) bool {
 	spec := c.View.FindSpec(svc.Target)
 	awaitsPromotion := spec != nil && rollout.Canary(*svc, spec) && rollout.Steps(spec)[svc.Stage].Promote
-	return awaitsPromotion || svc.Step != state.StepDone && (svc.Halted != nil || svc.Hold == state.HoldStopped)
+	isStopped := svc.Hold == state.HoldStopped && !c.isInterrupted(s, svc)
+	return awaitsPromotion || svc.Step != state.StepDone && (svc.Halted != nil || isStopped)
+}
+
+// isInterrupted reports whether only operations on its volumes, such as a backup or a move, keep a service from running.
+func (c *Checker) isInterrupted(s *state.Stack, svc *state.Service) bool {
+	spec := c.View.FindSpec(svc.Target)
+	if spec == nil {
+		return false
+	}
+	holds := deployment.HoldsOn(c.View, s.Name, spec.Name)
+	isOfOperator := func(h state.Hold) bool { return h.Reason.ID != "volume.held" }
+	return (len(holds) > 0 || svc.Hold != "") && !slices.ContainsFunc(holds, isOfOperator)
 }
 
 // WentBackWithOthers reports whether a stack was rolled back only because of another one.
