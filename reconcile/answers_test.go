@@ -156,4 +156,22 @@ func TestServedPortThatClosesIsAnOutage(t *testing.T) {
 	if got := run("down", ""); !strings.Contains(got, "port.closed: published port 3000") {
 		t.Errorf("a minute after one of two ports has moved: %s", got)
 	}
+	w.sockets["git/gitea.1.2"] = "on-22-3001"
+	run("commit c2", "git\n  gitea on-22-3000:1 port=222:22 port=3000:3000 env.TZ=UTC")
+	w.settleFor(15*time.Minute, false)
+	if o := w.view().Stacks.Ref("git").Value.Outcome; o.Kind == state.Deployed {
+		t.Errorf("a commit that leaves the port closed is Deployed")
+	}
+}
+
+func TestExitDoesNotCompleteADeploymentThatWaitsForAPort(t *testing.T) {
+	w, run := threeNodes(t)
+	run("commit c1", "git\n  gitea on-22-ex3000:1 port=3000:3000")
+	w.settleFor(20*time.Second, false)
+	run("report git/gitea.1.1 waiting exited", "")
+	run("decide", "")
+	run("decide", "")
+	if o := w.view().Stacks.Ref("git").Value.Outcome; o.Kind != "" {
+		t.Errorf("while its only task restarts, the stack is %s", o.Kind)
+	}
 }

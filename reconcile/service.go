@@ -194,7 +194,8 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 		svc.Scale = deployment.InitialScale(*svc, old, next)
 		s.found.IsPruning = deployment.IsScaledToZero(svc, next) && !deployment.IsScaledToZero(svc, old)
 	}
-	if svc.Step == state.StepDone { // an unfinished rollout shows nothing about what should work
+	// An unfinished rollout shows nothing about what should work, and neither does an outage.
+	if svc.Step == state.StepDone && (svc.Down.ID != answers.ReasonPortClosed || svc.Baseline == nil) {
 		svc.Baseline = answers.Baseline(s.v, s.key)
 	}
 	last, alreadyRan := cmp.Or(svc.Instead, svc.Target), s.completedBefore(*svc, want)

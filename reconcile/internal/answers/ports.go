@@ -111,6 +111,7 @@ func (s *Service) checkUpdate(out *PortResult, c *clock) {
 func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	open, newest := findOpenEntrances(s.View, s.Key, s.Planned.Target, s.Target)
 	if newest == nil {
+		s.checkUnproven(out)
 		return
 	}
 	if lacksBaseline := out.Baseline == nil || len(out.Baseline.Entrances) == 0; lacksBaseline && len(open) > 0 {
@@ -159,6 +160,27 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	}
 	if isDue && !e.IsRoute { // the nodes probe routes, and report them
 		out.Down = why
+	}
+}
+
+// checkUnproven handles a service that is without a ready task before any of its entrances has worked.
+func (s *Service) checkUnproven(out *PortResult) {
+	if out.Baseline != nil && len(out.Baseline.Entrances) > 0 || mayForward(s.Target) {
+		return
+	}
+	for id, t := range s.View.TasksOf(s.Key) {
+		e, _ := s.View.Reports.Get(id)
+		r := &e.Value
+		hasExited := t.Value.Desired == state.DesiredRun && !r.Ready() && (r.Attempt > 1 || r.Ended.ID != "")
+		isTCP := func(e converge.Entrance) bool { return strings.HasSuffix(e.Port, "/tcp") }
+		if !hasExited || nodes.IsAbsent(s.View, t.Value.Node) || !slices.ContainsFunc(converge.Entrances(s.Target, r), isTCP) {
+			continue
+		}
+		if r.Reason.ID == converge.ReasonCrashLoop || r.HasFinished() {
+			out.Failure = s.asFailure(cmp.Or(r.Reason, r.Ended))
+			return
+		}
+		out.IsPending = true
 	}
 }
 
