@@ -320,8 +320,8 @@ func TestAnExemptionEnds(t *testing.T) {
 	r.status("shop", reconcile.Blocked, "Its exemption expired on 2030-01-03.")
 }
 
-// Neither a failed rollout nor a person starts again what policy denies today.
-func TestNoRollbackToWhatPolicyDenies(t *testing.T) {
+// A failed rollout returns to what ran before, and status shows the denial. A user cannot go back to it.
+func TestRollbackToWhatPolicyDenies(t *testing.T) {
 	t.Parallel()
 	old := rule("old", `deny contains {"service": s.name, "message": "web:1 is old."} if { some s in input.stack.services; s.containers[_].image == "web:1" }`)
 	r := newRig(t)
@@ -329,30 +329,26 @@ func TestNoRollbackToWhatPolicyDenies(t *testing.T) {
 	r.push("rules", revision{id: "p1", policy: fstest.MapFS{}})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}, {Name: "rules", Policy: true}}})
 	r.status("shop", reconcile.Synced, "")
-	r.push("fleet", revision{id: "c2", stacks: "shop\n  web bad:2 monitor=1ms"})
-	r.until("the rollout begins", func(v *state.View) bool { return strings.Contains(r.tasks("shop"), "bad:2") })
 	r.push("rules", revision{id: "p2", policy: fstest.MapFS{"old.rego": old}})
-	r.until("going back is denied", func(v *state.View) bool {
-		e, _ := v.Stacks.Get("shop")
-		return e.Value.Banned != nil && strings.Contains(e.Value.Banned.Message, "custom/old")
-	})
-	r.until("the rollout stalls", func(v *state.View) bool {
+	r.status("shop", reconcile.Blocked, "web:1 is old.")
+	r.push("fleet", revision{id: "c2", stacks: "shop\n  web bad:2 monitor=1ms"})
+	r.until("shop is rolled back", func(v *state.View) bool {
 		r.obey(v)
 		e, _ := v.Stacks.Get("shop")
-		return e.Value.Outcome.Kind == state.Stalled
+		return e.Value.Outcome.Kind == state.RolledBack && r.tasks("shop") == "web:1"
 	})
-	if got := r.tasks("shop"); got != "bad:2" {
-		t.Errorf("shop runs %s", got)
+	showsDenial := func(v *state.View) bool {
+		return slices.ContainsFunc(r.policyFeature().Notices(v), func(n api.Notice) bool {
+			return n.Stack == "shop" && n.ID == reconcile.ReasonPolicy && strings.Contains(n.Message, "custom/old")
+		})
 	}
+	r.until("the denial is shown", showsDenial)
 	op := api.Operation{Kind: api.OpRollback, ID: "back", Stack: "shop", Revision: "c1"}
 	if _, err := r.Operate(t.Context(), op); api.KindOf(err) != api.Denied || !strings.Contains(err.Error(), "custom/old") {
-		t.Errorf("a person's rollback: %v", err)
+		t.Errorf("a user's rollback: %v", err)
 	}
 	r.push("rules", revision{id: "p3", policy: fstest.MapFS{}})
-	r.until("the failed rollout goes back once it may", func(v *state.View) bool {
-		e, _ := v.Stacks.Get("shop")
-		return e.Value.Banned == nil
-	})
+	r.until("the denial has ended", func(v *state.View) bool { return !showsDenial(v) })
 	op.ID = "again"
 	if _, err := r.Operate(t.Context(), op); err != nil {
 		t.Errorf("a rollback that is allowed again: %v", err)

@@ -40,7 +40,7 @@ import (
 //	approve / suspend STACK / resume STACK / pin STACK / restart STACK/SERVICE / promote STACK/SERVICE / retry STACK/SERVICE / abort STACK/SERVICE     a person's words
 //	lease SECRET [bad]                    the secret, which holds leased credentials, gets a new lease; bad: tasks crash with it
 //	renewed TASK                          a node says that the task has the current credentials
-//	ban STACK                             policy denies what the stack would be rolled back to
+//	ban STACK                             an earlier release has recorded that policy denies the stable version
 //	decide                                one plan of Decide, which goes into the log
 //	settle [steps] [for=D]                nodes work and plans go in until nothing happens, or until D is over; steps: shows the plans
 //	report TASK PHASE [failures=N] [exited] [why=TEXT]    what a node says

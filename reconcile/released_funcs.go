@@ -326,6 +326,8 @@ func RollbackHolds(
 }
 
 // Earlier gathers every spec that the stack could roll back to into one stack, for policy to evaluate.
+//
+// Deprecated: Policy does not decide on automatic rollbacks.
 func Earlier(v *state.View, stack string) (manifest.Stack, bool) { return accept.Earlier(v, stack) }
 
 // CarryOver adapts a freshly rendered bundle to the deployed stacks, so that a newer renderer alone changes none of

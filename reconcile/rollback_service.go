@@ -32,7 +32,7 @@ func (s *serviceRun) rollbackReason(svc state.Service) state.Reason {
 }
 
 func (s *stackRun) canRollBack(svc state.Service) bool {
-	return deployment.CanRollBack(s.v, &s.entry.Value, &svc)
+	return deployment.CanRollBack(s.v, &svc)
 }
 
 // wouldStableFit reports whether a rollback would help an unplaced slot: the stable spec does not
@@ -66,7 +66,7 @@ func (s *serviceRun) wouldStableFit(svc *state.Service) bool {
 // back.
 func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
 	notUpdating := svc.Target != s.release.Services[s.service] || svc.Bad != "" || s.isKept
-	if s.isFailureHook(s.service) || s.entry.Value.Banned != nil || notUpdating {
+	if s.isFailureHook(s.service) || notUpdating {
 		return false
 	}
 	if !s.release.Stack.RollbackStack {

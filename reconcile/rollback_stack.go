@@ -65,7 +65,7 @@ func (s *stackRun) rollBackStack(routes *answers.Result) bool {
 func (s *stackRun) rollbackRelease() *state.Release {
 	to := s.next.Stable
 	switch {
-	case s.dry != nil || s.next.Banned != nil:
+	case s.dry != nil:
 		return nil
 	case to == nil && s.takesOver() && s.services != nil:
 		empty := manifest.Stack{Name: s.name, PruneVolumes: new(false)}

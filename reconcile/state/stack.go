@@ -105,7 +105,7 @@ type Stack struct {
 	// WithVolumes is set if the removal also deletes the stack's volumes.
 	WithVolumes bool    `json:"withVolumes,omitempty"`
 	Back        *Reason `json:"back,omitempty"`   // why the whole stack is rolling back
-	Banned      *Reason `json:"banned,omitempty"` // policy now denies Stable, so rollbacks are refused
+	Banned      *Reason `json:"banned,omitempty"` // policy denies what an automatic rollback has restored
 	// Unlisted marks a stack that is no longer in Git but keeps running. Format 5.
 	Unlisted bool `json:"unlisted,omitempty"`
 	// Successors lists the undeployable stacks that may be this stack under a new name. Its

@@ -97,7 +97,8 @@ type Pipeline struct {
 	grants       map[string]policy.Grant
 	teamsIndex   uint64 // index up to which retryTeamBlocks has seen changes
 
-	outages outages
+	rollbacksIndex uint64 // index up to which reviewChangedRollbacks has seen changes
+	outages        outages
 }
 
 // NewPipeline returns the pipeline for a term. If the policy changed while this node was a
@@ -145,6 +146,9 @@ func (p *Pipeline) Tick(ctx context.Context) error {
 		return err
 	}
 	if err := p.publishNodeRules(ctx); err != nil {
+		return err
+	}
+	if err := p.reviewChangedRollbacks(ctx); err != nil {
 		return err
 	}
 	if p.reviewFailed {

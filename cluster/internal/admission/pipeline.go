@@ -241,9 +241,6 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 		if err := p.ProposePlan(ctx, &plan, view); err != nil {
 			return err
 		}
-		if err := p.reviewRollbackTargets(ctx, plan.Stacks()); err != nil {
-			return err
-		}
 	}
 }
 

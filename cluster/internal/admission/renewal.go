@@ -2,9 +2,7 @@ package admission
 
 import (
 	"context"
-	"errors"
 	"maps"
-	"reflect"
 	"slices"
 	"time"
 
@@ -77,7 +75,7 @@ func (p *Pipeline) reviewAll(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return p.reviewRollbackTargets(ctx, control.Keys(p.View().Stacks))
+	return p.reviewRollbacks(ctx, control.Keys(p.View().Stacks))
 }
 
 // reviewStoredStacks reviews the stored releases of sources that were not fetched in this term,
@@ -125,35 +123,6 @@ func (p *Pipeline) reviewStoredStacks(ctx context.Context) error {
 			Items: []state.Item{{state.Put(name, e.Version, next)}},
 		}
 		if err := p.ProposePlan(ctx, &plan, p.View()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// reviewRollbackTargets records for each stack whether policy denies the release that it would roll
-// back to.
-func (p *Pipeline) reviewRollbackTargets(ctx context.Context, stacks []string) error {
-	for _, name := range stacks {
-		v := p.View()
-		e, ok := v.Stacks.Get(name)
-		if !ok {
-			continue
-		}
-		var banned *state.Reason
-		if spec, ok := reconcile.Earlier(v, name); ok {
-			var err error
-			if banned, err = p.DenialOf(ctx, spec, "the rollback target"); err != nil {
-				return err
-			}
-		}
-		if reflect.DeepEqual(banned, e.Value.Banned) {
-			continue
-		}
-		next := e.Value
-		next.Banned = banned
-		cmd := state.Command{Actor: "leader", Items: []state.Item{{state.Put(name, e.Version, next)}}}
-		if _, err := p.Propose(ctx, cmd); err != nil && !errors.Is(err, control.ErrConflict) {
 			return err
 		}
 	}

@@ -20,10 +20,10 @@ func IsRollingOut(step state.Step) bool { return step != state.StepDone && step 
 // HasFailed reports whether a rollout is paused because tasks failed.
 func HasFailed(svc *state.Service) bool { return svc.Step == state.StepPaused && len(svc.Failed) > 0 }
 
-// CanRollBack reports whether a service has a different stable spec that policy still allows.
-func CanRollBack(v *state.View, stack *state.Stack, svc *state.Service) bool {
+// CanRollBack reports whether a service has a different stable spec.
+func CanRollBack(v *state.View, svc *state.Service) bool {
 	hasOtherSpec := svc.Stable != "" && svc.Stable != svc.Target
-	return hasOtherSpec && stack.Banned == nil && v.Specs.Has(svc.Stable)
+	return hasOtherSpec && v.Specs.Has(svc.Stable)
 }
 
 // RecordRollbackCause keeps the service's current reason, which a failing rollback would overwrite.

@@ -113,7 +113,6 @@ func retryServices(v *state.View, e state.Entry[state.Stack], req RetryRequest, 
 	}
 	r.FollowsGit = stack.Outcome.Trigger.IsValue() // a commit may have waited for this value
 	deployment.Follow(&stack, *stack.Applied, now)
-	stack.Banned = e.Value.Banned
 	r.Changes = append(r.Changes, state.Put(req.Stack, e.Version, stack))
 	return r, nil
 }

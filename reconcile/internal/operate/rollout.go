@@ -23,7 +23,7 @@ func Abort(v *state.View, stack, service string, why state.Reason, now time.Time
 	st, _ := v.Stacks.Get(stack)
 	e, _ := v.Services.Get(key)
 	target, known := v.Specs.Get(e.Value.Target)
-	if !known || e.Value.Bad != "" || st.Value.Applied == nil || !deployment.CanRollBack(v, &st.Value, &e.Value) {
+	if !known || e.Value.Bad != "" || st.Value.Applied == nil || !deployment.CanRollBack(v, &e.Value) {
 		return nil
 	}
 	if e.Value.Step != state.StepPaused {
