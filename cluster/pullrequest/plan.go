@@ -8,10 +8,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -64,7 +66,8 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 			"add the label "+planLabel+". If the label is there already, remove and add it.")
 		return nil
 	}
-	if p.planKey == r.baseKey(v) {
+	hasSameInputs := p.planKey == r.baseKey(v)
+	if hasSameInputs && (p.expires.IsZero() || time.Now().Before(p.expires)) {
 		return nil
 	}
 	src, _ := v.Sources.Get(r.source)
@@ -73,9 +76,12 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	if why, ok := errors.AsType[CommitError](err); ok {
 		p.withoutPlan(forge.Failure, "The commit cannot be planned.", string(why))
 		p.planKey = r.baseKey(v)
+		p.expires = time.Time{}
 		return nil
 	} else if err != nil {
-		p.withoutPlan(forge.Pending, "Planning failed and will be retried.", "Run gitopsctl status for the cause.")
+		if !hasSameInputs { // a failed renewal leaves the check as it is
+			p.withoutPlan(forge.Pending, "Planning failed and will be retried.", "Run gitopsctl status for the cause.")
+		}
 		return err
 	}
 	// The dry runs read the live state, which may contain this merge by now. The next pass plans on the new base.
@@ -83,6 +89,7 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 		return nil
 	}
 	p.planKey = r.baseKey(v)
+	p.expires = time.Now().Add(policy.RenewEvery)
 	if len(stacks) == 0 && len(p.Stacks) > 0 && p.planned == p.Head && p.plannedBase != base {
 		// The base may have moved because of this very merge, in any style. The reviewed plan must stay.
 		p.plan = strings.TrimSuffix(p.plan, obsoleteNote) + obsoleteNote
@@ -94,6 +101,7 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	p.Stacks, p.Check, p.Summary = stacks, forge.Success, report.Headline(plan)
 	if plan.Denied() {
 		p.Check = forge.Failure
+		p.expires = time.Now().Add(renewDenial)
 	}
 	return nil
 }

@@ -25,6 +25,8 @@ const (
 	settleTime = 100 * time.Millisecond
 	// pullTimeout bounds the work on one pull request in one pass.
 	pullTimeout = 5 * time.Minute
+	// renewDenial is the age at which a denied plan is repeated. Its cause may be the time, or another source.
+	renewDenial = time.Minute
 	// keepMerged is the number of merged pull requests that a source remembers.
 	keepMerged = 200
 )
@@ -49,9 +51,10 @@ type pull struct {
 	record
 	remote forge.PullRequest
 
-	planKey       string // the inputs of plan
-	plan          string // Markdown
-	planned       string // the commit that plan and Stacks belong to
+	planKey       string    // the inputs of plan
+	expires       time.Time // when plan is repeated with the same inputs; zero if only they can change it
+	plan          string    // Markdown
+	planned       string    // the commit that plan and Stacks belong to
 	plannedBase   string
 	pipeline      *forge.Pipeline // of Head; nil until it is looked up after a poll
 	labelChecked  bool
@@ -226,6 +229,9 @@ func (p *pull) observe(remote forge.PullRequest, isWoken bool) {
 	isUpdated := !remote.Updated.Equal(p.remote.Updated) || !slices.Equal(remote.Labels, p.remote.Labels)
 	if isUpdated {
 		p.published = ""
+	}
+	if isWoken && p.Check == forge.Failure && !p.expires.IsZero() {
+		p.expires = time.Now()
 	}
 	p.labelChecked = p.labelChecked && !isUpdated && !isWoken
 	p.remote, p.State, p.MergeCommit, p.pipeline = remote, remote.State, remote.MergeCommit, nil
