@@ -114,8 +114,13 @@ func (c *Checker) checkKeptVolumes(r *report) {
 		if at >= 0 {
 			path = "volumes." + r.stack.Volumes[at].Key
 		}
-		r.add(RuleVolume, "", path, "volume %s of stack %s still belongs to source %s; use another name for the stack or "+
-			"volume, or have an administrator run `gitopsctl volume rm %s`", vol.Name, vol.Stack, c.kept[key], key)
+		advice := "use another name for the stack or volume, or have an administrator delete the data with " +
+			"`gitopsctl volume rm " + key + "`"
+		if isNamed {
+			advice = "have it listed under sources." + c.tenant + ".volumes in the policy source to take over its data; " +
+				"otherwise " + advice
+		}
+		r.add(RuleVolume, "", path, "volume %s of stack %s still belongs to source %s; %s", vol.Name, vol.Stack, c.kept[key], advice)
 		return
 	}
 }
