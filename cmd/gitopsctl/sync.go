@@ -44,7 +44,8 @@ func (c *cli) syncCmd() *cobra.Command {
 With --wait, print warnings and wait for the outcome, and until new routes have a certificate and
 accept connections. A terminal shows live progress for each service, including image pulls. With
 several stacks, the highest exit code applies. If the commit changes a stack, the earlier failures
-of other stacks are shown but do not count. A superseded commit gets the outcome of its successor.
+of other stacks are shown but do not count. A rollout of an earlier commit that is still under way
+counts, unless you name another stack. A superseded commit gets the outcome of its successor.
 
 Exit codes without --wait: 0 fetched and evaluated, 2 error.
 
@@ -233,7 +234,8 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 			if err != nil {
 				return err
 			}
-			earlier = append(earlier, earlierFailures(st, results[i])...)
+			earlier = append(earlier, earlierFailures(st, results[i], c.firstChange(ctx, st, results[i]))...)
+			nameFailedCommits(ends[len(ends)-len(found):], st)
 			more := held(st, s)
 			if len(found) > 0 { // each stack said it
 				more = slices.DeleteFunc(more, func(p api.Progress) bool { return p.Stack == "" })
@@ -270,16 +272,42 @@ func (c *cli) watchEnds(ctx context.Context, source, stack string, after uint64,
 	return ends, err
 }
 
-// earlierFailures returns the stacks that had failed or were down before a commit began to change other stacks. It
-// returns none for a commit that changes no stack, which may have been meant as the fix.
-func earlierFailures(st api.Status, synced api.Result) (stacks []string) {
-	var began time.Time
+// nameFailedCommits sets the revision of each failed deployment to the commit that began it, which later commits may
+// not have touched.
+func nameFailedCommits(ends []api.Progress, st api.Status) {
+	for i := range ends {
+		p := &ends[i]
+		at := slices.IndexFunc(st.Stacks, func(s reconcile.StackStatus) bool { return s.Name == p.Stack })
+		if at >= 0 && failed(st.Stacks[at].Outcome) && p.End == api.Ending(st.Stacks[at].Outcome.Kind) {
+			p.Revision = st.Stacks[at].Outcome.Revision
+		}
+	}
+}
+
+// firstChange returns when a commit began to change or remove stacks, or zero if it does neither.
+func (c *cli) firstChange(ctx context.Context, st api.Status, synced api.Result) (began time.Time) {
 	for _, s := range st.Stacks {
 		isChanged := s.Source == synced.Source && s.Outcome.Revision == synced.Revision
 		if isChanged && (began.IsZero() || s.Outcome.Started.Before(began)) {
 			began = s.Outcome.Started
 		}
 	}
+	if !began.IsZero() {
+		return began
+	}
+	// Only events remain of a removed stack. Without them, every failure counts.
+	events, _ := c.daemon().Events(ctx, api.EventQuery{Tail: -1})
+	for _, e := range events {
+		if e.Kind == string(reconcile.ActRemove) && e.Source == synced.Source && e.Revision == synced.Revision {
+			return e.Time
+		}
+	}
+	return began
+}
+
+// earlierFailures returns the stacks that had failed or were down before a commit began to change other stacks. It
+// returns none for a commit that changes no stack, which may have been meant as the fix.
+func earlierFailures(st api.Status, synced api.Result, began time.Time) (stacks []string) {
 	for _, s := range st.Stacks {
 		verdict := st.VerdictOf(s.Name)
 		isUntouched := s.Source == synced.Source && s.Outcome.Revision != synced.Revision
