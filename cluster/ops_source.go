@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/policy"
@@ -221,11 +222,30 @@ func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, err
 	if err := n.cfg.Sources.Check(src); err != nil {
 		return api.Result{}, api.Invalidf("%v", err)
 	}
+	message := fmt.Sprintf("source %s added%s", src.Name, n.describeForgeLoss(src))
 	err := n.runInLeaderLoop(ctx, func(l *leader) error { return l.putSource(ctx, src, op) })
 	if err != nil {
 		return api.Result{}, err
 	}
-	return api.Result{Index: n.View().Index, Source: src.Name, Message: fmt.Sprintf("source %s added", src.Name)}, nil
+	return api.Result{Index: n.View().Index, Source: src.Name, Message: message}, nil
+}
+
+// describeForgeLoss returns a warning, as a message suffix, if new settings of a source turn off checks or previews.
+func (n *Node) describeForgeLoss(next Source) string {
+	e, _ := n.View().Sources.Get(next.Name)
+	old, _ := forge.OpenSource(n.secrets, e.Value) // unreadable settings had no effect
+	before, after := forge.Settings(old), forge.Settings(next)
+	var lost []string
+	if before.Kind != "" && after.Kind == "" {
+		lost = append(lost, "without --forge, its pull requests are no longer checked")
+	}
+	if before.Previews.Max > 0 && after.Previews.Max == 0 {
+		lost = append(lost, "without --previews, its previews are deleted with their volumes")
+	}
+	if len(lost) == 0 {
+		return ""
+	}
+	return "; warning: " + strings.Join(lost, "; ")
 }
 
 // putSource stores a source and its credentials atomically, so that credentials are never sent to

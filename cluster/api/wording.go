@@ -56,7 +56,11 @@ func (c Concern) Described() Concern {
 		if c.Reason == rollout.ReasonAway && advice != "" { // the other ways give up data
 			advice = "bring the node back if you can; otherwise, " + advice
 		}
-		c.Next = joinAdvice(advice, c.Action, c.Next)
+		action := c.Action
+		if c.Reason == rollout.ReasonPolicy && strings.Contains(advice, "`gitopsctl explain ") { // the rule says it itself
+			action = ""
+		}
+		c.Next = joinAdvice(advice, action, c.Next)
 	}
 	return c
 }

@@ -140,6 +140,9 @@ func (c *cli) writeExemption(ctx context.Context, rule string) {
 	if i := slices.IndexFunc(status.Sources, func(s api.SourceStatus) bool { return s.Policy }); i >= 0 {
 		name := cleanLine(status.Sources[i].Name)
 		file, activation = policy.ExemptionsFile+" in the source "+name, "Then push it and run:\n\n  gitopsctl sync "+name
+	} else if info, _ := api.GetPolicy.Call(ctx, c.daemon(), struct{}{}); info.Source != "" { // outside the token's scope
+		file = policy.ExemptionsFile + " in the source " + cleanLine(info.Source)
+		activation = "Ask an administrator to push it."
 	}
 	fmt.Fprintf(c.out, "\nTo allow it anyway, add this to %s:\n\n  exemptions:\n", file)
 	for _, subject := range subjects {

@@ -94,7 +94,8 @@ func (c *cli) sourceAddCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NAME URL",
 		Short: "Add or update a Git source",
-		Long: `Add a Git repository as a source, or replace the settings of the source with that name.
+		Long: `Add a Git repository as a source, or replace all settings of the source with that name.
+Repeat its flags: without --forge and --previews, its previews are deleted with their volumes.
 URL is https://, ssh://, user@host:path, or a directory on the daemon's machine.
 A server without TLS needs --plain-http.
 The first revision waits for "gitopsctl approve" unless you pass --yes.
