@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -297,6 +298,52 @@ func TestPolicySource(t *testing.T) {
 	}
 	r.status("shop", reconcile.Synced, "")
 	r.status("wiki", reconcile.OutOfSync, "")
+}
+
+// The plan of a policy fails for faulty rules, and warns of limits that it lifts or that are already exceeded.
+func TestPlanOfPolicyChecksRulesAndLimits(t *testing.T) {
+	t.Parallel()
+	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
+	limits := file("sources: {fleet: {quota: {tasks: 5}, hosts: [shop.test]}}")
+	never := rule("never", `deny contains "no" if input.stack.name == "other"`)
+	test := func(stack string) *fstest.MapFile {
+		return file(`package custom.never` + "\n" + `test_denies if count(deny) == 1 with input.stack.name as "` + stack + `"`)
+	}
+	crash := rule("crash", "one := s.name if { some s in input.stack.services }\n"+`deny contains "no" if one == "x"`)
+	r := newRig(t)
+	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms\n  api api:1 monitor=1ms"})
+	r.push("rules", revision{id: "p1", policy: fstest.MapFS{"policy.yaml": limits, "never.rego": never}})
+	r.start(setup{sources: []state.Source{{Name: "fleet"}, {Name: "rules", Policy: true}}})
+	r.status("shop", reconcile.Synced, "")
+	for _, c := range []struct {
+		name     string
+		file     *fstest.MapFile
+		isDenied bool
+		want     string
+	}{
+		{"never_test.rego", test("other"), false, "Verdict: valid."},
+		{"never_test.rego", test("shop"), true, "Verdict: faulty."},
+		{"crash.rego", crash, true, "Warning: Blocks stack shop of source fleet. Verdict: faulty."},
+		{"never.rego", nil, false, "Warning: Removes custom/never."},
+		{"policy.yaml", nil, false, "Warning: Lifts the limits of source fleet on hosts"},
+		{"policy.yaml", file("level: off"), false, "Warning: Lowers the baseline rules from enforce to off."},
+		{"policy.yaml", file("sources: {fleet: {quota: {tasks: 1}, hosts: []}}"), false, "Warning: Source fleet already exceeds"},
+		{"policy.yaml", file("sources: {fleet: {quota: {tasks: 5}, hosts: [], nodes: [n9]}}"), false, "fleet has tasks on n1"},
+	} {
+		files := fstest.MapFS{"policy.yaml": limits, "never.rego": never}
+		if files[c.name] = c.file; c.file == nil {
+			delete(files, c.name)
+		}
+		src, err := policy.LoadSource(files)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p, err := r.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: policy.EncodeProposal(src, files)})
+		got := fmt.Sprint(report.Headline(p), p.Problems)
+		if err != nil || p.Denied() != c.isDenied || !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q and %v, want %q", c.name, got, err, c.want)
+		}
+	}
 }
 
 // When an exemption ends, what used it is judged again: not at the next look at Git, and not ten minutes later.

@@ -30,15 +30,28 @@ func (r TestResult) HasFailed() bool { return r.Outcome == "fail" || r.Outcome =
 // Test runs the *_test.rego files of the engine's policy source, which is fsys, with OPA's runner. Tests have the same
 // functions as rules. The results are in the order of the files.
 func (e *Engine) Test(ctx context.Context, fsys fs.FS) ([]TestResult, error) {
-	allowed := *capabilities()
-	allowed.Builtins = append(slices.Clone(allowed.Builtins), ast.InternalTestCase)
-	modules, err := e.parseWithTests(fsys, &allowed)
+	tests, err := loadRego(fsys, true)
 	if err != nil {
 		return nil, err
 	}
-	compiler := ast.NewCompiler().WithCapabilities(&allowed).WithEnablePrintStatements(true)
+	return e.runTests(ctx, tests, true)
+}
+
+// TestQuietly is [Engine.Test] for a daemon: it keeps neither output nor traces, whose size a test controls.
+func (e *Engine) TestQuietly(ctx context.Context, tests []Module) ([]TestResult, error) {
+	return e.runTests(ctx, tests, false)
+}
+
+func (e *Engine) runTests(ctx context.Context, tests []Module, isVerbose bool) ([]TestResult, error) {
+	allowed := *capabilities()
+	allowed.Builtins = append(slices.Clone(allowed.Builtins), ast.InternalTestCase)
+	modules, err := e.parseWithTests(tests, &allowed)
+	if err != nil {
+		return nil, err
+	}
+	compiler := ast.NewCompiler().WithCapabilities(&allowed).WithEnablePrintStatements(isVerbose)
 	runner := tester.NewRunner().SetCompiler(compiler).SetModules(modules).SetStore(inmem.New()).
-		SetTimeout(e.opts.Timeout).CapturePrintOutput(true).RaiseBuiltinErrors(true).EnableTracing(true)
+		SetTimeout(e.opts.Timeout).CapturePrintOutput(isVerbose).RaiseBuiltinErrors(true).EnableTracing(isVerbose)
 	results, err := runner.RunTests(ctx, nil)
 	if err != nil {
 		return nil, explain(err)
@@ -51,11 +64,7 @@ func (e *Engine) Test(ctx context.Context, fsys fs.FS) ([]TestResult, error) {
 	return all, ctx.Err()
 }
 
-func (e *Engine) parseWithTests(fsys fs.FS, allowed *ast.Capabilities) (map[string]*ast.Module, error) {
-	tests, err := loadRego(fsys, true)
-	if err != nil {
-		return nil, err
-	}
+func (e *Engine) parseWithTests(tests []Module, allowed *ast.Capabilities) (map[string]*ast.Module, error) {
 	modules := map[string]*ast.Module{}
 	var errs []error
 	for i, m := range slices.Concat(builtInModules(), e.opts.Source.Modules, tests) {

@@ -7,6 +7,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// Rules of the problems and findings in the plan of a policy.
+const (
+	RulePolicyError  = "policy/error"
+	RulePolicyTest   = "policy.test-failed"
+	RulePolicyLimits = "policy.limits"
+)
+
 // GetPolicy describes the policy that is in force.
 var GetPolicy = newEndpoint[struct{}, PolicyInfo]("GET /v1/policy", RoleViewer, stackScope,
 	"List the rules and exemptions that are in force")

@@ -364,7 +364,8 @@ func Summarize(steps []reconcile.Step) Summary {
 // Denied says whether anything of the revision would not be run: a stack that is blocked or does not render.
 func (p Preview) Denied() bool {
 	if p.IsPolicy { // to block a stack is its purpose
-		return manifest.HasErrors(p.Problems)
+		isCrash := func(f manifest.Problem) bool { return f.Rule == RulePolicyError }
+		return manifest.HasErrors(p.Problems) || slices.ContainsFunc(p.Findings, isCrash)
 	}
 	return p.Summary.Blocked+p.Summary.Failed > 0 || manifest.HasErrors(p.Problems) || manifest.HasErrors(p.Findings)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -141,5 +143,6 @@ func (c *cli) previewPolicy(ctx context.Context, o planOptions, source string) (
 	if err != nil {
 		return api.Preview{}, err
 	}
-	return c.daemon().PlanBundle(ctx, &manifest.Bundle{Source: cmp.Or(source, "policy"), Policy: manifest.Canonical(src)})
+	proposal := policy.EncodeProposal(src, os.DirFS(o.render.path))
+	return c.daemon().PlanBundle(ctx, &manifest.Bundle{Source: cmp.Or(source, "policy"), Policy: proposal})
 }

@@ -57,6 +57,9 @@ func otherRisks(p api.Preview) []risk {
 			what, next := api.SplitAdvice(problem.Message)
 			failing = append(failing, risk{api.Location(problem) + ": " + what, next})
 		}
+		if problem.Rule == api.RulePolicyLimits {
+			add(&down, problem.Message)
+		}
 	}
 	removed := map[string]bool{} // stacks
 	for _, s := range p.Steps {
@@ -131,7 +134,9 @@ func otherProblems(p api.Preview) []manifest.Problem {
 	if len(otherRisks(p)) > maxRisks { // not all are shown
 		return p.Problems
 	}
-	return slices.DeleteFunc(slices.Clone(p.Problems), func(q manifest.Problem) bool { return lacksValue(p, q) || lacksFile(p, q) })
+	return slices.DeleteFunc(slices.Clone(p.Problems), func(q manifest.Problem) bool {
+		return lacksValue(p, q) || lacksFile(p, q) || q.Rule == api.RulePolicyLimits
+	})
 }
 
 const pauseNote = "down until its new tasks are ready"

@@ -342,18 +342,29 @@ func counts(p api.Preview) string {
 
 func policyCounts(p api.Preview) string {
 	switch {
-	case p.Denied():
+	case isInvalidPolicy(p):
 		return "The last valid policy stays in force."
+	case p.Denied():
+		return "A test or a rule fails, but a merge would still put this policy in force."
 	case p.Empty():
 		return "No stack would be blocked or released."
 	}
 	return fmt.Sprintf("%d would be blocked, %d released.", p.Summary.Blocked, len(p.Steps)-p.Summary.Blocked)
 }
 
+// isInvalidPolicy reports whether a policy cannot come into force. A failing test does not prevent that.
+func isInvalidPolicy(p api.Preview) bool {
+	return slices.ContainsFunc(p.Problems, func(q manifest.Problem) bool {
+		return q.Severity == manifest.Error && q.Rule != api.RulePolicyTest
+	})
+}
+
 func verdictOf(p api.Preview) string {
 	switch {
-	case p.IsPolicy && p.Denied():
+	case p.IsPolicy && isInvalidPolicy(p):
 		return "Verdict: invalid."
+	case p.IsPolicy && p.Denied():
+		return "Verdict: faulty."
 	case p.IsPolicy:
 		return "Verdict: valid."
 	case p.Denied():

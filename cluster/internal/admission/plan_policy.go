@@ -16,12 +16,13 @@ import (
 // planPolicy previews a revision of the policy: the stacks that it would block or release, and its new findings.
 func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Preview, error) {
 	out := api.Preview{Source: b.Source, Revision: b.Revision, Problems: b.Problems, IsPolicy: true}
-	next, problems := rv.compileBundle(ctx, b)
+	next, proposal, problems := rv.compileBundle(ctx, b)
 	if out.Problems = append(out.Problems, problems...); manifest.HasErrors(out.Problems) {
 		return out, ctx.Err()
 	}
 	ctx = worker.Unreviewed(ctx)
 	v := rv.View()
+	out.Problems = slices.Concat(out.Problems, failedTests(ctx, next, proposal), limitWarnings(v, rv.engine.Load(), next))
 	for _, source := range stackSources(v) {
 		current, err := rv.currentRevision(ctx, v, source)
 		if err != nil {
@@ -45,21 +46,23 @@ func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Pre
 	return out, nil
 }
 
-// compileBundle returns the engine of a bundle's policy, or why it may not come into force.
-func (rv *Reviewer) compileBundle(ctx context.Context, b *manifest.Bundle) (*policy.Engine, []manifest.Problem) {
+// compileBundle returns the engine and the files of a bundle's policy, or why it may not come into force.
+func (rv *Reviewer) compileBundle(
+	ctx context.Context, b *manifest.Bundle,
+) (*policy.Engine, *policy.Proposal, []manifest.Problem) {
 	if manifest.HasErrors(b.Problems) {
-		return nil, nil
+		return nil, nil, nil
 	}
-	var src policy.Source
+	var proposal policy.Proposal
 	var engine *policy.Engine
-	err := json.Unmarshal(b.Policy, &src)
+	err := json.Unmarshal(b.Policy, &proposal)
 	if err == nil {
-		engine, err = rv.compile(ctx, src)
+		engine, err = rv.compile(ctx, proposal.Source)
 	}
 	if err != nil {
-		return nil, policy.Problems(reconcile.ReasonBadPolicy, err)
+		return nil, nil, policy.Problems(reconcile.ReasonBadPolicy, err)
 	}
-	return engine, nil
+	return engine, &proposal, nil
 }
 
 // currentRevision returns the accepted revision of a source. If this node has not rendered it, the stored releases
@@ -145,7 +148,7 @@ func (rv *Reviewer) testPolicy(ctx context.Context, src Source) api.SourceStep {
 	if loaded.Unsigned != nil {
 		return api.SourceStep{Name: step.Name, Detail: loaded.Unsigned.Message}
 	}
-	_, problems := rv.compileBundle(ctx, loaded.Bundle)
+	_, _, problems := rv.compileBundle(ctx, loaded.Bundle)
 	if problems = slices.Concat(loaded.Bundle.Problems, problems); len(problems) > 0 {
 		return api.SourceStep{Name: step.Name, Detail: problems[0].String()}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -71,7 +72,7 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 }
 
 // RulePolicyError marks a review that decided nothing, as when a stalled machine exceeds the time limit.
-const RulePolicyError = "policy/error"
+const RulePolicyError = api.RulePolicyError
 
 func isPolicyError(p manifest.Problem) bool { return p.Rule == RulePolicyError }
 

@@ -143,7 +143,7 @@ func loadPolicy(src cluster.Source, co *git.Checkout) *cluster.Loaded {
 		defer root.Close()
 		var rules policy.Source
 		if rules, err = policy.LoadSource(root.FS()); err == nil {
-			b.Policy = manifest.Canonical(rules)
+			b.Policy = policy.EncodeProposal(rules, root.FS())
 			return &cluster.Loaded{Bundle: b, Policy: rules}
 		}
 	}
