@@ -40,7 +40,9 @@ func (s *serviceRun) yieldsInPlace(holder string, target *manifest.Service) bool
 	}
 	current, known := s.spec(s.v.Services.Ref(holder).Value.Target)
 	awaitsPorts := len(s.board().PortHolders(holder, next)) > 0
-	return known && !awaitsPorts && manifest.EffectOf(current, next) == manifest.InPlace
+	// A stack that keeps the ports for this one has them in its new tasks too, and drops them in place afterward.
+	isKeptForThis := stack != s.name && change.IsKeeping(&s.v.Stacks.Ref(stack).Value)
+	return known && !awaitsPorts && (isKeptForThis || manifest.EffectOf(current, next) == manifest.InPlace)
 }
 
 // swapsPortsWith reports whether the holder gives up the target's ports, but itself waits for a port of this service,

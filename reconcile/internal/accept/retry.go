@@ -23,33 +23,46 @@ func (a *acceptance) retryCallers(stillLost []state.LostName) {
 	}
 }
 
-// retryFrontends deploys the stacks again that were rolled back for the errors of their routes, if the revision repairs
-// a stack behind them that failed at the same time.
+// retryFrontends deploys the stacks again that were rolled back for the errors of their routes, if the revision may
+// repair another stack behind them. That one changed at the same time, and has failed or still breaks the route.
 func (a *acceptance) retryFrontends() {
 	written := a.writtenStacks()
-	var repaired []*state.Stack
-	for _, name := range state.Keys(written) {
-		if e := a.v.Stacks.Ref(name); e != nil && a.revision.Rendered(name) != nil && a.isChanged(name) && hasFailed(&e.Value) {
-			repaired = append(repaired, &e.Value)
-		}
-	}
-	if len(repaired) == 0 {
-		return
-	}
 	var index routes.Index
 	for name, e := range a.v.Stacks.All() {
-		last, _ := deployment.Latest(&e.Value)
-		if written[name] || last.Reason.ID != plan.ReasonRouteErrors || !deployment.WentBack(e.Value) {
+		if written[name] || !deployment.WentBack(e.Value) {
 			continue
 		}
-		mayExplain := func(backend *state.Stack) bool {
-			o, _ := deployment.Latest(backend)
-			return !o.Ended.Before(last.Started) && index.IsBehind(a.v, backend, &e.Value)
+		last, _ := deployment.Latest(&e.Value)
+		if last.Reason.ID != plan.ReasonRouteErrors {
+			continue
 		}
-		if slices.ContainsFunc(repaired, mayExplain) {
+		serving := a.servingStacks(&e.Value)
+		mayRepair := func(other string) bool {
+			backend := a.v.Stacks.Ref(other)
+			if backend == nil || a.revision.Rendered(other) == nil || !a.isChanged(other) {
+				return false
+			}
+			o, _ := deployment.Latest(&backend.Value)
+			return !o.Ended.Before(last.Started) && slices.ContainsFunc(serving, func(frontend *state.Stack) bool {
+				isStillDown := frontend.Down.ID == plan.ReasonRouteErrors
+				return (hasFailed(&backend.Value) || isStillDown) && index.IsBehind(a.v, &backend.Value, frontend)
+			})
+		}
+		if slices.ContainsFunc(state.Keys(written), mayRepair) {
 			a.retry(&e)
 		}
 	}
+}
+
+// servingStacks returns a stack that was rolled back, and those that have its routes again.
+func (a *acceptance) servingStacks(s *state.Stack) []*state.Stack {
+	all := []*state.Stack{s}
+	for i := 0; s.Ties != nil && i < len(s.Ties.Takes); i++ {
+		if e := a.v.Stacks.Ref(s.Ties.Takes[i]); e != nil {
+			all = append(all, &e.Value)
+		}
+	}
+	return all
 }
 
 func hasFailed(s *state.Stack) bool {
