@@ -46,6 +46,7 @@ func TestHoldsConcernOnlyTheirStacks(t *testing.T) {
 		redis    = "shop\n  web web:1\n  kv redis:7 volume=data"
 		pg       = "shop\n  web web:1\n  db postgres:15 volume=data:/var/lib/postgresql/data"
 		called   = "shop\n  web web:1 external-net=back env.DB_HOST=db\nstore\n  db db:1 external-net=back"
+		private  = "shop\n  web web:1 external-net=back env.DB_HOST=db\n  db db:1 external-net=back"
 		second   = "\ncopy\n  db db:1 external-net=back"
 		twins    = "%s volume=data@%s_data\n  db db:1 volume=data\n%s volume=data@%s_data\n  db db:1 volume=data"
 		writer   = "shop:data.second-writer"
@@ -67,7 +68,7 @@ func TestHoldsConcernOnlyTheirStacks(t *testing.T) {
 
 		"called name":           {called, called + second, "copy:name.takeover"},
 		"uncalled name":         {called, called + "\ncopy\n  web web:1 external-net=back", ""},
-		"name of its own stack": {"shop\n  web web:1 external-net=back env.DB_HOST=db\n  db db:1 external-net=back", "shop\n  web web:1 external-net=back env.DB_HOST=db\n  db db:1 external-net=back" + second, ""},
+		"name of its own stack": {private, private + second, ""},
 		"moved name":            {called, "shop\n  web web:1 external-net=back env.DB_HOST=db" + second, ""},
 
 		"replica of a database": {redis, redis + "\n  replica redis:7 volume=data command=--replicaof,kv,6379", writer},

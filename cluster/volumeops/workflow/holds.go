@@ -203,8 +203,8 @@ func checkStop(v *state.View, op *Operation, now reconcile.Now) string {
 		node, _ := v.Nodes.Get(tasks[i].Node)
 		keepsFiles := op.Kind != Move && v.ServiceSpec(tasks[i].Spec).ContainerFiles == manifest.KeepFiles
 		if path := state.FormerPathOf(v, &tasks[i]); path != "" && node.Value.Gone == nil && !keepsFiles {
-			return tasks[i].Key() + " has written to " + path + ", where its data is no longer mounted, and a stop would delete that; " +
-				"see `gitopsctl explain data.moved`"
+			return tasks[i].Key() + " has written to " + path + ", where its data is no longer mounted, " +
+				"and a stop would delete that; see `gitopsctl explain data.moved`"
 		}
 	}
 	var changes state.Item

@@ -198,7 +198,8 @@ func (a *acceptance) findDelay(
 		next.Pinned = old.Pinned
 		return frozen, frozen == nil
 	}
-	hasGate := spec != nil && (deployment.GateOf(a.v, old, release).Gated() || spec.HasBuilds() || deployment.AwaitsFailureHook(old))
+	isGuarded := deployment.GateOf(a.v, old, release).Gated()
+	hasGate := spec != nil && (isGuarded || spec.HasBuilds() || deployment.AwaitsFailureHook(old))
 	return frozen, frozen == nil && hasGate && !deployment.IsUpToDate(*old, next.Wanted)
 }
 

@@ -138,7 +138,8 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 		e = closed[route]
 	}
 	hasServed := served(e)
-	hasMoved := hasServed && slices.ContainsFunc(sockets.Open, func(port string) bool { return !slices.Contains(out.Baseline.Open, port) })
+	isNewPort := func(port string) bool { return !slices.Contains(out.Baseline.Open, port) }
+	hasMoved := hasServed && slices.ContainsFunc(sockets.Open, isNewPort)
 	isElsewhere := len(unusedPorts(all, sockets)) > 0 || hasWrongAddress(sockets, e.Port)
 	grace := startTime(s.Target)
 	if isElsewhere {

@@ -130,7 +130,8 @@ func (r *Revision) closedAddresses(u Update) (all []Holding) {
 			continue
 		}
 		for _, h := range Holdings(u.Next) {
-			if address := (Holding{KindName, h.Network, h.Value + ":" + port}); h.Kind == KindName && !slices.Contains(all, address) {
+			address := Holding{KindName, h.Network, h.Value + ":" + port}
+			if h.Kind == KindName && !slices.Contains(all, address) {
 				all = append(all, address)
 			}
 		}

@@ -60,8 +60,8 @@ func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[str
 		losses[key] = slices.Concat(losses[key], f.describeEntrances(updates[key], dropped), f.describeNames(updates[key], dropped))
 		for _, address := range closed {
 			if mentions := f.findMentions(updates[key], address); len(mentions) > 0 {
-				text := fmt.Sprintf("%s appears to stop listening at %s, but %s", key, address.Value, strings.Join(mentions, ", and "))
-				losses[key] = append(losses[key], text)
+				text := fmt.Sprintf("%s appears to stop listening at %s, but ", key, address.Value)
+				losses[key] = append(losses[key], text+strings.Join(mentions, ", and "))
 			}
 		}
 	}

@@ -36,7 +36,8 @@ var stringLiteral = regexp.MustCompile("\"[^\"\n]*\"|'[^'\n]*'|`[^`\n]*`")
 func Call(spec *manifest.Service, name Holding, stack string, files MountedFiles) string {
 	host := hostOf(name)
 	isCalled := func(text string) bool {
-		return containsHost(text, host, ".") || containsHost(text, host+"."+stack, "") || containsHost(text, host+"."+name.Network, "")
+		isQualified := containsHost(text, host+"."+stack, "") || containsHost(text, host+"."+name.Network, "")
+		return isQualified || containsHost(text, host, ".")
 	}
 	if files == nil {
 		return findMention(spec, name, nil, isCalled)

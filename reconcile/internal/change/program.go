@@ -36,8 +36,8 @@ func ProgramOf(c *manifest.Container) string {
 var (
 	databaseImage = regexp.MustCompile(`(^|/)(postgres|postgresql|postgis|mysql|mariadb|mongo|redis|valkey)(:[^/]*|@.*)?$`)
 	// databaseCommand matches options for the image's entrypoint, or a server where a shell expects a program.
-	databaseCommand = regexp.MustCompile(
-		`^(-|$)|(^|sh -\w*c |exec |entrypoint\S* |[;&\n] *)(\S*/)?(postgres|mysqld|mariadbd|mongod|redis-server|valkey-server)(\s|$)`)
+	databaseCommand = regexp.MustCompile(`^(-|$)|(^|sh -\w*c |exec |entrypoint\S* |[;&\n] *)(\S*/)?` +
+		`(postgres|mysqld|mariadbd|mongod|redis-server|valkey-server)(\s|$)`)
 )
 
 // RunsDatabase reports whether a container starts the server of a well-known database image, with any options.
