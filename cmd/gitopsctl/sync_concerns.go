@@ -9,11 +9,16 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// A deployed stack that is down has outageChecks times progressInterval to come back, as after a restart.
-const outageChecks = 10
+// A deployed stack that is down has outageChecks times progressInterval to come back, as after a restart. It has
+// startChecks while its task is starting and has not failed, as after a reboot.
+const (
+	outageChecks = 10
+	startChecks  = 90
+)
 
 // confirmDeployed checks that the deployed stacks also work. It waits for routes that are not confirmed yet, prints
 // the stacks' warnings, and gives each stack that is down its concern as the reason. It returns those concerns.
@@ -47,6 +52,24 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down ma
 
 func hasFailure(st api.Status, stacks []string) bool {
 	return slices.ContainsFunc(stacks, func(stack string) bool { return st.VerdictOf(stack).Failure != nil })
+}
+
+// areFailuresStarting reports whether each failure of the stacks is about a task that starts again after its node lost it.
+func areFailuresStarting(st api.Status, stacks []string) bool {
+	isStarting := map[string]bool{}
+	for _, stack := range st.Stacks {
+		for _, svc := range stack.Services {
+			for _, t := range svc.Tasks {
+				r := t.Report
+				wasLost := cmp.Or(r.Ended, r.Reason).ID == converge.ReasonLost
+				isStarting[t.ID] = wasLost && (r.Health == state.HealthStarting || !r.Running() && r.Reason.ID == converge.ReasonLost)
+			}
+		}
+	}
+	return !slices.ContainsFunc(stacks, func(stack string) bool {
+		failure := st.VerdictOf(stack).Failure
+		return failure != nil && !isStarting[failure.Task]
+	})
 }
 
 // confirmedStatus is like settledStatus, but also waits until the nodes have applied and probed the routes. They
@@ -96,7 +119,11 @@ func (c *cli) settledStatus(ctx context.Context, stacks []string) (api.Status, e
 		if isDown {
 			outages++
 		}
-		if isDown && outages >= outageChecks || !isDown && !isPending {
+		limit := outageChecks
+		if areFailuresStarting(st, stacks) {
+			limit = startChecks
+		}
+		if isDown && outages >= limit || !isDown && !isPending {
 			return st, nil
 		}
 		if !await.Sleep(ctx, progressInterval) {
