@@ -37,13 +37,26 @@ func findFormerPaths(v *state.View, worker processSource) map[string]string {
 			continue
 		}
 		for _, path := range formerPathsOf(v, &task.Value) {
-			since := api.WallTime(v, task.Value.Made) // the files of the image are older
+			since := api.WallTime(v, firstUseOfSpec(v, &task.Value)) // the files of the image are older
 			if slices.ContainsFunc(worker.RunningPIDs(id), func(pid int) bool { return hasWritten(pid, path, since) }) {
 				found[id] = path
 			}
 		}
 	}
 	return found
+}
+
+// firstUseOfSpec returns since when a task's spec has been deployed. The task may have the files of an earlier one.
+func firstUseOfSpec(v *state.View, t *state.Task) time.Time {
+	stack, _ := v.Stacks.Get(t.Stack)
+	first := t.Made
+	for _, outcome := range append([]state.Outcome{stack.Value.Outcome}, stack.Value.History...) {
+		release, _ := v.Releases.Get(outcome.Release)
+		if release.Value.Services[t.Service] == t.Spec && outcome.Started.Before(first) {
+			first = outcome.Started
+		}
+	}
+	return first
 }
 
 // formerPathsOf returns the paths where earlier releases mounted the data of a task, and where nothing is mounted now.
