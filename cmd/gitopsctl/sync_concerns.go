@@ -9,7 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -56,13 +55,14 @@ func hasFailure(st api.Status, stacks []string) bool {
 
 // areFailuresStarting reports whether each failure of the stacks is about a task that starts again after its node lost it.
 func areFailuresStarting(st api.Status, stacks []string) bool {
+	const reasonLost = "task.lost"
 	isStarting := map[string]bool{}
 	for _, stack := range st.Stacks {
 		for _, svc := range stack.Services {
 			for _, t := range svc.Tasks {
 				r := t.Report
-				wasLost := cmp.Or(r.Ended, r.Reason).ID == converge.ReasonLost
-				isStarting[t.ID] = wasLost && (r.Health == state.HealthStarting || !r.Running() && r.Reason.ID == converge.ReasonLost)
+				wasLost := cmp.Or(r.Ended, r.Reason).ID == reasonLost
+				isStarting[t.ID] = wasLost && (r.Health == state.HealthStarting || !r.Running() && r.Reason.ID == reasonLost)
 			}
 		}
 	}

@@ -105,7 +105,8 @@ func (p *planner) collectHistories() {
 		}
 		item := state.Item{state.Delete[state.Record](key, e.Version)}
 		if h, _ := histories.Get(p.v, name); h.Value.hasVolume(p.v) {
-			item = append(item, formerHistories.Set(name, h.Value))
+			former, _ := formerHistories.Get(p.v, name)
+			item = append(item, formerHistories.Put(name, former.Version, h.Value))
 		}
 		p.items = append(p.items, item)
 	}

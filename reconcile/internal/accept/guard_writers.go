@@ -155,7 +155,7 @@ func (a *acceptance) keepsAppliedRelease(name string) bool {
 		return true
 	}
 	old := a.v.Stacks.Ref(name).Value
-	w := state.Wanted{Release: manifest.Hash(releaseOf(next))}
+	w := state.Wanted{Release: manifest.Hash(ReleaseOf(next))}
 	w.Trigger = a.triggerOf(&old, next, w.Release)
 	if a.findBlocker(&old, next, w) != nil {
 		return true

@@ -127,7 +127,7 @@ func (a *acceptance) checkChangeBudget() (state.Reason, bool) {
 		if a.in.Unchanged[spec.Name] {
 			continue
 		}
-		next := releaseOf(spec)
+		next := ReleaseOf(spec)
 		for _, name := range runs.Value.Names() {
 			if to := next.Services[name]; to != "" && to != runs.Value.Services[name] {
 				changed++

@@ -85,7 +85,7 @@ func (a *acceptance) changedStacks() []*manifest.Stack {
 func (a *acceptance) wasAccepted(next *manifest.Stack) bool {
 	e, _ := a.v.Stacks.Get(next.Name)
 	w := e.Value.Wanted
-	return !e.Value.Removing && w.Decision == state.DecisionAccepted && w.Release == manifest.Hash(releaseOf(next))
+	return !e.Value.Removing && w.Decision == state.DecisionAccepted && w.Release == manifest.Hash(ReleaseOf(next))
 }
 
 // findHolds returns the holds of the revision that nobody has approved.

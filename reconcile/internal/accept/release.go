@@ -10,8 +10,8 @@ import (
 
 // This file converts between rendered stacks and the releases and specs in the Raft log.
 
-// releaseOf converts a rendered stack to a release, replacing services by their hashes.
-func releaseOf(spec *manifest.Stack) state.Release {
+// ReleaseOf converts a rendered stack to a release, replacing services by their hashes.
+func ReleaseOf(spec *manifest.Stack) state.Release {
 	r := state.Release{Stack: *spec, Services: make(map[string]string, len(spec.Services))}
 	r.Stack.Services = nil
 	for i := range spec.Services {

@@ -144,7 +144,7 @@ func (a *acceptance) evaluate(
 		w.Problems = compat.WithDeferralNotices(w.Problems, old.Wanted.Problems)
 		return state.Release{}
 	}
-	release := releaseOf(spec)
+	release := ReleaseOf(spec)
 	w.Release = manifest.Hash(release)
 	w.Trigger = a.triggerOf(old, spec, w.Release)
 	a.recordPlatforms(release, spec)

@@ -57,7 +57,7 @@ func (a *acceptance) isChanged(name string) bool {
 	case spec == nil:
 		return old.Value.Wanted.Decision != state.DecisionFailed
 	}
-	return old.Value.Unlisted || manifest.Hash(releaseOf(spec)) != old.Value.Wanted.Release
+	return old.Value.Unlisted || manifest.Hash(ReleaseOf(spec)) != old.Value.Wanted.Release
 }
 
 // tie sets the ties of a stack whose wanted state has been updated. A new version starts over, but still awaits the

@@ -143,7 +143,10 @@ func pendingGate(v *state.View, s plan.Step, spec *manifest.Stack, now plan.Now)
 	e, _ := v.Stacks.Get(s.Stack)
 	next := v.AppliedRelease(&e.Value)
 	if spec != nil {
-		next = &state.Release{Stack: *spec} // without its services, because the step changes one
+		next = &state.Release{Stack: *spec}
+		if spec.Approval { // only then do its services matter
+			next = new(accept.ReleaseOf(spec))
+		}
 	}
 	if next == nil {
 		return nil
