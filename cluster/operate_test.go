@@ -466,22 +466,24 @@ func TestPinnedAndSuspended(t *testing.T) {
 	}
 }
 
+// awaitShop waits until a commit of the stack shop is Deployed.
+func (r *rig) awaitShop(commit string) {
+	r.t.Helper()
+	r.until(commit+" is Deployed", func(v *state.View) bool {
+		r.obey(v)
+		e, _ := v.Stacks.Get("shop")
+		return e.Value.Outcome.Kind == state.Deployed && strings.HasPrefix(e.Value.Outcome.Revision.Commit, commit)
+	})
+}
+
 func TestRollbackPassesTheGuardsOfACommit(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  db db:1 volume=data replicas=2 monitor=1ms"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
-	deployed := func(commit string) {
-		t.Helper()
-		r.until(commit+" is Deployed", func(v *state.View) bool {
-			r.obey(v)
-			e, _ := v.Stacks.Get("shop")
-			return e.Value.Outcome.Kind == state.Deployed && strings.HasPrefix(e.Value.Outcome.Revision.Commit, commit)
-		})
-	}
-	deployed("c1")
+	r.awaitShop("c1")
 	r.push("fleet", revision{id: "c2", stacks: "shop\n  db db:1 volume=data monitor=1ms"})
-	deployed("c2")
+	r.awaitShop("c2")
 	op := api.Operation{Kind: api.OpRollback, ID: "1", Actor: "ann", Stack: "shop"}
 	if _, err := r.Operate(t.Context(), op); api.KindOf(err) != api.Conflict || !strings.Contains(err.Error(), "several replicas") {
 		t.Fatalf("a rollback to a second writer: %v", err)
@@ -491,7 +493,7 @@ func TestRollbackPassesTheGuardsOfACommit(t *testing.T) {
 	if _, err := r.Operate(t.Context(), op); err != nil {
 		t.Fatal(err)
 	}
-	deployed("c1")
+	r.awaitShop("c1")
 }
 
 // A second rollback that names no revision would go to the release that the first one left: it changes nothing. The first one may be sent again.
@@ -500,24 +502,16 @@ func TestRollbackOfARollback(t *testing.T) {
 	r := newRig(t)
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms"})
 	r.start(setup{sources: []state.Source{{Name: "fleet"}}})
-	deployed := func(commit string) {
-		t.Helper()
-		r.until(commit+" is Deployed", func(v *state.View) bool {
-			r.obey(v)
-			e, _ := v.Stacks.Get("shop")
-			return e.Value.Outcome.Kind == state.Deployed && strings.HasPrefix(e.Value.Outcome.Revision.Commit, commit)
-		})
-	}
-	deployed("c1")
+	r.awaitShop("c1")
 	r.push("fleet", revision{id: "c2", stacks: "shop\n  web web:2 monitor=1ms"})
-	deployed("c2")
+	r.awaitShop("c2")
 	back := func(id, revision string) (api.Result, error) {
 		return r.Operate(t.Context(), api.Operation{Kind: api.OpRollback, ID: id, Actor: "ann", Stack: "shop", Revision: revision})
 	}
 	if _, err := back("1", ""); err != nil {
 		t.Fatal(err)
 	}
-	deployed("c1")
+	r.awaitShop("c1")
 	if res, err := back("2", ""); err != nil || !strings.HasSuffix(res.Message, "pinned to main@sha1:c1000000") {
 		t.Errorf("a second rollback: %+v, %v", res, err)
 	}
