@@ -10,7 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// ReasonNameTakeover is given when a service would answer to a name under which clients reach another stack.
+// ReasonNameTakeover is given when a service would get a DNS name under which clients reach another stack.
 const ReasonNameTakeover = "name.takeover"
 
 // nameIndex has the services with each name on a network.
@@ -50,7 +50,7 @@ func (a *acceptance) checkTakenNames() []hold {
 					continue
 				}
 				if caller := a.findOutsideCaller(name, kept[name][other].Stack, kept); caller != "" {
-					found.add(fmt.Sprintf("%s would also answer to %s on network %s, which %s",
+					found.add(fmt.Sprintf("%s would also get the name %s on network %s, which %s",
 						state.ServiceKey(next.Name, user.Spec.Name), name.Value, name.Network, caller), "")
 				}
 			}
