@@ -76,14 +76,14 @@ func (n *Node) handleGated(ctx context.Context, op api.Operation, handle handler
 	return res, err
 }
 
-// permit returns an error of kind Denied if policy does not allow these changes to the applied release of a stack.
+// permit returns an error of kind Denied if policy does not allow these changes to what a stack runs.
 func (n *Node) permit(ctx context.Context, stack string, items []policy.Item) error {
 	v := n.View()
 	e, exists := v.Stacks.Get(stack)
 	if !exists {
 		return nil
 	}
-	if err := n.reviewer.CheckOperation(ctx, admission.AppliedSpec(v, e.Value), items); err != nil {
+	if err := n.reviewer.CheckOperation(ctx, admission.RunningSpec(v, &e.Value), items); err != nil {
 		return err
 	}
 	needsRollout := slices.ContainsFunc(items, func(i policy.Item) bool { return i.Action == policy.ActionReplace })

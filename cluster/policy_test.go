@@ -394,6 +394,10 @@ func TestRollbackToWhatPolicyDenies(t *testing.T) {
 	if _, err := r.Operate(t.Context(), op); api.KindOf(err) != api.Denied || !strings.Contains(err.Error(), "custom/old") {
 		t.Errorf("a user's rollback: %v", err)
 	}
+	restart := api.Operation{Kind: api.OpRestart, ID: "restart", Stack: "shop"}
+	if _, err := r.Operate(t.Context(), restart); api.KindOf(err) != api.Denied {
+		t.Errorf("a restart of the denied version: %v", err)
+	}
 	r.push("rules", revision{id: "p3", policy: fstest.MapFS{}})
 	r.until("the denial has ended", func(v *state.View) bool { return !showsDenial(v) })
 	op.ID = "again"

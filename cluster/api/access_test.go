@@ -272,6 +272,10 @@ func TestScopes(t *testing.T) {
 			}
 		}
 	}
+	forced := Operation{Kind: OpRollback, ID: "1", Stack: "shop", Force: true}
+	if _, err := c.Operate(ctx, forced); KindOf(err) != Denied {
+		t.Errorf("a caller that cannot approve forces a rollback: %v", err)
+	}
 	for name, err := range map[string]error{
 		"inspect": func() error { _, err := c.Inspect(ctx, "shop/gone.1.1"); return err }(),
 		"logs":    c.Logs(ctx, LogQuery{Stack: "shop", Service: "gone"}, nil),

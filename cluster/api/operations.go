@@ -100,8 +100,12 @@ func (k OperationKind) authorize(c Caller, stack string) error {
 	return cmp.Or(c.authorize(string(k), o.least, o.scoped), c.reach(stack))
 }
 
-// authorize is [OperationKind.authorize], except that a caller may also sync its own source.
+// authorize is [OperationKind.authorize], except that a caller may also sync its own source, and that a forced rollback
+// is an approval.
 func (op Operation) authorize(c Caller) error {
+	if op.Kind == OpRollback && op.Force {
+		return c.authorize("rollback --force", RoleOperator, clusterScope)
+	}
 	if op.Kind == OpSync && op.Source != "" && c.ownsSource(op.Source) {
 		c.Stacks = nil
 	}

@@ -130,7 +130,7 @@ func (rv *Reviewer) CheckOperation(ctx context.Context, spec manifest.Stack, ite
 	v := rv.View()
 	e, _ := v.Stacks.Get(spec.Name)
 	stack := &e.Value
-	isWanted := stack.Applied != nil && stack.Applied.Release == stack.Wanted.Release
+	isWanted := stack.Applied != nil && stack.Applied.Release == stack.Wanted.Release && stack.Banned == nil
 	isReviewed := isWanted && stack.Wanted.Verdict.Policy == engine.Hash()
 	if isReviewed && !stack.Wanted.Verdict.Deny && !engine.JudgesPlans() {
 		return nil

@@ -60,6 +60,14 @@ func (p *Pipeline) reviewRollbacks(ctx context.Context, stacks []string) error {
 	return nil
 }
 
+// RunningSpec returns the applied release of a stack, with the previous version of each service that was rolled back.
+func RunningSpec(v *state.View, s *state.Stack) manifest.Stack {
+	if spec, isRolledBack := rolledBackSpec(v, s); isRolledBack {
+		return spec
+	}
+	return AppliedSpec(v, *s)
+}
+
 // rolledBackSpec returns what a stack runs after the automatic rollback of all or some of its services.
 func rolledBackSpec(v *state.View, s *state.Stack) (spec manifest.Stack, isRolledBack bool) {
 	restored := map[string]*manifest.Service{}
