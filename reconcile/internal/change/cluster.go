@@ -87,8 +87,10 @@ func (c *Cluster) ServingPredecessor(stack *state.Stack, next *manifest.Service)
 }
 
 // FormerSelf returns the key of the leaving service that a new one continues under another name or stack, or "". They
-// have the same Kubernetes Service, or the same image with the same name or a mount at the same path.
-func (c *Cluster) FormerSelf(stack *state.Stack, next *manifest.Service) string {
+// have the same Kubernetes Service, or the same image with the same name or a mount at the same path. Of several, it is
+// the most similar one.
+func (c *Cluster) FormerSelf(stack *state.Stack, next *manifest.Service) (key string) {
+	var best []int
 	isMounted := func(m manifest.Mount) bool {
 		return slices.ContainsFunc(next.Main().Mounts, func(o manifest.Mount) bool { return o.Target == m.Target })
 	}
@@ -98,11 +100,15 @@ func (c *Cluster) FormerSelf(stack *state.Stack, next *manifest.Service) string 
 			continue
 		}
 		isSameProgram := l.keepsRepository() && (l.passesName() || slices.ContainsFunc(old.spec.Main().Mounts, isMounted))
-		if isSameProgram || l.passesFrontend() {
+		if l.passesFrontend() {
 			return old.key
 		}
+		if score := l.resemblance(); isSameProgram && slices.Compare(score, best) > 0 {
+			key = old.key
+			best = score
+		}
 	}
-	return ""
+	return key
 }
 
 // NewlyMounted lists the data that a service's next spec writes to and its stable one, which may be nil, did not.
