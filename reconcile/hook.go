@@ -108,3 +108,8 @@ func (s *stackRun) dependsOn(name, other string) bool {
 }
 
 func (s *stackRun) isFailureHook(name string) bool { return deployment.IsFailureHook(&s.release, name) }
+
+func (s *stackRun) isPostHook(name string) bool {
+	hooks := s.release.Stack.Hooks
+	return name != "" && hooks != nil && hooks.PostDeploy == name
+}

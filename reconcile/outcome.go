@@ -174,7 +174,10 @@ func (s *stackRun) resultOf(r serviceResults, routes *answers.Result) deployment
 	isOpen := kind == "" || kind == state.Stalled // a later outage changes the health, not the result
 	// A rollback cannot be expected to repair what did not work before.
 	needsAnswers := isOpen && (r.rolledBack == nil || routes.Blame.HasBroken)
+	hasFailedLastHook := r.stalled != nil && s.isPostHook(r.stalled.Reason.Cause.Service)
 	switch {
+	case hasFailedLastHook && kind == "" && routes.IsPending: // a broken route may yet roll the stack back
+		return deployment.Result{}
 	case r.stalled != nil:
 		why := r.stalled.Reason
 		why.ID = cmp.Or(why.ID, rollout.ReasonPaused)

@@ -67,7 +67,7 @@ func (r *router) describeRoutes(v *state.View) ([]api.RouteInfo, []api.Notice) {
 		d.checkCertificate(&info)
 	}
 	for _, route := range all {
-		stable, canary, weight := splitVersions(route.Service)
+		stable, canary, weight := splitVersions(route)
 		info := api.RouteInfo{
 			URL:      route.Address(),
 			Stack:    route.Stack,
@@ -153,7 +153,8 @@ func (d *describer) checkRoute(info *api.RouteInfo, r routes.Route) {
 }
 
 func (d *describer) checkTasks(info *api.RouteInfo, r routes.Route, ready []endpoints.Task) {
-	if len(ready) == 0 && !info.Asleep { // the service has a concern of its own, unless it is starting or was stopped
+	needsTasks := !info.Asleep && r.Redirect.To == ""
+	if len(ready) == 0 && needsTasks { // the service has a concern of its own, unless it is starting or was stopped
 		d.addReason(info, "", reasonf(ReasonNoTasks, "no task is ready").Advise("see `gitopsctl status %s`", r.Stack))
 	}
 	d.checkPorts(info, ready, func(t endpoints.Task) uint16 { return r.On(t).Port }, "the route's port")

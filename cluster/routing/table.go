@@ -123,7 +123,7 @@ func publicAddr(port uint16) string { return fmt.Sprint(":", port) }
 
 func (l *layout) add(r routes.Route) {
 	out := ingress.Route{Route: *r.Route, Service: r.Service.Key, Sleep: r.Service.Manifest.Sleep}
-	stable, canary, weight := splitVersions(r.Service)
+	stable, canary, weight := splitVersions(r)
 	stableKey, canaryKey := counterKeys(r.Service.Key, r.Service.Service)
 	out.Pool = l.addPool(ingress.Pool{
 		Stable: ingress.Group{Counter: stableKey, Backends: l.backends(stable, r.On)},
@@ -252,8 +252,12 @@ func (l *layout) backends(tasks []endpoints.Task, routeOn func(endpoints.Task) *
 	return out
 }
 
-// splitVersions divides the ready tasks, and returns the canary's percentage of the requests.
-func splitVersions(s *endpoints.Service) (stable, canary []endpoints.Task, weight int) {
+// splitVersions divides the ready tasks behind a route, and returns the canary's percentage of the requests.
+func splitVersions(r routes.Route) (stable, canary []endpoints.Task, weight int) {
+	if r.Redirect.To != "" { // the proxy answers it
+		return nil, nil, 0
+	}
+	s := r.Service
 	hasCanary := s.Manifest.BlueGreen == nil && rollout.Canary(*s.Service, s.Manifest)
 	for _, t := range endpoints.Ready(s.Tasks) {
 		if hasCanary && t.Spec == s.Target {

@@ -45,7 +45,8 @@ func Entrances(spec *manifest.Service, r *state.Report) (out []Entrance) {
 		out = append(out, e)
 	}
 	for i := range spec.Routes {
-		if route := &spec.Routes[i]; !route.Internal {
+		route := &spec.Routes[i]
+		if isRedirect := route.Redirect.To != ""; !route.Internal && !isRedirect {
 			port := strconv.Itoa(int(RoutePort(route, spec, r))) + "/tcp"
 			out = append(out, Entrance{Name: "route " + route.Host + route.Path, Port: port, IsRoute: true})
 		}

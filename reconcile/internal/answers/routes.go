@@ -174,7 +174,8 @@ func (c *routeCheck) hasJustUpdated() bool {
 		if e == nil || e.Value.Started.Before(c.outcome.Started) || deployment.IsFailureHook(c.Release, name) {
 			return false
 		}
-		return e.Value.Step != state.StepDone || !c.hasPassed(e.At.Add(finalWatch))
+		isFailedJob := e.Value.Step == state.StepPaused && c.View.ServiceSpec(e.Value.Target).Job()
+		return !isFailedJob && (e.Value.Step != state.StepDone || !c.hasPassed(e.At.Add(finalWatch)))
 	})
 }
 

@@ -31,8 +31,11 @@ var sourceFile = regexp.MustCompile(`\.(py|[cm]?js|ts|php|rb|go|java|lua|pl)$`)
 // stringLiteral matches the strings of such a file that stand on one line.
 var stringLiteral = regexp.MustCompile("\"[^\"\n]*\"|'[^'\n]*'|`[^`\n]*`")
 
-// Call is [Mention] for warnings and approvals, where a false one costs more. It skips identifiers in programs, and
-// other domains that begin with the name, such as blog.example.com. stack is the one that has the name.
+// accountSetting matches what [accountVariable] does within a text, with its value.
+var accountSetting = regexp.MustCompile(`(?i)(user|username|password|db_?name)["']?[ \t]*(=>|[=:])[ \t]*("[\w-]*"|'[\w-]*'|\w+)`)
+
+// Call is [Mention] for warnings and approvals, where a false one costs more. It skips accounts and identifiers in
+// files, and other domains that begin with the name, such as blog.example.com. stack is the one that has the name.
 func Call(spec *manifest.Service, name Holding, stack string, files MountedFiles) string {
 	host := hostOf(name)
 	isCalled := func(text string) bool {
@@ -46,9 +49,12 @@ func Call(spec *manifest.Service, name Holding, stack string, files MountedFiles
 		all := files(m)
 		texts := make(map[string]string, len(all))
 		for _, path := range state.Keys(all) {
-			texts[path] = all[path]
+			if !strings.Contains(all[path], host) {
+				continue
+			}
+			texts[path] = accountSetting.ReplaceAllString(all[path], "${1}")
 			if sourceFile.MatchString(path) {
-				texts[path] = strings.Join(stringLiteral.FindAllString(all[path], -1), "\n")
+				texts[path] = strings.Join(stringLiteral.FindAllString(texts[path], -1), "\n")
 			}
 		}
 		return texts

@@ -95,13 +95,18 @@ func isKeptClaim(v *state.View, applied *state.Release, vol state.Volume) bool {
 	})
 }
 
-// HasClaim reports whether a stack declares the claim of a volume. A claim without a namespace is named after its stack,
+// HasClaim reports whether a stack declares a volume or its claim. A claim without a namespace is named after its stack,
 // so one that has moved there has another name, and no data under it.
 func HasClaim(v *state.View, stack *manifest.Stack, vol state.Volume) bool {
 	if vol.Kind != manifest.MountVolume {
 		return false
 	}
 	if _, isDeclared := stack.Claims[vol.Name]; isDeclared {
+		return true
+	}
+	owner, _ := v.Stacks.Get(vol.Stack)
+	_, isOfPreview := state.ParentSource(owner.Value.Source) // nothing would delete its orphans
+	if !isOfPreview && slices.ContainsFunc(stack.Volumes, func(o manifest.Volume) bool { return o.Name == vol.Name }) {
 		return true
 	}
 	claim, isNamedAfterStack := strings.CutPrefix(vol.Name, vol.Stack+"_")
