@@ -15,20 +15,16 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// rollBack returns a stack to an earlier revision and pins it. A commit that is not in the stack's history is rendered
-// first, outside the decision loop.
+// rollBack returns a stack to an earlier revision and pins it. Any rendering comes first, outside the decision loop.
 func (n *Node) rollBack(ctx context.Context, op api.Operation) (api.Result, error) {
 	v := n.View()
 	e, ok := v.Stacks.Get(op.Stack)
 	if !ok {
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
-	var rendered *admission.EarlierStack
-	if _, isKnown := reconcile.RollbackTarget(v, e.Value, op.Revision); !isKnown && op.Revision != "" {
-		var err error
-		if rendered, err = n.reviewer.RenderEarlier(ctx, &e.Value, op.Revision); err != nil {
-			return api.Result{}, err
-		}
+	rendered, err := n.renderRollback(ctx, v, &e.Value, op)
+	if err != nil {
+		return api.Result{}, err
 	}
 	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
 		return l.pinToEarlier(ctx, op, rendered)
@@ -75,6 +71,9 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	undone := ""
 	if next.Applied != nil {
 		undone = reconcile.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
+	}
+	if rendered == nil && next.Outcome.Trigger.IsValue() {
+		undone += "; this also undoes " + next.Outcome.Change()
 	}
 	pin := fmt.Sprintf("%s rolled it back to %s%s", op.Actor, to.Revision, describeReason(op))
 	item = append(item, reconcile.RollBackStack(v, &next, to, pin, l.Now().Log)...)

@@ -32,4 +32,10 @@ func TestRollbackTarget(t *testing.T) {
 			t.Errorf("commit %q selects %q (%t), want %q", commit, got.Release, found, want)
 		}
 	}
+	// After a revert, the release that runs is also in the history.
+	stack.Outcome = state.Outcome{Kind: state.Deployed, Release: "bad commit"}
+	stack.History = append([]state.Outcome{stack.Outcome}, stack.History...)
+	if got, _ := reconcile.RollbackTarget(store.View(), stack, ""); got.Release != "good" {
+		t.Errorf("a rollback after a revert selects %q", got.Release)
+	}
 }

@@ -14,16 +14,17 @@ import (
 // Each word is the state of a stack for 20 seconds, or a commit. The result has what was sent in each of them.
 func TestOutagesAreNotGroupedAway(t *testing.T) {
 	for states, want := range map[string]string{
-		"partly down":                 "degraded degraded",
-		"down errors":                 "degraded degraded",
-		"down well down well down":    "degraded - - - -",
-		"errors well commit errors":   "degraded - - degraded",
-		"errors commit errors":        "degraded - -",
-		"down later failing well":     "degraded - - recovered",
-		"down later stopped stopped":  "degraded - - -",
-		"down well lost later":        "degraded - - -",
-		"down well failing later":     "degraded - - -",
-		"down well failing well well": "degraded - - - -",
+		"partly down":                      "degraded degraded",
+		"down errors":                      "degraded degraded",
+		"down well down well down":         "degraded - - - -",
+		"errors well commit errors":        "degraded - - degraded",
+		"errors well commit partly errors": "degraded - - - degraded",
+		"errors commit errors":             "degraded - -",
+		"down later failing well":          "degraded - - recovered",
+		"down later stopped stopped":       "degraded - - -",
+		"down well lost later":             "degraded - - -",
+		"down well failing later":          "degraded - - -",
+		"down well failing well well":      "degraded - - - -",
 	} {
 		var current topic
 		var got []string

@@ -141,11 +141,15 @@ func (t *topic) delayRecovery(now reconcile.Now) {
 	}
 }
 
+// ongoingPrefix marks the entries of [topic.Outages] that end with the open problem.
+const ongoingPrefix = "open:"
+
 // noteOutages records the critical causes of a problem, and reports whether one is new: something else is down, or the
 // same is down again after another change.
 func (t *topic) noteOutages(s signal) (isNew bool) {
 	for _, outage := range s.outages {
-		what, cause := shortHash(outage), shortHash(outage+s.change)
+		what := ongoingPrefix + shortHash(outage)
+		cause := shortHash(outage + s.change)
 		continues := t.Open != nil && slices.Contains(t.Outages, what)
 		isNew = isNew || !continues && !slices.Contains(t.Outages, cause)
 		for _, key := range []string{what, cause} {
@@ -174,6 +178,7 @@ func (t *topic) trackProblem(d destination, subject string, s signal, now reconc
 			t.enqueue(subject, n, now)
 		}
 		t.Open = nil
+		t.Outages = slices.DeleteFunc(slices.Clone(t.Outages), func(key string) bool { return strings.HasPrefix(key, ongoingPrefix) })
 	case !d.accepts(s.problem.notification), s.inherited && len(d.Stacks) == 0:
 		// An open problem that became less serious stays open until it recovers.
 	default:

@@ -67,7 +67,7 @@ func (r *router) describeRoutes(v *state.View) ([]api.RouteInfo, []api.Notice) {
 		d.checkCertificate(&info)
 	}
 	for _, route := range all {
-		stable, canary, weight := splitVersions(route)
+		stable, canary, weight := tasksBehind(route)
 		info := api.RouteInfo{
 			URL:      route.Address(),
 			Stack:    route.Stack,

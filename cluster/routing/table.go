@@ -55,7 +55,7 @@ func newLayout(v *state.View, node string, o endpoints.Observer, services []stri
 		if r.ShadowedBy == "" && (r.Internal || (l.isPublic && r.Host != l.settings.UIHost)) {
 			l.add(r)
 		}
-		stable, canary, _ := splitVersions(r.Service)
+		stable, canary, _ := tasksBehind(r)
 		l.addLocalPorts(append(stable, canary...), r, func(t endpoints.Task) uint16 { return r.On(t).Port })
 		for _, helper := range r.AllHelpers(o) {
 			l.addLocalPorts(endpoints.Ready(helper.Service.Tasks), r, func(endpoints.Task) uint16 { return helper.Port })
@@ -123,7 +123,7 @@ func publicAddr(port uint16) string { return fmt.Sprint(":", port) }
 
 func (l *layout) add(r routes.Route) {
 	out := ingress.Route{Route: *r.Route, Service: r.Service.Key, Sleep: r.Service.Manifest.Sleep}
-	stable, canary, weight := splitVersions(r)
+	stable, canary, weight := tasksBehind(r)
 	stableKey, canaryKey := counterKeys(r.Service.Key, r.Service.Service)
 	out.Pool = l.addPool(ingress.Pool{
 		Stable: ingress.Group{Counter: stableKey, Backends: l.backends(stable, r.On)},
@@ -252,12 +252,16 @@ func (l *layout) backends(tasks []endpoints.Task, routeOn func(endpoints.Task) *
 	return out
 }
 
-// splitVersions divides the ready tasks behind a route, and returns the canary's percentage of the requests.
-func splitVersions(r routes.Route) (stable, canary []endpoints.Task, weight int) {
-	if r.Redirect.To != "" { // the proxy answers it
+// tasksBehind is [splitVersions] for a route. A redirect has no tasks, because the proxy answers it.
+func tasksBehind(r routes.Route) (stable, canary []endpoints.Task, weight int) {
+	if r.Redirect.To != "" {
 		return nil, nil, 0
 	}
-	s := r.Service
+	return splitVersions(r.Service)
+}
+
+// splitVersions divides the ready tasks, and returns the canary's percentage of the requests.
+func splitVersions(s *endpoints.Service) (stable, canary []endpoints.Task, weight int) {
 	hasCanary := s.Manifest.BlueGreen == nil && rollout.Canary(*s.Service, s.Manifest)
 	for _, t := range endpoints.Ready(s.Tasks) {
 		if hasCanary && t.Spec == s.Target {

@@ -14,8 +14,11 @@ func (c *cli) rollbackCmd() *cobra.Command {
 		Short: "Roll a stack back and pin it",
 		Long: `Roll a stack back to the last Deployed revision, or to any earlier commit of its source, following
 the rollback policy of its services. The stack ignores new commits until you run unpin. To roll back
-further, specify a commit. A revision that the current policy denies is not started. One that
-would need approval as a commit, such as one that puts data at risk, needs --force.
+further, specify a commit. Undoing the last deployment also restores its secrets and variables. An
+earlier commit gets the current ones.
+
+A revision that the current policy denies is not started. One that would need approval as a commit,
+such as one that puts data at risk, needs --force. It then runs with the values that it had.
 
 With --with-data, also restore the snapshots that beforeUpdate took when the stack left that
 revision. The command states which writes this discards, and stops the stack for the swap.

@@ -155,7 +155,8 @@ type snapshotChoice struct {
 	stack     string
 	selection api.SnapshotSelection
 	described []string
-	inPlace   bool // a selected dump is for a host path
+	taken     map[string]time.Time // of the selected snapshot, by volume name
+	inPlace   bool                 // a selected dump is for a host path
 }
 
 // volumesIn returns the volumes of b that a snapshot can fill. Only --from fills one with the data of another.
@@ -192,6 +193,7 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 		}
 	}
 	choice.stack = backups[0].Stack
+	choice.taken = map[string]time.Time{}
 	if choice.from != "" || choice.repository != "" {
 		choice.selection.Repository = cmp.Or(choice.repository, backups[0].Repository)
 	}
@@ -215,6 +217,9 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 	}
 	if len(choice.described) == 0 {
 		return fmt.Errorf("%s has no snapshot %s: see `gitopsctl volume snapshots %[1]s`", args[0], id)
+	}
+	if choice.nodeLost {
+		return c.checkNoNewerStandby(ctx, choice, id != "")
 	}
 	return nil
 }
@@ -258,6 +263,7 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 		var names []string
 		for _, vol := range volumes {
 			names = append(names, vol.Name)
+			choice.taken[vol.Name] = s.Time
 		}
 		if s.Consistency == manifest.ConsistencyDump && len(names) > 1 {
 			names = []string{strings.Join(names, " and ") + " are emptied, and what the dump contains"}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -78,6 +80,30 @@ func (c *cli) chooseRecoveries(ctx context.Context, repository string) (choices 
 		return nil, errors.New("no backed-up volume is on a lost node: see `gitopsctl volume ls`")
 	}
 	return choices, failed
+}
+
+// checkNoNewerStandby refuses to replace a standby copy with an older snapshot, unless the user has named that snapshot.
+func (c *cli) checkNoNewerStandby(ctx context.Context, choice *snapshotChoice, isNamed bool) error {
+	all, err := c.standbys(ctx, "") // it may belong to another stack that shares the volume
+	if err != nil {
+		return err
+	}
+	for _, s := range all {
+		isOlder := func(volume string) bool {
+			return !choice.taken[volume].IsZero() && choice.taken[volume].Before(s.Taken)
+		}
+		canFailOver := s.FromLost && !s.BeforeRestore && (s.State == api.StandbyCurrent || s.State == api.StandbyStale)
+		if !canFailOver || !slices.ContainsFunc(s.Volumes, isOlder) {
+			continue
+		}
+		newer := fmt.Sprintf("the standby copy of %s from %s", standbyName(s), s.Taken.UTC().Format(time.RFC3339))
+		if !isNamed {
+			return fmt.Errorf("%s is newer than the snapshot; run `gitopsctl failover %s`, or name a snapshot to give it up",
+				newer, standbyName(s))
+		}
+		choice.described = append(choice.described, newer+" is given up")
+	}
+	return nil
 }
 
 // checkNoVolumesOn returns an error that names the volumes in use that are still on the given nodes.

@@ -89,6 +89,11 @@ func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 
 func (a *acceptance) checkRewind() (state.Reason, bool) {
 	rev := a.in.Bundle.Revision
+	wasRewound := slices.ContainsFunc(a.src.Waiting, func(why state.Reason) bool { return why.ID == ReasonRewind })
+	if wasRewound && a.in.Relation == RelationDiverged {
+		return plan.Reasonf(ReasonRewind, "%s lacks the deployed commit %s because %s was moved back",
+			rev, plan.ShortCommit(a.src.Accepted), rev.Ref), true
+	}
 	return plan.Reasonf(ReasonRewind, "%s is older than the deployed commit %s because %s was moved back",
 		rev, plan.ShortCommit(a.src.Accepted), rev.Ref), a.in.Relation == RelationRewind
 }

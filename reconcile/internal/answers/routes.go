@@ -90,7 +90,9 @@ func (c *routeCheck) checkOwnRoutes() {
 
 	tasks := c.lastChange()
 	isUnexplained := tasks.areRunning && tasks.starting == nil && !hasFailedBackend
-	mayRollBack := c.isOpen() || c.out.Reopens && c.outcome.Kind != state.Deployed
+	// The errors of a caller can show before the stack's own.
+	followsCaller := isStalledByErrors(c.outcome) && was.ID == "" && e.At.Before(c.outcome.Ended.Add(AnswerWatch))
+	mayRollBack := c.isOpen() || followsCaller || c.out.Reopens && c.outcome.Kind != state.Deployed
 	c.out.Blame.IsBlamed = mayRollBack && c.out.Blame.HasBroken && isUnexplained
 }
 

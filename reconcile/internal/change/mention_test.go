@@ -1,6 +1,10 @@
 package change
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
 
 func TestContainsHost(t *testing.T) {
 	for text, want := range map[string]bool{
@@ -16,6 +20,20 @@ func TestContainsHost(t *testing.T) {
 	} {
 		if got := containsHost(text, "app", ""); got != want {
 			t.Errorf("%q: got %t", text, got)
+		}
+	}
+}
+
+func TestCallSkipsAccounts(t *testing.T) {
+	spec := &manifest.Service{Containers: []manifest.Container{{Mounts: []manifest.Mount{{Digest: "d"}}}}}
+	for text, isCall := range map[string]bool{
+		`connect(host="db", user="postgres", dbname='postgres')`: false,
+		`connect(user="postgres", host="postgres")`:              true,
+		`connect("user=app host=postgres")`:                      true,
+	} {
+		files := func(manifest.Mount) map[string]string { return map[string]string{"/app.py": text} }
+		if got := Call(spec, Holding{Kind: KindName, Network: "data", Value: "postgres"}, "db", files); (got != "") != isCall {
+			t.Errorf("%s: %q", text, got)
 		}
 	}
 }

@@ -1,0 +1,64 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file decides which stored values a rollback gets. Undoing the last deployment restores its predecessor whole.
+// Any earlier commit gets the current values, because a password that was rotated since no longer works.
+
+// renderRollback renders the target of a rollback. It returns nil if the release in the stack's history applies.
+func (n *Node) renderRollback(ctx context.Context, v *state.View, s *state.Stack, op api.Operation) (*admission.EarlierStack, error) {
+	if op.Revision == "" {
+		return nil, nil
+	}
+	target, isKnown := reconcile.RollbackTarget(v, *s, op.Revision)
+	if !isKnown {
+		return n.reviewer.RenderEarlier(ctx, s, op.Revision)
+	}
+	previous, _ := reconcile.RollbackTarget(v, *s, "")
+	if op.Force || target.Release == previous.Release || !haveValuesChanged(v, s, target) {
+		return nil, nil
+	}
+	rendered, err := n.renderWithWorkingValues(ctx, v, s, target.Revision.Commit)
+	if err != nil {
+		return nil, api.Conflictf("%s ran with other secrets or variables, and cannot get the current ones: %v; "+
+			"revert to it in Git, or add --force to return to its values too", target.Revision, err)
+	}
+	return rendered, nil
+}
+
+func (n *Node) renderWithWorkingValues(ctx context.Context, v *state.View, s *state.Stack, commit string) (*admission.EarlierStack, error) {
+	if all := api.DeploymentsOf(*s); all[0].Trigger.IsValue() && all[0].Kind != state.Deployed {
+		return nil, errors.New(all[0].Change() + " is not deployed")
+	}
+	rendered, err := n.reviewer.RenderEarlier(ctx, s, commit)
+	if err != nil {
+		return nil, err
+	}
+	_, _, err = reconcile.StoreRelease(v, rendered.Stack, rendered.Platforms)
+	return rendered, err
+}
+
+// haveValuesChanged reports whether a stored value was deployed after an entry of the history, alone or with a commit.
+func haveValuesChanged(v *state.View, s *state.Stack, since state.Outcome) bool {
+	isNewValue := func(o state.Outcome) bool {
+		return o.Trigger.IsValue() && o.Kind == state.Deployed && o.Started.After(since.Started)
+	}
+	earlier, _ := reconcile.Rendered(v, since.Release)
+	current := admission.AppliedSpec(v, *s)
+	isReplaced := func(old manifest.Secret) bool {
+		return slices.ContainsFunc(current.Secrets, func(now manifest.Secret) bool {
+			return now.External && now.Name == old.Name && now.Ref != old.Ref
+		})
+	}
+	return isNewValue(s.Outcome) || slices.ContainsFunc(s.History, isNewValue) || slices.ContainsFunc(earlier.Secrets, isReplaced)
+}
