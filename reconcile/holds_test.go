@@ -45,6 +45,7 @@ func TestHoldsConcernOnlyTheirStacks(t *testing.T) {
 		site     = "proxy\n  nginx nginx:1 external-net=front\nshop\n  web web:1 external-net="
 		redis    = "shop\n  web web:1\n  kv redis:7 volume=data"
 		pg       = "shop\n  web web:1\n  db postgres:15 volume=data:/var/lib/postgresql/data"
+		rabbit   = "shop\n  web web:1\n  queue rabbitmq:3 volume=data:/var/lib/rabbitmq"
 		called   = "shop\n  web web:1 external-net=back env.DB_HOST=db\nstore\n  db db:1 external-net=back"
 		private  = "shop\n  web web:1 external-net=back env.DB_HOST=db\n  db db:1 external-net=back"
 		second   = "\ncopy\n  db db:1 external-net=back"
@@ -62,6 +63,8 @@ func TestHoldsConcernOnlyTheirStacks(t *testing.T) {
 
 		"swapped volumes": {db + " volume=cache", "shop\n  web web:1\n  db db:1 volume=cache:/data volume=data:/cache", "shop:data.starts-empty"},
 		"new PGDATA":      {pg, pg + " env.PGDATA=/var/lib/postgresql/data/pgdata", "shop:data.starts-empty"},
+		"new node name":   {rabbit, rabbit + " env.RABBITMQ_NODENAME=rabbit@mq", "shop:data.starts-empty"},
+		"same node name":  {rabbit, rabbit + " env.RABBITMQ_NODENAME=rabbit@queue-1", ""},
 		"default PGDATA":  {pg, pg + " env.PGDATA=/var/lib/postgresql/data/", ""},
 		"moved PGDATA":    {pg, "shop\n  web web:1\n  db postgres:15 volume=data:/pg env.PGDATA=/pg", ""},
 		"two renames":     {fmt.Sprintf(twins, "a1", "a1", "b1", "b1"), fmt.Sprintf(twins, "a2", "a1", "b2", "b1"), ""},

@@ -126,6 +126,9 @@ func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []na
 		Members:   endpoints.Addrs(local, vip.Network),
 		Ports:     servicePorts(s.Manifest),
 	}
+	if s.IsReplaced { // its own stack must not prefer it to a successor with the same name
+		service.Stack = ""
+	}
 	var aliases []string
 	for _, spec := range specsOf(s) {
 		aliases = append(aliases, endpoints.Aliases(spec, vip.Network)...)
@@ -145,7 +148,7 @@ func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []na
 		aliasRecords = append(aliasRecords, own)
 	}
 	return append([]names.Record{service, {
-		Stack:     stack,
+		Stack:     service.Stack,
 		Names:     []string{"tasks." + name + "." + stack, "tasks." + name},
 		Derived:   []string{"tasks." + stack + "_" + name},
 		Ports:     service.Ports,

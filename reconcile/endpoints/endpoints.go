@@ -67,6 +67,8 @@ type Service struct {
 	Tasks    []Task            // sorted by ID
 	// IsIsolated is set while only its own stack may reach the service, because data is being loaded.
 	IsIsolated bool
+	// IsReplaced is set if it has left Git, and was stopped for a successor.
+	IsReplaced bool
 
 	former  change.Former
 	yielded []string // virtual IPs that lead to another service
@@ -124,6 +126,7 @@ func Find(v *state.View, o Observer, key string) Service {
 		s.Tasks = append(s.Tasks, task)
 	}
 	s.addFormer(v)
+	s.IsReplaced = change.WasHandedOver(s.Service) && s.isLeaving(v)
 	hasListener := slices.ContainsFunc(s.Tasks, func(t Task) bool { return t.fitness == ready && !t.listensNowhere })
 	for i, t := range s.Tasks {
 		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && hasListener {

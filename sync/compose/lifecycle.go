@@ -2,6 +2,7 @@ package compose
 
 import (
 	"path"
+	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/sys/signal"
@@ -22,9 +23,10 @@ func (c *converter) lifecycle(in types.ServiceConfig, x *extension.Service, k *m
 	if _, err := signal.ParseSignal(x.Reload); x.Reload != "" && err != nil {
 		c.Refuse(in.Name, extension.Key+".reload", "unknown signal %q; use a name such as SIGHUP", x.Reload)
 	}
-	if x.Reload != "" && in.HealthCheck == nil {
-		c.Notice(in.Name, extension.Key+".reload", "files that the program rejects would go unnoticed until its next start; "+
-			"add a healthcheck that tests them, such as `nginx -t`")
+	logsRejection := strings.Contains(in.Image, "nginx") || strings.Contains(in.Image, "prometheus")
+	if x.Reload != "" && in.HealthCheck == nil && !logsRejection {
+		c.Notice(in.Name, extension.Key+".reload",
+			"files that the program rejects would go unnoticed until its next start; add a healthcheck that tests them")
 	}
 }
 

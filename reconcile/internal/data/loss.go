@@ -1,9 +1,7 @@
 package data
 
 import (
-	"cmp"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 
@@ -83,7 +81,7 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 				paths = []string{m.Target}
 			}
 			if len(paths) == 0 {
-				paths = movedPostgresData(old, next, was, now, m.Mount)
+				paths = append(movedPostgresData(old, next, was, now, m.Mount), l.movedRabbitData(old, next, m.Mount)...)
 			}
 			for _, target := range paths {
 				out = append(out, EmptyStart{
@@ -94,23 +92,6 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 		}
 	}
 	return out
-}
-
-// movedPostgresData returns the new value of PGDATA if it leaves the database in a mount behind. PostgreSQL creates an
-// empty one wherever that variable points.
-func movedPostgresData(old, next User, was, now *manifest.Container, m manifest.Mount) []string {
-	const variable, usual = "PGDATA", "/var/lib/postgresql/data"
-	from := path.Clean(cmp.Or(was.Env[variable], usual))
-	to := path.Clean(cmp.Or(now.Env[variable], usual))
-	wasInMount := from == m.Target || was.Env[variable] != "" && isWithin(from, m.Target)
-	if from == to || !wasInMount {
-		return nil
-	}
-	holder := cmp.Or(MountAt(now, to), CoveringMount(now, to))
-	if holder != nil && resolve(next, now.Name, *holder, to) == resolve(old, was.Name, m, from) {
-		return nil
-	}
-	return []string{to}
 }
 
 // leavesCopies reports whether a global service would start on a node without the data, because it was replicated
