@@ -99,7 +99,9 @@ func (s *stackRun) awaitsNode(service string) bool {
 // failedReload returns why a running task of the service lacks the current content of its files, if one does.
 func (s *stackRun) failedReload(service string) state.Reason {
 	for id, e := range s.v.TasksOf(state.ServiceKey(s.name, service)) {
-		if r := s.v.Reports.Ref(id); r != nil && r.Value.Reason.ID == converge.ReasonReload && e.Value.Desired == state.DesiredRun {
+		r := s.v.Reports.Ref(id)
+		isOfCurrentFiles := r != nil && cmp.Or(r.Value.Spec, e.Value.Spec) == e.Value.Spec
+		if isOfCurrentFiles && r.Value.Reason.ID == converge.ReasonReload && e.Value.Desired == state.DesiredRun {
 			return plan.OfService(service, plan.OfTask(id, plan.PassOn(converge.ReasonReload, id+": ", r.Value.Reason)))
 		}
 	}

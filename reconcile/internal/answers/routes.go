@@ -90,8 +90,9 @@ func (c *routeCheck) checkOwnRoutes() {
 
 	tasks := c.lastChange()
 	isUnexplained := tasks.areRunning && tasks.starting == nil && !hasFailedBackend
-	// The errors of a caller can show before the stack's own.
-	followsCaller := isStalledByErrors(c.outcome) && was.ID == "" && e.At.Before(c.outcome.Ended.Add(AnswerWatch))
+	// The errors of a caller can show before the stack's own. A stalled stack no longer waits for its backends.
+	isFirstOwnFailure := was.ID == "" && e.At.Before(c.outcome.Ended.Add(AnswerWatch))
+	followsCaller := isStalledByErrors(c.outcome) && isFirstOwnFailure && len(c.out.Blame.OtherSuspects) == 0
 	mayRollBack := c.isOpen() || followsCaller || c.out.Reopens && c.outcome.Kind != state.Deployed
 	c.out.Blame.IsBlamed = mayRollBack && c.out.Blame.HasBroken && isUnexplained
 }
