@@ -16,7 +16,9 @@ import (
 // Any earlier commit gets the current values, because a password that was rotated since no longer works.
 
 // renderRollback renders the target of a rollback. It returns nil if the release in the stack's history applies.
-func (n *Node) renderRollback(ctx context.Context, v *state.View, s *state.Stack, op api.Operation) (*admission.EarlierStack, error) {
+func (n *Node) renderRollback(
+	ctx context.Context, v *state.View, s *state.Stack, op api.Operation,
+) (*admission.EarlierStack, error) {
 	if op.Revision == "" {
 		return nil, nil
 	}
@@ -36,7 +38,9 @@ func (n *Node) renderRollback(ctx context.Context, v *state.View, s *state.Stack
 	return rendered, nil
 }
 
-func (n *Node) renderWithWorkingValues(ctx context.Context, v *state.View, s *state.Stack, commit string) (*admission.EarlierStack, error) {
+func (n *Node) renderWithWorkingValues(
+	ctx context.Context, v *state.View, s *state.Stack, commit string,
+) (*admission.EarlierStack, error) {
 	if all := api.DeploymentsOf(*s); all[0].Trigger.IsValue() && all[0].Kind != state.Deployed {
 		return nil, errors.New(all[0].Change() + " is not deployed")
 	}

@@ -178,7 +178,8 @@ func (t *topic) trackProblem(d destination, subject string, s signal, now reconc
 			t.enqueue(subject, n, now)
 		}
 		t.Open = nil
-		t.Outages = slices.DeleteFunc(slices.Clone(t.Outages), func(key string) bool { return strings.HasPrefix(key, ongoingPrefix) })
+		hasEnded := func(key string) bool { return strings.HasPrefix(key, ongoingPrefix) }
+		t.Outages = slices.DeleteFunc(slices.Clone(t.Outages), hasEnded)
 	case !d.accepts(s.problem.notification), s.inherited && len(d.Stacks) == 0:
 		// An open problem that became less serious stays open until it recovers.
 	default:

@@ -49,7 +49,8 @@ func (s *service) addRepository(ctx context.Context, r feature.Request, in api.R
 	}
 	message := "saved repository " + in.Name + "; keep its password outside the cluster"
 	if old, _ := workflow.Repositories.Get(s.View(), in.Name); old.Value.StateRecipient != "" && in.StateRecipient == "" {
-		message += "; warning: the cluster state is no longer backed up there; repeat the command with --state-to or --state-key-file"
+		message += "; warning: the cluster state is no longer backed up there; " +
+			"repeat the command with --state-to or --state-key-file"
 	}
 	return r.Commit(ctx, message,
 		append(changes, workflow.Repositories.Set(in.Name, in.Repository), state.Set(secretPrefix+in.Name, sealed))...)

@@ -41,11 +41,12 @@ func Abort(v *state.View, stack, service string, why state.Reason, now time.Time
 }
 
 // RollbackTarget returns the entry of a stack's history that a manual rollback selects. commit is a
-// prefix; if it is empty, the newest deployed entry that changes something is selected. One commit can have several
-// releases, because variables and secrets change, so a deployed entry precedes a newer failed one.
+// prefix; if it is empty, the newest deployed entry that changes something is selected. One commit can
+// have several releases, because variables and secrets change, so a deployed entry precedes a newer failed one.
 func RollbackTarget(v *state.View, stack state.Stack, commit string) (target state.Outcome, found bool) {
 	// A release has no digests. After a failure, a return to the same release ends the deployment that failed.
-	needsOtherRelease := stack.Outcome.Trigger.Kind == state.TriggerImage || stack.Outcome.Kind == state.Deployed && stack.Pinned == nil
+	hasSucceeded := stack.Outcome.Kind == state.Deployed && stack.Pinned == nil
+	needsOtherRelease := hasSucceeded || stack.Outcome.Trigger.Kind == state.TriggerImage
 	for _, o := range stack.History {
 		if !strings.HasPrefix(o.Revision.Commit, commit) || !v.Releases.Has(o.Release) {
 			continue
