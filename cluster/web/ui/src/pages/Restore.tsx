@@ -50,7 +50,13 @@ export function Restore({ snapshot, backups }: { snapshot: Snapshot; backups: Ba
             {targets.some(({ inPlace }) => inPlace) ? (
               <p class="banner bad">No copy of the current data on the host path is kept.</p>
             ) : isLost ? (
-              <p>The node with this data is lost. The services start on another node once the data is there.</p>
+              <>
+                <p>The node with this data is lost. The services start on another node once the data is there.</p>
+                <p class="banner bad">
+                  This deletes any standby copy, which may be newer. To use that copy instead, run{" "}
+                  <code>gitopsctl failover</code>.
+                </p>
+              </>
             ) : (
               <p>
                 Services that use the data stop briefly. The current data is kept aside until{" "}
