@@ -16,9 +16,10 @@ FUZZTIME  ?= 10m
 SIM_SEEDS ?= $(or $(SEEDS),$(if $(SIM_SEED),1,50))
 DATA_SEEDS ?= 1 2 3
 
-# Tests, tools and programs use the same compiler settings, so that each package is compiled once.
+# Tests, tools and programs use the same compiler settings, so that each package is compiled once. All are linked
+# without debugging information, so none is generated.
 export CGO_ENABLED = 0
-export GOFLAGS := $(sort $(GOFLAGS) -trimpath -buildvcs=false)
+export GOFLAGS := $(sort $(GOFLAGS) -trimpath -buildvcs=false -gcflags=all=-dwarf=false)
 # Property tests draw the same inputs in every run. `make soak` sets 0, which draws new ones.
 export RAPID_SEED ?= 1
 
@@ -48,11 +49,11 @@ race-check:
 	@.ci/check-tools race
 
 build: core ## build gitopsd, gitopsctl and their helper programs into ./bin
-	CGO_ENABLED=0 $(GO) build -C cmd/gitops-render -trimpath -buildvcs=false -ldflags '-s -w' -o $(CURDIR)/bin/ .
+	GOGC=400 $(GO) build -C cmd/gitops-render -trimpath -buildvcs=false -ldflags '-s -w' -o $(CURDIR)/bin/ .
 
 # Without Helm and Kustomize, which take minutes to compile.
 core: check
-	CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' \
+	GOGC=400 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' \
 		-ldflags './cmd/gitops-keeper=$(LDFLAGS) $(ENTRY)' -o bin/ ./cmd/...
 
 deps: check ## install containerd, runc and nftables where they are missing

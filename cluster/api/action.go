@@ -41,19 +41,33 @@ func newAction[P any](kind OperationKind, least Role, scoped bool, validate func
 }
 
 // With returns op with this kind and the payload.
+//
+//go:noinline
 func (a Action[P]) With(op Operation, payload P) Operation {
-	data, err := json.Marshal(payload)
-	if err != nil {
-		panic(fmt.Sprintf("api: the payload of %s is not plain data: %v", a.Kind, err))
-	}
-	op.Kind, op.Payload = a.Kind, Payload{data}
+	setPayload(&op, a.Kind, payload)
 	return op
 }
 
-// Payload decodes the payload of op, rejecting unknown fields. A missing payload is the zero P.
-func (a Action[P]) Payload(op Operation) (payload P, err error) {
-	if len(op.Payload.RawMessage) > 0 {
-		err = decode(io.NopCloser(bytes.NewReader(op.Payload.RawMessage)), maxBody, &payload)
+func setPayload(op *Operation, kind OperationKind, payload any) {
+	data, err := json.Marshal(payload)
+	if err != nil {
+		panic(fmt.Sprintf("api: the payload of %s is not plain data: %v", kind, err))
 	}
+	op.Kind = kind
+	op.Payload = Payload{data}
+}
+
+// Payload decodes the payload of op, rejecting unknown fields. A missing payload is the zero P.
+//
+//go:noinline
+func (a Action[P]) Payload(op Operation) (payload P, err error) {
+	err = op.Payload.decode(&payload)
 	return payload, err
+}
+
+func (p Payload) decode(into any) error {
+	if len(p.RawMessage) == 0 {
+		return nil
+	}
+	return decode(io.NopCloser(bytes.NewReader(p.RawMessage)), maxBody, into)
 }

@@ -358,18 +358,24 @@ func with[T any](data []byte, each func(T) error) error {
 
 func ask[T any](ctx context.Context, c *Client, method, path string, q url.Values, body any) (T, error) {
 	var out T
+	err := c.decodeResponse(ctx, method, path, q, body, &out)
+	return out, err
+}
+
+// decodeResponse sends a request, and decodes the response into out.
+func (c *Client) decodeResponse(ctx context.Context, method, path string, q url.Values, body, out any) error {
 	resp, err := c.do(ctx, method, path, q, body, nil)
 	if err != nil {
-		return out, err
+		return err
 	}
 	defer resp.Body.Close()
-	if err := json.NewDecoder(resp.Body).Decode(&out); err != nil {
+	if err := json.NewDecoder(resp.Body).Decode(out); err != nil {
 		if ctx.Err() != nil {
-			return out, ctx.Err()
+			return ctx.Err()
 		}
-		return out, broken(err)
+		return broken(err)
 	}
-	return out, nil
+	return nil
 }
 
 // do sends a request and turns a refusal into an *Error.

@@ -12,20 +12,28 @@ import (
 
 // Session is a route that carries bytes in both directions after its JSON request, in the frames of
 // an exec session.
-type Session[In any] struct{ endpoint Endpoint[In, Stream] }
+type Session[In any] struct{ declared *declaredEndpoint }
 
 // Transfer is the server side of a session. Its input reports io.EOF only if the client sent all of it.
 type Transfer func(ctx context.Context, in io.Reader, out io.Writer) error
 
 func newSession[In any](pattern string, least Role, scoped bool, summary string) Session[In] {
-	return Session[In]{newEndpoint[In, Stream](pattern, least, scoped, summary+" (Upgrade: "+execProtocol+")")}
+	summary += " (Upgrade: " + execProtocol + ")"
+	return Session[In]{declareEndpoint(pattern, least, scoped, summary, (*In)(nil), (*Stream)(nil))}
 }
 
 // Handle returns the route that checks a request with accept, and then runs the transfer.
 func (e Session[In]) Handle(accept func(context.Context, Reader, In) (Transfer, error)) Route {
-	return e.endpoint.route(func(s *Server, w http.ResponseWriter, r *http.Request, reader Reader, in In) error {
+	return e.declared.handleSession(func(ctx context.Context, r Reader, in any) (Transfer, error) {
+		return accept(ctx, r, *in.(*In))
+	})
+}
+
+//go:noinline
+func (e *declaredEndpoint) handleSession(accept func(context.Context, Reader, any) (Transfer, error)) Route {
+	return e.route(func(s *Server, w http.ResponseWriter, r *http.Request, reader Reader, in any) error {
 		if r.Header.Get("Upgrade") != execProtocol {
-			return Invalidf("%s needs the header Upgrade: %s", e.endpoint.pattern, execProtocol)
+			return Invalidf("%s needs the header Upgrade: %s", e.pattern, execProtocol)
 		}
 		ctx, cancel := s.untilClosing(r)
 		defer cancel()
@@ -56,7 +64,11 @@ func (t transferCommand) Exec(ctx context.Context, _ ExecRequest, streams ExecSt
 // Run sends in, which may be nil, and copies the response to out until the server ends the session.
 // A read of in may still be in progress when it returns.
 func (e Session[In]) Run(ctx context.Context, c *Client, request In, in io.Reader, out io.Writer) error {
-	method, path, query, body := e.endpoint.request(request)
+	return e.declared.runSession(ctx, c, request, in, out)
+}
+
+func (e *declaredEndpoint) runSession(ctx context.Context, c *Client, request any, in io.Reader, out io.Writer) error {
+	method, path, query, body := e.request(request)
 	resp, err := c.do(ctx, method, path, query, body, http.Header{"Connection": {"Upgrade"}, "Upgrade": {execProtocol}})
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 
 func TestEndpointStreamReportsEarlyAndLateErrors(t *testing.T) {
 	for _, pattern := range []string{"GET /echo", "POST /echo"} {
-		e := Endpoint[StackQuery, Stream]{declaredEndpoint{pattern: pattern, least: RoleViewer}}
+		e := Endpoint[StackQuery, Stream]{&declaredEndpoint{pattern: pattern, least: RoleViewer}}
 		cfg := config(newFake())
 		cfg.Routes = []Route{e.HandleStream(func(_ context.Context, _ Reader, q StackQuery, w io.Writer) error {
 			if q.Stack == "early" {

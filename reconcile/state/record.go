@@ -47,49 +47,43 @@ type Salvager interface {
 
 // Get decodes a record. If it is missing, or is not a T and T is no [Salvager], ok is false; the entry's version can be
 // passed to Put either way.
+//
+//go:noinline
 func (r Records[T]) Get(v *View, name string) (e Entry[T], ok bool) {
-	stored, _ := v.Records.Get(r.Key(name))
-	e.Version, e.At = stored.Version, stored.At
-	if stored.Version == 0 {
+	stored := recordKind(r).find(v, name)
+	if stored == nil {
 		return e, false
 	}
+	e.Version = stored.Version
+	e.At = stored.At
 	value := new(T)
-	if json.Unmarshal(stored.Value.Data, value) != nil {
-		salvager, canSalvage := any(value).(Salvager)
-		if !canSalvage {
-			return e, false
-		}
-		salvager.Salvage(v, name, stored.Value.Data)
+	if !stored.Value.decode(v, name, value) {
+		return e, false
 	}
 	e.Value = *value
 	return e, true
 }
 
 // Has reports whether a record exists with the value, apart from fields that this build does not know.
+//
+//go:noinline
 func (r Records[T]) Has(v *View, name string, value T) bool {
-	e, ok := r.Get(v, name)
-	return ok && bytes.Equal(manifest.Canonical(e.Value), manifest.Canonical(value))
+	return recordKind(r).has(v, name, value, new(T))
 }
 
 // HasUnreadable reports whether some record of this kind cannot be decoded.
-func (r Records[T]) HasUnreadable(v *View) bool {
-	for key, e := range v.Records.Below(r.Key("")) {
-		if !e.Value.IsReadable(key) {
-			return true
-		}
-	}
-	return false
-}
+func (r Records[T]) HasUnreadable(v *View) bool { return recordKind(r).hasUnreadable(v) }
 
 // Below decodes the records whose names have the prefix, in name order.
+//
+//go:noinline
 func (r Records[T]) Below(v *View, prefix string) iter.Seq2[string, Entry[T]] {
 	return func(yield func(string, Entry[T]) bool) {
-		for key := range v.Records.Below(r.Key(prefix)) {
+		v.Records.tree.walk(r.Key(prefix), func(key string, _ any) bool {
 			name := key[len(r)+1:]
-			if e, ok := r.Get(v, name); ok && !yield(name, e) {
-				return
-			}
-		}
+			e, ok := r.Get(v, name)
+			return !ok || yield(name, e)
+		})
 	}
 }
 
@@ -97,25 +91,78 @@ func (r Records[T]) Below(v *View, prefix string) iter.Seq2[string, Entry[T]] {
 func (r Records[T]) All(v *View) iter.Seq2[string, Entry[T]] { return r.Below(v, "") }
 
 // Changed reports whether a record of this kind may have changed after an index.
-func (r Records[T]) Changed(v *View, after uint64) bool {
-	keys, complete := v.Since(after, "records")
-	isOwn := func(key string) bool { return strings.HasPrefix(key, r.Key("")) }
-	return after == 0 || !complete || slices.ContainsFunc(keys, isOwn)
-}
+func (r Records[T]) Changed(v *View, after uint64) bool { return recordKind(r).changed(v, after) }
 
 // Put returns the change that replaces a version of a record; version 0 creates it.
+//
+//go:noinline
 func (r Records[T]) Put(name string, version uint64, value T) Change {
-	return Put(r.Key(name), version, Record{Data: manifest.Canonical(value)})
+	return recordKind(r).put(name, version, value)
 }
 
 // Set returns the change that writes a record without a version check.
-func (r Records[T]) Set(name string, value T) Change {
-	return Set(r.Key(name), Record{Data: manifest.Canonical(value)})
-}
+//
+//go:noinline
+func (r Records[T]) Set(name string, value T) Change { return recordKind(r).set(name, value) }
 
 // Delete returns the change that removes a version of a record.
 func (r Records[T]) Delete(name string, version uint64) Change {
-	return Delete[Record](r.Key(name), version)
+	return recordKind(r).delete(name, version)
+}
+
+// recordKind does the work of [Records]. The compiler builds every method of a generic type three times for each
+// instance, in each package that uses it, so those methods only convert types, and little is inlined.
+type recordKind string
+
+func (k recordKind) key(name string) string { return string(k) + "/" + name }
+
+//go:noinline
+func (k recordKind) find(v *View, name string) *Entry[Record] { return v.Records.Ref(k.key(name)) }
+
+// decode fills the value to which into points, and reports whether it is usable.
+func (r Record) decode(v *View, name string, into any) bool {
+	if json.Unmarshal(r.Data, into) == nil {
+		return true
+	}
+	salvager, canSalvage := into.(Salvager)
+	if canSalvage {
+		salvager.Salvage(v, name, r.Data)
+	}
+	return canSalvage
+}
+
+func (k recordKind) has(v *View, name string, value, scratch any) bool {
+	stored := k.find(v, name)
+	isReadable := stored != nil && stored.Value.decode(v, name, scratch)
+	return isReadable && bytes.Equal(manifest.Canonical(scratch), manifest.Canonical(value))
+}
+
+func (k recordKind) hasUnreadable(v *View) bool {
+	for key, e := range v.Records.Below(k.key("")) {
+		if !e.Value.IsReadable(key) {
+			return true
+		}
+	}
+	return false
+}
+
+func (k recordKind) changed(v *View, after uint64) bool {
+	keys, complete := v.Since(after, "records")
+	isOwn := func(key string) bool { return strings.HasPrefix(key, k.key("")) }
+	return after == 0 || !complete || slices.ContainsFunc(keys, isOwn)
+}
+
+func (k recordKind) put(name string, version uint64, value any) Change {
+	return Put(k.key(name), version, Record{Data: manifest.Canonical(value)})
+}
+
+func (k recordKind) set(name string, value any) Change {
+	return Set(k.key(name), Record{Data: manifest.Canonical(value)})
+}
+
+//go:noinline
+func (k recordKind) delete(name string, version uint64) Change {
+	return Delete[Record](k.key(name), version)
 }
 
 // HasRecords reports whether a command needs [RecordsFormat] because it changes a record.
