@@ -13,8 +13,9 @@ package state
 //	6  restore rehearsals, dumps of host paths, restores after the loss of a node
 //	7  cause codes, evidence that clients get answers
 //	8  written repository mounts as volumes, deployments without a commit
-//	9  unreleased
-const Format = 9
+//	9  ties between stacks, one-off tasks, kept host names
+//	10 unreleased
+const Format = 10
 
 // The features that log format 7 added.
 const (
