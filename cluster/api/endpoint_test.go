@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"testing"
 )
 
 func TestEndpointStreamReportsEarlyAndLateErrors(t *testing.T) {
 	for _, pattern := range []string{"GET /echo", "POST /echo"} {
-		e := Endpoint[StackQuery, Stream]{&declaredEndpoint{pattern: pattern, least: RoleViewer}}
+		e := Endpoint[StackQuery, Stream]{&declaredEndpoint{pattern: pattern, least: RoleViewer, in: reflect.TypeFor[StackQuery]()}}
 		cfg := config(newFake())
 		cfg.Routes = []Route{e.HandleStream(func(_ context.Context, _ Reader, q StackQuery, w io.Writer) error {
 			if q.Stack == "early" {
