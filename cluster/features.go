@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature/diskspace"
 	"github.com/gitopsd/gitopsd/cluster/feature/teams"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
+	"github.com/gitopsd/gitopsd/cluster/internal/sitecheck"
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopies"
 	"github.com/gitopsd/gitopsd/cluster/logship"
 	"github.com/gitopsd/gitopsd/cluster/netpolicy"
@@ -33,6 +34,7 @@ func (n *Node) BuiltinFeatures() []feature.Feature {
 		logship.New(host),
 		netpolicy.New(host),
 		diff.New(host),
+		sitecheck.New(host),
 		workcopies.New(host),
 		n.policyFeature(),
 		n.pollFeature(),

@@ -18,11 +18,9 @@ import (
 
 // runAnswersCommand runs the commands of testdata/answers:
 //
-//	errors STACK/SERVICE for=D [never] [proven]   its route fails every request for that long, or until a rollback.
-//	                                              It has answered before, unless never; proven: since the deployment.
-//	                                              With same, they continue those of an earlier revision; unavailable: 503
-//	                                              With after=D, they have already lasted that long
-//	                                              With also=STACK/SERVICE, that route fails alike
+//	errors STACK/SERVICE for=D [unavailable]      its tasks answer 500 or 503. Time passes for that long, or until a rollback.
+//	                                              With also=STACK/SERVICE, that one fails alike
+//	                                              New tasks have answered first, unless at-once
 //	answers STACK/SERVICE                         its route answers again
 //	listen TASK PORTS                             the task now listens on these ports, written as in an image's name
 //	unready [TASK]                                the task fails its readiness check from now on; without one, none does
@@ -31,7 +29,6 @@ import (
 //
 // `commit` also takes route=(SERVICE,PORT) and unchecked=SERVICE.
 func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) {
-	faults := state.RouteFaults.OnNode("n1")
 	switch d.Cmd {
 	case "errors":
 		var text string
@@ -40,37 +37,28 @@ func (w *world) runAnswersCommand(d *datadriven.TestData, arg func(int) string) 
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		stack, service, _ := strings.Cut(arg(0), "/")
-		outcome := func() state.Outcome { return w.view().Stacks.Ref(stack).Value.Outcome }
-		fault := state.RouteFault{
-			Service: service, URL: "http://" + service + ".test", Deployment: outcome().Started,
-			HasAnswered: !d.HasArg("never"), IsProven: d.HasArg("proven"), IsUnavailable: d.HasArg("unavailable"),
+		if d.HasArg("at-once") {
+			w.now = w.now.Add(time.Millisecond)
+			w.checkSites() // for the answers from before
+			w.checkSites()
+		} else {
+			w.settleFor(10*time.Millisecond, false)
 		}
-		started := fault.Deployment
 		var also string
 		d.MaybeScanArgs(w.t, "also", &also)
-		if e, _ := faults.Get(w.view(), arg(0)); d.HasArg("same") {
-			fault.Deployment = e.Value.Deployment
-		}
-		if d.MaybeScanArgs(w.t, "after", &text) {
-			fault.Lasted, _ = time.ParseDuration(text)
-			span += fault.Lasted
-		}
-		for ; fault.Lasted < span && outcome().Started.Equal(started); fault.Lasted += time.Second {
-			fault.Failed, fault.Requests = fault.Failed+5, fault.Requests+5
-			w.put(faults.Set(arg(0), fault))
-			if also != "" {
-				other := fault
-				_, other.Service, _ = strings.Cut(also, "/")
-				other.URL = "http://" + other.Service + ".test"
-				w.put(faults.Set(also, other))
-			}
+		w.setAnswer(map[bool]state.SiteAnswer{false: "500", true: "503"}[d.HasArg("unavailable")], arg(0), also)
+		w.checker.Demand("", w.now) // as the errors of clients would
+		stack, _, _ := strings.Cut(arg(0), "/")
+		started := func() time.Time { return w.view().Stacks.Ref(stack).Value.Outcome.Started }
+		lasted := time.Duration(0)
+		for first := started(); lasted < span && started().Equal(first); lasted += time.Second {
 			w.settleFor(time.Second, false)
 		}
-		w.say("the errors lasted %s", fault.Lasted)
+		w.say("the errors lasted %s", lasted)
 	case "answers":
-		e, _ := faults.Get(w.view(), arg(0))
-		w.put(faults.Delete(arg(0), e.Version))
+		w.setAnswer("200", arg(0))
+		w.checker.Demand("", w.now)
+		w.settleFor(10*time.Millisecond, false)
 	case "listen":
 		w.sockets = map[string]string{arg(0): arg(1)}
 	case "unready":

@@ -5,9 +5,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -77,7 +75,7 @@ func ranksOf(runs []*stackRun) []int {
 
 // prepare loads the applied release and orders its services. It loads nothing if they are left to the next plan.
 func (s *stackRun) prepare() {
-	if s.next.Removing || s.cancelVolumeRemovals() || s.passGate() {
+	if s.next.Removing || s.cancelVolumeRemovals() || s.passGate() || s.awaitsBaseline() {
 		return
 	}
 	rel := s.ix.applied(s.next)
@@ -114,7 +112,7 @@ func (s *stackRun) decideServices(rank int) {
 		if s.rank[name] == rank {
 			run := s.newServiceRun(name)
 			run.decideService()
-			s.findings.Add(run.found)
+			s.portAnswer.Add(run.found)
 		}
 	}
 }
@@ -140,34 +138,10 @@ func (s *stackRun) conclude() {
 	if s.rollBackStack(nil) {
 		return
 	}
-	s.findings.Add(answers.Findings{IsPruning: s.prune()})
-	routes := s.checkRoutes()
+	routes := s.checkAnswers(s.prune())
 	if s.rollBackStack(&routes) {
 		return
 	}
 	s.updateOutcome(&routes)
 	s.dropTies()
-}
-
-// checkRoutes records whether clients get answers from the stack.
-func (s *stackRun) checkRoutes() answers.Result {
-	r := s.routeResult()
-	s.next.Down = r.Down
-	if r.Reopens {
-		deployment.Transition(&s.next.Outcome, deployment.Result{}, s.now.Log)
-	}
-	return r
-}
-
-func (s *stackRun) routeResult() (r answers.Result) {
-	if s.dry == nil {
-		r = answers.CheckRoutes(answers.Input{
-			View: s.v, Now: s.now, Routed: &s.ix.routed,
-			Stack: &s.next, Release: &s.release, Services: s.services, Findings: s.findings,
-			IsRollingOut: func() bool { return s.collectResults().pending },
-		})
-		s.next.Pruned = r.Pruned
-		s.plan.WakeAt(s.name, r.Wake)
-	}
-	return r
 }

@@ -19,7 +19,8 @@
 // They share rules with Decide through the other packages there:
 //
 //	change       what a revision changes: who leaves, and who takes over a name, port, route or data
-//	answers      whether ports and routes answer, and which change is to blame
+//	answers      what follows from the answers of ports and sites
+//	sites        which sites there are, when they are requested, and what they answer
 //	ties         what a deployment waits for in other stacks, and which of their failures it shares
 //	deployment   outcomes, pins and holds
 //	dependency, jobs, migration   waits for other services, schedules, and data that a new image may have changed
@@ -43,5 +44,6 @@
 //	rollback_stack.go            the whole stack returns to its stable release, and the causes of that
 //	keep.go                      what has left Git serves until the rest of its commit is deployed
 //	prune.go, volume.go          what has left Git is removed
+//	sites.go                     new tasks and deployments wait for the answers of sites
 //	outcome.go                   the result of a deployment
 package reconcile

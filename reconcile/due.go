@@ -70,7 +70,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		set[name] = true
 		stacks = append(stacks, name)
 	}
-	for _, name := range answers.ChangedStacks(v, decided, len(set) > 0) {
+	for _, name := range answers.ChangedStacks(v, decided) {
 		set[name] = true
 	}
 	if len(tasks)+len(volumes)+len(networks)+len(stacks) > 0 && !all {

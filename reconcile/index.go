@@ -428,7 +428,9 @@ func (ix *Index) changeStack(name string, old, now state.Stack) {
 	}
 }
 
-func isTied(s *state.Stack) bool { return s.Ties != nil || s.Delay.ID != "" || s.Removing }
+func isTied(s *state.Stack) bool {
+	return s.Ties != nil || s.Delay.ID != "" || s.Removing || !s.Settled.IsZero()
+}
 
 // tiedStacks returns the names of the stacks whose decisions depend on the progress of others.
 func (ix *Index) tiedStacks() map[string]bool {

@@ -146,7 +146,6 @@ func (s *stackRun) keepService(name string) {
 		run := s.newServiceRun(name)
 		run.isKept = true
 		run.decideService()
-		s.findings.HasRoutes = s.findings.HasRoutes || run.found.HasRoutes && change.IsKept(&s.next)
 	} else {
 		s.deleteStoppedTasks(name)
 	}
@@ -193,7 +192,6 @@ func (s *stackRun) keepServices() {
 			s.keepService(name)
 		}
 	}
-	s.next.Down = s.routeResult().Down
 }
 
 // trackFormer records the spec whose ports, routes and aliases the service holds in addition to those of its target.

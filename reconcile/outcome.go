@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
@@ -175,10 +176,10 @@ func (s *stackRun) resultOf(r serviceResults, routes *answers.Result) deployment
 	kind := s.next.Outcome.Kind
 	isOpen := kind == "" || kind == state.Stalled // a later outage changes the health, not the result
 	// A rollback cannot be expected to repair what did not work before.
-	needsAnswers := isOpen && (r.rolledBack == nil || routes.Blame.HasBroken)
-	hasFailedLastHook := r.stalled != nil && s.isPostHook(r.stalled.Reason.Cause.Service)
+	needsAnswers := isOpen && (r.rolledBack == nil || routes.HasBroken)
+	awaitsSites := r.stalled != nil && s.leavesResultToSites(r.stalled)
 	switch {
-	case hasFailedLastHook && kind == "" && routes.IsPending: // a broken route may yet roll the stack back
+	case awaitsSites && kind == "" && routes.IsPending: // a broken site may yet roll the stack back
 		return deployment.Result{}
 	case r.stalled != nil:
 		why := r.stalled.Reason
@@ -220,6 +221,9 @@ func (s *stackRun) rollbackResult(svc *state.Service) deployment.Result {
 func (s *stackRun) finish(r deployment.Result) {
 	deployment.Transition(&s.next.Outcome, r, s.now.Log)
 	ended := s.next.Outcome
+	if r.Kind != state.Stalled {
+		s.next.Settled = time.Time{}
+	}
 	if r.Kind == state.Deployed {
 		s.next.Stable = s.next.Applied
 		if deployment.EndRollback(&s.next, state.RolledBack, s.now.Log) {
@@ -246,27 +250,19 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 	}
 	kept := deployment.StillNew(s.v, &s.next)
 	isWhollyRolledBack := rolledBack != nil && len(kept) == 0
-	others := routes.Blame.OtherSuspects
 	if isWhollyRolledBack || deployment.IsUnrestored(&s.next) {
-		why = why.Restate("%s, even after the rollback, so the cause may be outside the stack", why.Message)
-		if len(others) > 0 {
-			return why.Advise("%s; run `gitopsctl retry %s` once it answers", answers.AdviseOnSuspects(s.v, others), s.name)
-		}
+		why = why.Restate("%s, even after the rollback, so the cause is elsewhere", why.Message)
 		return why.Advise("%s, and run `gitopsctl retry %s` once it answers", state.TraitsOf(why.ID).Next(s.name), s.name)
 	}
 	if rolledBack != nil {
 		why.Message += " after a partial rollback (" + rolledBack.Reason.Message + "); still new: " + state.ListSome(kept)
 	}
-	if stable := s.rollbackRelease(); routes.Blame.IsBlamed && stable != nil {
+	if stable := s.rollbackRelease(); routes.MustUndo && stable != nil {
 		if obstacle := s.rollbackObstacle(s.changeSince(stable)); obstacle != "" {
 			why.Message += "; not rolled back, because " + obstacle
 		}
 	}
-	if len(others) > 0 { // no command for one stack is known to help
-		why.Message += "; also changed at that time: " + state.ListSome(others)
-		return why.Advise("%s", answers.AdviseOnSuspects(s.v, append([]string{s.name}, others...)))
-	}
-	return why.Advise("%s", deployment.AdviseOnErrors(&s.next))
+	return why.Advise("%s%s", deployment.AdviseOnErrors(&s.next), deployment.AdviseAccepting(why))
 }
 
 // explainKeptRename adds why a failed, renamed service was not replaced by its predecessor.

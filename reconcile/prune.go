@@ -2,9 +2,7 @@ package reconcile
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
-	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -14,7 +12,7 @@ import (
 // This file removes services and stacks that are no longer in Git.
 
 // prune removes the services missing from the release, but only after all others have deployed, and so have the stacks
-// that it is tied to. After a rollback or a stall they may still be needed. It reports whether a removal begins.
+// that it is tied to. After a rollback or a stall they may still be needed. It reports whether a removal is under way.
 func (s *stackRun) prune() (hasBegun bool) {
 	whole := len(s.dataBlockers) == 0
 	for _, name := range s.names {
@@ -34,7 +32,7 @@ func (s *stackRun) prune() (hasBegun bool) {
 			s.keepService(name)
 			continue
 		}
-		hasBegun = hasBegun || !e.Value.Removing
+		hasBegun = hasBegun || !e.Value.Removing || s.hasRunningTask(key)
 		s.removeService(name, plan.Reasonf(ReasonPruned, "removed from Git in %s", s.next.Applied.Revision))
 	}
 	return hasBegun
@@ -171,33 +169,6 @@ func (s *stackRun) removeStack() {
 	}
 	s.plan.Items = append(s.plan.Items,
 		append(item, s.releaseVolumes("", rel.Value, s.entry.Value.WithVolumes, why)...))
-}
-
-// watchRemoval keeps the record and the volumes of a stack without services while the routes in front of it may still
-// need it, and reports whether it does. isLast is set if this plan deletes its last services.
-func (s *stackRun) watchRemoval(isLast bool) bool {
-	if s.dry != nil || s.v.Format < state.TiesFormat {
-		return false
-	}
-	frontends := s.ix.routed.Frontends(s.v, &s.next)
-	if len(frontends) == 0 {
-		return false
-	}
-	if isLast {
-		s.next.Pruned = s.entry.At // when the removal was stored
-		return true
-	}
-	r := answers.CheckRemoval(s.v, &s.next, frontends, s.next.Pruned, s.entry.At, s.now.Log)
-	s.plan.WakeAt(s.name, r.Wake)
-	if r.IsSuspect && !deployment.IsRemovalWatched(&s.next) { // it answers for the errors like a deployment
-		src, _ := s.v.Sources.Get(s.next.Source)
-		deployment.Begin(&s.next, state.Applied{Revision: src.Value.Accepted, Release: s.next.Applied.Release},
-			state.Trigger{}, s.next.Pruned)
-	}
-	if r.Failure.ID != "" && s.next.Outcome.Kind == "" {
-		s.finish(deployment.Result{Kind: state.Stalled, Why: r.Failure})
-	}
-	return r.IsPending || r.Failure.ID != ""
 }
 
 func (s *stackRun) departureOf(service string) change.Departure {

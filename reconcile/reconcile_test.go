@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -80,6 +81,9 @@ func TestReconcile(t *testing.T) {
 			}
 			w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
 			w.format = format
+			if text, _ := os.ReadFile(path); regexp.MustCompile(`\nerrors |env\.CALLS`).Match(text) {
+				w.checker = &reconcile.SiteChecker{}
+			}
 			w.defersIndexCheck = os.Getenv("INDEX_SOAK") == ""
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 				out := w.run(t, d)
@@ -116,6 +120,9 @@ type world struct {
 	sockets map[string]string // by task; see describeSockets
 	kills   map[string]int    // by task
 	unready string            // a task
+
+	checker *reconcile.SiteChecker      // nil unless sites are requested
+	answers map[string]state.SiteAnswer // by service; see answerOf
 
 	badLeases map[uint64]bool   // by log index
 	renewed   map[string]uint64 // see state.Report.Credentials, by task
@@ -787,10 +794,10 @@ func (w *world) settleFor(span time.Duration, show bool) {
 			w.steps(p)
 		}
 		w.propose(p)
-		if w.nodes() || !p.Empty() {
+		wake, hasChecked := w.checkSites()
+		if w.nodes() || !p.Empty() || hasChecked {
 			continue
 		}
-		var wake time.Time
 		for _, at := range p.Wakes {
 			if wake.IsZero() || at.Before(wake) {
 				wake = at
@@ -800,7 +807,8 @@ func (w *world) settleFor(span time.Duration, show bool) {
 			w.now = end
 			return
 		}
-		if !wake.After(w.now) {
+		isOnlyChecking := span == 0 && len(p.Wakes) == 0 // a failing site is requested forever
+		if !wake.After(w.now) || isOnlyChecking {
 			return
 		}
 		w.now = wake

@@ -34,7 +34,7 @@ var rollbackCauses = []rollbackCause{
 	{find: (*stackRun).findFailedTie, isGuarded: true},
 	{find: (*stackRun).findAnnouncedRollback, needsRoutes: true},
 	{find: (*stackRun).findSplitChange, needsRoutes: true, isGuarded: true},
-	{find: (*stackRun).findBrokenRoute, needsRoutes: true, isGuarded: true},
+	{find: (*stackRun).findBrokenSite, needsRoutes: true, isGuarded: true},
 }
 
 // rollBackStack starts the rollback of the whole stack if one of the causes applies, and reports whether one does. The
@@ -169,7 +169,7 @@ func (s *stackRun) findAnnouncedRollback(change.Deployment, *answers.Result) *st
 // findSplitChange finds a service that has rolled back alone, although the services that are still new do not work
 // with it.
 func (s *stackRun) findSplitChange(d change.Deployment, routes *answers.Result) *state.Reason {
-	if !routes.Blame.IsBlamed && !s.splitsServices(d) {
+	if !routes.MustUndo && !s.splitsServices(d) {
 		return nil
 	}
 	first := s.collectResults().rolledBack
@@ -179,12 +179,12 @@ func (s *stackRun) findSplitChange(d change.Deployment, routes *answers.Result) 
 	return &first.Reason
 }
 
-// findBrokenRoute finds a route that the deployment has broken, although no service has rolled back.
-func (s *stackRun) findBrokenRoute(_ change.Deployment, routes *answers.Result) *state.Reason {
-	if !routes.Blame.IsBlamed || s.collectResults().rolledBack != nil {
+// findBrokenSite finds a site that the deployment may have broken, although no service has rolled back.
+func (s *stackRun) findBrokenSite(_ change.Deployment, routes *answers.Result) *state.Reason {
+	if !routes.MustUndo || s.collectResults().rolledBack != nil {
 		return nil
 	}
-	return new(routes.Failure)
+	return new(answers.Describe(routes.Site, s.name))
 }
 
 // splitsServices reports whether a rollback has left services that cannot reach each other, which nothing shows behind

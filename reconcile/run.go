@@ -5,6 +5,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -42,6 +43,7 @@ type decision struct {
 	vips        address.VIPAllocator
 	changes     change.Cluster
 	ties        ties.Checker
+	sites       sites.Groups
 	// handedOver has the tasks and services that this plan stops for a successor. written has the leaving services
 	// that it changes otherwise. A plan can write each object only once.
 	handedOver, written map[string]bool
@@ -69,6 +71,7 @@ func (ix *Index) decision(now Now) *decision {
 		ix:             ix,
 		changes:        change.Cluster{View: ix.v},
 		ties:           ties.Checker{View: ix.v},
+		sites:          sites.Groups{View: ix.v},
 		now:            now,
 		retired:        retired.Value.Gen,
 		taken:          map[string][]address.Subnet{},
@@ -105,7 +108,7 @@ type stackRun struct {
 	// workCopyNodes has, by source, the node of the first task that this plan creates with a writable repository path.
 	workCopyNodes map[string]string
 
-	findings answers.Findings // of the services decided so far
+	portAnswer answers.Answer // of the services decided so far
 
 	awaitsSnapshot bool // no update may start; see volumes.IsSnapshotAwaited
 }

@@ -37,10 +37,10 @@ type serviceRun struct {
 	exclusion     rollout.Exclusion
 	digests       map[string]string // image pins that this plan changes, by key
 	loss          nodeLoss
-	found         answers.Findings // for the check of the stack's routes
-	downSince     time.Time        // as stored
-	earlierRuns   []rollout.Task   // retained tasks of a job's earlier runs
-	run           state.Task       // tick or request to copy into new job tasks
+	found         answers.Answer // of its ports
+	downSince     time.Time      // as stored
+	earlierRuns   []rollout.Task // retained tasks of a job's earlier runs
+	run           state.Task     // tick or request to copy into new job tasks
 
 	rotation  map[string]rollout.RotationRules // by spec, built on first use
 	unrotated state.Reason                     // as stored
@@ -92,7 +92,8 @@ func (s *serviceRun) decideService() {
 	s.trackFormer(&svc, target)
 	s.vips.Assign(s.v, &s.next, &svc, target)
 	pins := s.trackCopies(&svc, target)
-	s.found.HasRoutes = len(target.Routes) > 0
+	s.admitTasks(&svc)
+	lastGen := svc.Gen
 	s.resetFindings(&svc)
 	switch {
 	case s.applyHolds(&svc, target, &item):
@@ -101,6 +102,7 @@ func (s *serviceRun) decideService() {
 	default:
 		item = s.decideTasks(&svc, target, item)
 	}
+	s.withholdTasks(&svc, target, lastGen)
 	item = append(item, pins...)
 	_, isBlocked := s.dataBlockers[s.service]
 	svc.Watches = svc.Watches || isBlocked
@@ -192,7 +194,6 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 	old, next := s.ix.spec(svc.Target), s.ix.spec(want)
 	if old != nil && next != nil {
 		svc.Scale = deployment.InitialScale(*svc, old, next)
-		s.found.IsPruning = deployment.IsScaledToZero(svc, next) && !deployment.IsScaledToZero(svc, old)
 	}
 	// An unfinished rollout shows nothing about what should work, and neither does an outage.
 	if svc.Step == state.StepDone && (svc.Down.ID != answers.ReasonPortClosed || svc.Baseline == nil) {
@@ -278,7 +279,7 @@ func (s *serviceRun) checkPorts(svc *state.Service, target *manifest.Service, sl
 	svc.Down = r.Down
 	svc.DownSince = r.DownSince
 	svc.Baseline = r.Baseline
-	s.found.Ports = r.Answer
+	s.found = r.Answer
 	s.plan.WakeAt(s.name, r.Wake)
 }
 

@@ -17,6 +17,7 @@ var composeKeys = map[string]string{
 	"capAdd": "cap_add", "capDrop": "cap_drop", "securityOpt": "security_opt", "noNewPrivs": "security_opt",
 	"cgroupRules": "device_cgroup_rules", "cdiDevices": "devices", "stdinOpen": "stdin_open",
 	"networkMode": "network_mode", "extraHosts": "extra_hosts", "userns": "userns_mode", "dependsOn": "depends_on",
+	"checks": "x-gitops.checks", "appProtocols": "ports.app_protocol",
 	"dns.servers": "dns", "dns.search": "dns_search", "dns.options": "dns_opt",
 	"logging.maxSize": "logging.options.max-size", "logging.maxFile": "logging.options.max-file",
 

@@ -83,6 +83,7 @@ type Concern struct {
 	named       []string // the stacks that Message names, if there may be several
 	isDependent bool     // it only waits for a dependency
 	awaitsStack bool     // that dependency is another stack
+	site        string   // the URL that fails
 	blamedTask  string   // the task whose failure it waits for
 	follows     string   // the subject of its direct cause
 }
@@ -174,7 +175,7 @@ func Concerns(e Evidence) []Concern {
 	}
 	sortConcerns(all)
 	traceCauses(all, e.Stacks)
-	hintAtOtherStacks(all, e.Stacks)
+	adviseOnStalledBackends(all, e.Stacks)
 	hintAtOwnChange(all, e.Stacks)
 	attributeCauses(all)
 	return all

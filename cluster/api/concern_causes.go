@@ -210,43 +210,20 @@ func Causes(all []Concern) []Concern {
 	return out
 }
 
-// sideEffectWindow is how soon after another stack's deployment errors must begin to be related to it.
-const sideEffectWindow = time.Minute
-
-// hintAtOtherStacks points from a failing route to the deployment during which its errors began. Stacks of other
-// sources may belong to other teams, so they are not named.
-func hintAtOtherStacks(all []Concern, stacks []reconcile.StackStatus) {
-	const samplingDelay = 10 * time.Second // the start of the errors is known only roughly
+// adviseOnStalledBackends gives a failing site the next step of a deployment that has stalled for it.
+func adviseOnStalledBackends(all []Concern, stacks []reconcile.StackStatus) {
 	for i := range all {
 		c := &all[i]
-		if c.Reason != reconcile.ReasonRouteErrors || c.Kind != ConcernService {
+		if c.site == "" || c.Action == "" { // without an action, it has the advice of its own stack
 			continue
 		}
-		var own []string
-		if at := slices.IndexFunc(stacks, func(s reconcile.StackStatus) bool { return s.Name == c.Stack }); at >= 0 {
-			own = stacks[at].Networks
-		}
-		isShared := func(network string) bool { return slices.Contains(own, network) }
-		var newest time.Time
-		var suspect state.Outcome
 		for k := range stacks {
-			other, o := &stacks[k], stacks[k].Outcome
-			isDuring := o.Started.Before(c.Since.Add(samplingDelay)) && (o.Kind == "" || c.Since.Before(o.Ended.Add(sideEffectWindow)))
-			isApart := len(own) > 0 && len(other.Networks) > 0 && !slices.ContainsFunc(other.Networks, isShared)
-			if other.Source != c.Source || isApart || !isDuring || o.Started.Before(newest) {
-				continue
+			other, o := &stacks[k], &stacks[k].Outcome
+			if other.Source == c.Source && o.Kind == state.Stalled && o.Reason.Cause.Site == c.site {
+				c.Hint = "it began to fail when stack " + other.Name + " got " + ShortCommits(o.Change())
+				_, c.Action = SplitReason(o.Reason)
+				c.Next = c.Action
 			}
-			newest = o.Started
-			c.Hint = ""
-			suspect = state.Outcome{}
-			if other.Name != c.Stack {
-				c.Hint = "the errors began when stack " + other.Name + " got " + ShortCommits(o.Change())
-				suspect = o
-			}
-		}
-		if suspect.Kind == state.Stalled && suspect.Reason.ID == c.Reason && c.Action != "" { // it has no advice of its own
-			_, c.Action = SplitReason(suspect.Reason)
-			c.Next = c.Action
 		}
 	}
 }

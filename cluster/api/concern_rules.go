@@ -102,6 +102,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		c.Stack, c.Message, c.Action = s.Name, key+": "+why.Message, state.TraitsOf(why.ID).Next(s.Name)
 		c.Title = key + " answers with errors"
 		c.Since = s.DownSince
+		c.site = why.Cause.Site
 		if why.ID == reconcile.ReasonErrorsRose { // some requests succeed, and the message has the next step
 			c.Severity = SeverityError
 			c.Action = ""
@@ -112,6 +113,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		}
 		out = append(out, c)
 	}
+	out = append(out, siteConcerns(s)...)
 	for _, p := range s.Problems {
 		if slices.Contains(rulesOfConcerns, p.Rule) {
 			c := newConcern(ConcernFeature, s.Name, SeverityWarning, state.Reason{ID: p.Rule, Message: p.Message})

@@ -87,6 +87,12 @@ func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 	s.Outcome = c.outcome(s.Outcome)
 	s.DownSince = c.wall(s.DownSince)
 	s.LastErrors = c.wall(s.LastErrors)
+	for i := range s.Sites {
+		site := &s.Sites[i]
+		site.Asked = c.wall(site.Asked)
+		site.FailingSince = c.wall(site.FailingSince)
+		site.Confirmed = c.wall(site.Confirmed)
+	}
 	for i := range s.Services {
 		for j := range s.Services[i].Tasks {
 			t := &s.Services[i].Tasks[j]

@@ -194,7 +194,7 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 		j.superseded(s, name, &p)
 	case reconcile.WentBack(s) && st.Undecided: // it follows once the stable release is back
 	case s.Ties != nil && st.Undecided: // it continues with the stack that had stopped it
-	case (atTarget || reconcile.WentBack(s)) && awaitsOtherStack(v, &s):
+	case (atTarget || reconcile.WentBack(s)) && awaitsOtherStack(v, &s, &st):
 	case reconcile.WentBack(s) && st.Outcome.Kind == state.Deployed: // releases up to 0.4.0 kept no outcome of a value
 		p.End, p.Reason = EndRolledBack, *s.Pinned
 	case reconcile.WentBack(s):
@@ -239,20 +239,18 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 // isReturning reports whether a service of a kept stack is starting again, after its successor has failed.
 func isReturning(svc reconcile.ServiceStatus) bool { return svc.Step == state.StepUpdating }
 
-// awaitsOtherStack reports whether a stack's result rests on the errors of a route, which the deployment of another stack
-// behind that route may be about to end.
-func awaitsOtherStack(v *state.View, s *state.Stack) bool {
+// awaitsOtherStack reports whether a stack's result rests on a failing site, which the deployment of another stack on its
+// networks may be about to repair.
+func awaitsOtherStack(v *state.View, s *state.Stack, st *reconcile.StackStatus) bool {
 	isStalled := s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == reconcile.ReasonRouteErrors
-	isFailing := s.Outcome.Kind == state.Deployed && s.Down.ID != ""
+	isFailing := s.Outcome.Kind == state.Deployed && st.Down.ID == reconcile.ReasonRouteErrors
 	if !isStalled && !isFailing {
 		return false
 	}
 	var routed routes.Index
-	frontends := append(routed.Frontends(v, s), s.Name)
-	isFrontend := func(name string) bool { return slices.Contains(frontends, name) }
-	for name, e := range v.Stacks.All() {
+	for _, e := range v.Stacks.All() {
 		isDeploying := e.Value.Applied != nil && e.Value.Outcome.Kind == ""
-		if isDeploying && (isFrontend(name) || slices.ContainsFunc(routed.Frontends(v, &e.Value), isFrontend)) {
+		if isDeploying && routed.IsBehind(v, &e.Value, s) {
 			return true
 		}
 	}

@@ -289,6 +289,8 @@ type Preview struct {
 	Compose []string `json:"compose,omitempty"`
 	// IsPolicy is set for a revision of the policy. Its steps are the stacks that it would block or release.
 	IsPolicy bool `json:"policy,omitempty"`
+	// Unchecked lists the changed services that have neither a health check nor a site in their stack.
+	Unchecked []string `json:"unchecked,omitempty"`
 }
 
 // ChartChange names the chart and version of a Helm release before and after a plan.

@@ -129,9 +129,14 @@ func (s *snapshot) addService(stack string, found endpoints.Service) {
 	for _, t := range endpoints.Ready(found.Tasks) {
 		isReady[t.ID] = true
 	}
+	var tasks []*task
 	for _, candidate := range found.Tasks {
 		t := &task{Task: candidate.Task, service: svc, spec: candidate.Manifest, isReady: isReady[candidate.ID]}
 		t.report, _ = s.view.Reports.Get(t.ID)
+		tasks = append(tasks, t)
+	}
+	alignRouters(tasks)
+	for _, t := range tasks {
 		s.addTask(t)
 	}
 	for _, stopped := range stoppedTasks(s.view, stack, svc.spec.Name) {

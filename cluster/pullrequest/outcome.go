@@ -100,6 +100,9 @@ func resultOf(p api.Progress) result {
 func currentResult(v *state.View, verdict api.Verdict) result {
 	out := resultOf(verdict.Progress)
 	if out.check != forge.Failure {
+		if verdict.End == api.EndDeployed {
+			out.why = describeSites(v, verdict.Stack)
+		}
 		return unlessDown(verdict, out)
 	}
 	for key, e := range v.Services.Below(verdict.Stack + "/") {
@@ -114,6 +117,19 @@ func currentResult(v *state.View, verdict api.Verdict) result {
 		out.why += ". Still on the new version: " + verdict.StillNew
 	}
 	return out
+}
+
+// describeSites lists the last answers of a stack's sites.
+func describeSites(v *state.View, stack string) string {
+	status, _ := reconcile.StatusOf(v, stack)
+	var answers []string
+	for i, site := range status.Sites {
+		isAlsoProxied := i+1 < len(status.Sites) && status.Sites[i+1].URL == site.URL
+		if site.Grade != "" && site.Answer != state.AnswerErrors && !isAlsoProxied {
+			answers = append(answers, site.Describe())
+		}
+	}
+	return strings.Join(answers, "; ")
 }
 
 // formatResults sorts the results, worst first, and returns them as a table.

@@ -77,6 +77,7 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 	hasEnded := o.Kind == state.Deployed || o.Kind == state.RolledBack
 	isDeployed := w.startedDeployed && hasEnded
 	unavailable := stats.Unavailable - w.counted.Unavailable
+	unproven := stats.Unproven - w.counted.Unproven
 	began := w.since
 	w.counted = stats
 	w.since = now
@@ -98,6 +99,9 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 	}
 	w.failed, w.fault.Lasted = now, now.Sub(w.failingSince)
 	w.fault.IsUnavailable = 2*unavailable > failed
+	w.fault.IsOfUnprovenPaths = 2*unproven > failed
+	w.fault.Path = stats.FailedPath
+	w.fault.PathFailed = stats.PathFailed
 	w.fault.Requests, w.fault.Failed = w.fault.Requests+requests, w.fault.Failed+min(failed, requests)
 	return true
 }
@@ -221,7 +225,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 			faults++
 		}
 		// The leader needs every sample only while it decides.
-		isAwaited := hasFailed && (isDeciding || e.Value.Down.ID == "" && w.fault.Lasted < time.Minute)
+		isAwaited := hasFailed && (isDeciding || w.fault.Lasted < time.Minute)
 		if hasFailed && faults <= maxRouteFaults && (isAwaited || now.Sub(w.wrote) > refreshInterval) {
 			w.wrote, changes = now, append(changes, records.Set(name, *w.fault))
 		}

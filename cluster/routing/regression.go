@@ -17,14 +17,14 @@ const (
 )
 
 // sample counts requests. It leaves out those with status 503, which a start or a stop explains.
-type sample struct{ requests, failed uint64 }
+type sample struct{ requests, failed, unproven uint64 }
 
 func sampleOf(stats ingress.RouteStats) (s sample) {
 	for _, count := range stats.Responses {
 		s.requests += count
 	}
 	unavailable := min(stats.Unavailable, stats.Responses[4]) // the counters are not read at one instant
-	return sample{requests: s.requests - unavailable, failed: stats.Responses[4] - unavailable}
+	return sample{requests: s.requests - unavailable, failed: stats.Responses[4] - unavailable, unproven: stats.Unproven}
 }
 
 func (s sample) isClean() bool { return s.requests > 0 && comparedRequests*s.failed <= s.requests }
@@ -112,12 +112,14 @@ func (w *regressionWatch) observe(stats ingress.RouteStats, o state.Outcome, now
 		w.start = total
 	}
 	w.current = sample{requests: total.requests - w.start.requests, failed: total.failed - w.start.failed}
-	hasRisen := w.wasClean && now.Before(w.until) && w.current.failed >= minRisenErrors && w.current.isMostlyErrors()
+	haveWorked := 2*(total.unproven-w.start.unproven) <= w.current.failed
+	hasRisen := w.wasClean && haveWorked && now.Before(w.until) && w.current.failed >= minRisenErrors && w.current.isMostlyErrors()
 	switch {
 	case hasRisen:
 		_, service, _ := strings.Cut(stats.Service, "/")
 		w.regression = &state.RouteFault{
 			Service: service, URL: stats.URL, Deployment: o.Started, Failed: w.current.failed, Requests: w.current.requests,
+			Path: stats.FailedPath,
 		}
 	case w.current.requests < comparedRequests:
 		return

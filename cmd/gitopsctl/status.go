@@ -269,6 +269,10 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 		fmt.Fprintln(c.out)
 		c.writeTable(t)
 	}
+	if len(s.Sites) > 0 {
+		fmt.Fprintln(c.out)
+		c.writeTable(c.siteTable(s.Sites))
+	}
 	problems := slices.DeleteFunc(slices.Clone(s.Problems), func(p manifest.Problem) bool {
 		isRejection := p.Severity == manifest.Error && slices.ContainsFunc(s.Reasons, func(r state.Reason) bool {
 			return r.Message == p.String()

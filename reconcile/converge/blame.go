@@ -21,7 +21,7 @@ func Blame(task string, r state.Report) state.Cause {
 	if id == ReasonAttempts || id == ReasonCrashLoop {
 		id = r.Ended.ID
 	}
-	cause := state.Cause{Task: task, Summary: cmp.Or(r.Reason.Cause.Summary, summaries[id])}
+	cause := state.Cause{Task: task, Summary: cmp.Or(r.Reason.Cause.Summary, summaries[id]), Site: r.Reason.Cause.Site}
 	if r.Reason.Cause.Code == state.CauseNeverPassed {
 		cause.Summary = summaries[ReasonUnhealthy]
 	}

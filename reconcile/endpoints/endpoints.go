@@ -127,6 +127,7 @@ func Find(v *state.View, o Observer, key string) Service {
 	}
 	s.addFormer(v)
 	s.IsReplaced = change.WasHandedOver(s.Service) && s.isLeaving(v)
+	s.withhold()
 	hasListener := slices.ContainsFunc(s.Tasks, func(t Task) bool { return t.fitness == ready && !t.listensNowhere })
 	for i, t := range s.Tasks {
 		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && hasListener {
@@ -134,6 +135,19 @@ func Find(v *state.View, o Observer, key string) Service {
 		}
 	}
 	return s
+}
+
+// withhold keeps traffic from the new tasks that have not answered, unless their rollout has stalled and no other serves.
+func (s Service) withhold() {
+	isAdmitted := func(t Task) bool { return t.fitness == ready && !slices.Contains(s.Withheld, t.Gen) }
+	if len(s.Withheld) == 0 || s.Step == state.StepPaused && !slices.ContainsFunc(s.Tasks, isAdmitted) {
+		return
+	}
+	for i, t := range s.Tasks {
+		if !isAdmitted(t) {
+			s.Tasks[i].fitness = min(t.fitness, starting)
+		}
+	}
 }
 
 func specOf(v *state.View, hash string) *manifest.Service {

@@ -124,8 +124,8 @@ func (m *machine) deadlineOf(t *Task) time.Time {
 	return m.startOf(t, t.Made).Add(m.policy.Deadline.Std())
 }
 
-// checkTask reports whether a task has failed: it exited or turned unhealthy before the monitor
-// period ended, or missed the progress deadline.
+// checkTask reports whether a task has failed: it exited or turned unhealthy before the rollout
+// ended, or missed the progress deadline.
 func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 	if !t.FailAt.IsZero() {
 		if !m.in.Now.Before(t.FailAt) {
@@ -137,7 +137,7 @@ func (m *machine) checkTask(t *Task) (state.Reason, bool) {
 		return m.checkRestartedPod(t)
 	}
 	watched := t.Done.IsZero() || m.in.Now.Before(m.startOf(t, t.Done).Add(m.policy.Monitor.Std()))
-	if watched || m.canary || m.in.Target.Job() {
+	if watched || m.canary || m.in.Target.Job() || !m.isAdopted(t) {
 		// As in SwarmKit, exit code 0 is a failure for a task that must always run.
 		exited := watched && t.Report.Ended.ID == converge.ReasonExit &&
 			m.in.Target.Restart.Condition == manifest.RestartAny

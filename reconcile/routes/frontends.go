@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -37,20 +38,20 @@ func IsBehind(v *state.View, stack, frontend *state.Stack) bool {
 }
 
 func (x *Index) areConnected(v *state.View, a, b *state.Stack) bool {
-	if a.Source != b.Source {
-		return false
-	}
+	return x.Group(v, a) == x.Group(v, b)
+}
+
+// Group returns a key that is the same for the stacks of a source that networks connect.
+func (x *Index) Group(v *state.View, stack *state.Stack) string {
 	if x.joined == nil || x.joinedAt != v.Index {
 		x.joined = joinNetworks(v)
 		x.joinedAt = v.Index
 	}
-	others := networksOf(v, b)
-	return slices.ContainsFunc(networksOf(v, a), func(n manifest.Network) bool {
-		root := x.joined.root(sourceNetwork{a.Source, n.Name})
-		return slices.ContainsFunc(others, func(o manifest.Network) bool {
-			return x.joined.root(sourceNetwork{a.Source, o.Name}) == root
-		})
-	})
+	networks := networksOf(v, stack)
+	if len(networks) == 0 {
+		return stack.Name
+	}
+	return stack.Source + "/" + x.joined.root(sourceNetwork{stack.Source, networks[0].Name}).name
 }
 
 type sourceNetwork struct{ source, name string }
@@ -88,6 +89,10 @@ func networksOf(v *state.View, stack *state.Stack) []manifest.Network {
 	applied := v.AppliedRelease(stack)
 	if applied == nil {
 		return nil
+	}
+	if deployment.IsUnrestored(stack) { // a new stack returns to having no networks
+		failed, _ := v.Releases.Get(stack.History[0].Release)
+		return slices.Concat(applied.Stack.Networks, failed.Value.Stack.Networks)
 	}
 	if stack.Stable != nil && stack.Stable.Release != stack.Applied.Release {
 		if stable := v.Releases.Ref(stack.Stable.Release); stable != nil {

@@ -57,4 +57,9 @@ type RouteFault struct {
 	IsProven    bool `json:"isProven,omitempty"`
 	// IsUnavailable is set if the latest errors had status 503, which programs also send while they start.
 	IsUnavailable bool `json:"isUnavailable,omitempty"`
+	// IsOfUnprovenPaths is set if the latest errors were for paths that are not known to have worked.
+	IsOfUnprovenPaths bool `json:"isOfUnprovenPaths,omitempty"`
+	// Path is the last one that failed although it had worked, and PathFailed is for how long it has failed.
+	Path       string        `json:"path,omitempty"`
+	PathFailed time.Duration `json:"pathFailed,omitempty"`
 }

@@ -19,6 +19,8 @@ type Cause struct {
 	Task    string    `json:"task,omitempty"`    // ID of the task that is at fault
 	// Summary is a few words that quote no program and no registry, so they may be published.
 	Summary string `json:"summary,omitempty"`
+	// Site is the [Site.URL] that fails.
+	Site string `json:"site,omitempty" since:"10"`
 }
 
 // CauseCode distinguishes causes that share a reason ID, and those of a stuck node.

@@ -90,6 +90,8 @@ type Service struct {
 	NamedVIPs []ClusterIP `json:"namedVIPs,omitempty" since:"9"`
 	// Former is an earlier spec from which it still holds [Ties.Keeps].
 	Former string `json:"former,omitempty" since:"9"`
+	// Withheld lists the generations of the new tasks that get no traffic until they answer; see [Site.IsTrial].
+	Withheld []int `json:"withheld,omitempty" since:"10"`
 }
 
 // Equal reports whether two services are equal. It avoids [reflect.DeepEqual], which would take a
@@ -109,7 +111,8 @@ func (s *Service) Equal(o *Service) bool {
 		equalPointees(s.Scale, o.Scale) &&
 		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&
 		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince) &&
-		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former
+		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former &&
+		slices.Equal(s.Withheld, o.Withheld)
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

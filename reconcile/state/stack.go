@@ -111,9 +111,9 @@ type Stack struct {
 	// Successors lists the undeployable stacks that may be this stack under a new name. Its
 	// removal waits for them. Format 5.
 	Successors []string `json:"successors,omitempty"`
-	// Down says which route answers almost only with errors, although all services run.
+	// Down was written up to 0.6.0. Status now derives it from [Sites].
 	Down Reason `json:"down,omitzero" since:"7"`
-	// Pruned is the log time at which a deployment last began to remove a service from a stack with routes.
+	// Pruned is the log time at which the removal of the stack began, once its services are gone.
 	Pruned time.Time `json:"pruned,omitzero" since:"7"`
 	// AsRendered is set once a release of the stack was accepted without any shim for an earlier version of gitopsd.
 	// No shim applies to it from then on.
@@ -126,6 +126,8 @@ type Stack struct {
 	Ties *Ties `json:"ties,omitempty" since:"9"`
 	// Delay says what a deployment in progress waits for, in this stack or another.
 	Delay Reason `json:"delay,omitzero" since:"9"`
+	// Settled is the log time from which a deployment has only waited for the answers of [Sites].
+	Settled time.Time `json:"settled,omitzero" since:"10"`
 }
 
 // LifetimesFormat is the first log format with the fields that [manifest.Stack.DropLifetimes] clears.

@@ -68,6 +68,9 @@ func (w writer) service(s *Service) writer {
 		w = w.key("namedVIPs").value(s.NamedVIPs)
 	}
 	w = w.textIfSet("former", s.Former)
+	if len(s.Withheld) > 0 {
+		w = w.key("withheld").value(s.Withheld)
+	}
 	return append(w, '}')
 }
 

@@ -112,6 +112,7 @@ func (c *converter) network(in types.ServiceConfig, p *part) {
 	}
 	c.externalLinks(in)
 	s.Ports = c.ports(in)
+	s.AppProtocols = appProtocols(in)
 	if len(s.Ports) > 0 && s.NetworkMode == "host" {
 		c.Notice(in.Name, "ports",
 			"ports is ignored with host networking, where the program listens on the host directly")
@@ -194,6 +195,19 @@ func addNetwork(m types.Networks, key string, n types.NetworkConfig) types.Netwo
 	}
 	m[key] = n
 	return m
+}
+
+func appProtocols(in types.ServiceConfig) (byPort map[string]string) {
+	for _, p := range in.Ports {
+		if p.AppProtocol == "" {
+			continue
+		}
+		if byPort == nil {
+			byPort = map[string]string{}
+		}
+		byPort[strconv.Itoa(int(p.Target))] = strings.ToLower(p.AppProtocol)
+	}
+	return byPort
 }
 
 func (c *converter) ports(in types.ServiceConfig) []manifest.Port {

@@ -16,6 +16,7 @@ var originKeys = [][2]string{
 	{"labels", "labels"}, {"mounts", "volumes"}, {"secrets", "secrets"}, {"health", "healthcheck"},
 	{"probe", "x-gitops.probe"}, {"exclusive", "x-gitops.exclusive"}, {"disconnect", "x-gitops.disconnect"},
 	{"canary", "x-gitops.rollout"}, {"blueGreen", "x-gitops.rollout"}, {"rolloutDeadline", "x-gitops.rollout"},
+	{"checks", "x-gitops.checks"}, {"appProtocols", "ports"},
 	{"schedule", "x-gitops.schedule"}, {"jobLimit", "x-gitops.job"}, {"stateful", "x-gitops.stateful"},
 	{"standby", "x-gitops.standby"},
 	{"partition", "x-gitops.stateful.partition"}, {"autoscale", "x-gitops.autoscale"},

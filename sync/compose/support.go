@@ -135,7 +135,7 @@ var supportTable = []support{
 	{"services.*.platform", works, "", ""},
 	{"services.*.ports", works, "[].target [].published [].host_ip [].protocol [].mode [].name [].app_protocol",
 		"short and long syntax and ranges; published on every node unless mode is host or host_ip is set; " +
-			"a host range for one port publishes its first port; name and app_protocol are informational"},
+			"a host range for one port publishes its first port; name is informational; app_protocol says whether deployments request the port"},
 	{"services.*.post_start", works, hookKeys, "with the container's capabilities; a failure kills the container"},
 	{"services.*.pre_start", refused, "",
 		"use a separate service and depend on it with service_completed_successfully"},

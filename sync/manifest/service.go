@@ -100,8 +100,11 @@ type Service struct {
 	ContainerFiles ContainerFiles `json:"containerFiles,omitempty" since:"7"`
 	// KeepUnhealthy leaves a task running when it turns unhealthy (x-gitops: restartUnhealthy: false).
 	KeepUnhealthy bool `json:"keepUnhealthy,omitzero"`
-	// IgnoresAnswers leaves its published ports and routes out of the outcome (x-gitops: rollout: checkAnswers: false).
-	IgnoresAnswers bool `json:"ignoresAnswers,omitzero" since:"7"`
+	// IgnoresAnswers leaves its ports and sites out of the outcome (x-gitops: rollout: checkAnswers: false).
+	IgnoresAnswers bool    `json:"ignoresAnswers,omitzero" since:"7"`
+	Checks         []Check `json:"checks,omitempty" since:"10"` // x-gitops: check and checks
+	// AppProtocols has the app_protocol of container ports, in lowercase.
+	AppProtocols map[string]string `json:"appProtocols,omitempty" since:"10"`
 	// Sensitive lists, sorted, the fields whose value came from a secret variable.
 	// See [Service.MarkSensitive].
 	Sensitive []string `json:"sensitive,omitempty"`

@@ -122,6 +122,9 @@ func markdownSections(w io.Writer, p api.Preview) {
 			fmt.Fprintf(w, "| %s | %s | %s |\n", code(d.Stack), code(d.Name), md(d.Message))
 		}
 	}
+	for _, note := range notesOf(p) {
+		fmt.Fprintf(w, "\n%s\n", md(note))
+	}
 	markdownFields(w, p) // after the findings, so that a long comment loses these first
 	if len(p.Hardening) > 0 && len(p.Steps) <= maxSteps {
 		fmt.Fprintf(w, "\n<details><summary>%s applied by default</summary>\n\n"+

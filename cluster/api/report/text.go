@@ -123,6 +123,9 @@ func (t Text) Plan(p api.Preview) {
 		}
 	}
 	t.writeAbout(p)
+	for _, note := range notesOf(p) {
+		fmt.Fprintf(t.Out, "\n%s\n", CleanLine(note))
+	}
 	fmt.Fprintf(t.Out, "\n%s\n%s\n", counts(p), t.paint(verdictStyle(p), verdictOf(p)))
 }
 

@@ -135,6 +135,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	rv.addFileDiffs(v, plan.Steps, in.loaded, b)
 	rv.addImageWarnings(ctx, v, in, plan.Steps)
 	out := api.PreviewOf(v, b, plan.Steps)
+	out.Unchecked = reconcile.UncheckedServices(input, plan)
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
 		out.Problems = append(slices.Concat(out.Problems, unsetSecretWarnings(v, st)), networkChangeWarnings(v, st)...)

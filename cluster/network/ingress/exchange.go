@@ -120,7 +120,7 @@ func (x *exchange) finish() {
 		return
 	}
 	x.countTrailerError()
-	x.countUnanswered()
+	isUnanswered := x.countUnanswered()
 	x.try.end()
 	if x.holdsSlot {
 		<-x.route.slots
@@ -128,6 +128,7 @@ func (x *exchange) finish() {
 	x.status = cmp.Or(x.status, http.StatusSwitchingProtocols)
 	elapsed := uptime() - x.start
 	x.route.counters.observe(x.status, elapsed)
+	x.route.counters.paths.observe(x.in.URL.Path, x.status, isUnanswered)
 	if x.route.AccessLog {
 		x.logAccess(elapsed)
 	}

@@ -12,6 +12,7 @@ type routeCounters struct {
 	retries, ejections atomic.Uint64
 	unanswered         atomic.Uint64
 	unavailable        atomic.Uint64
+	paths              pathCounters
 }
 
 func (c *routeCounters) observe(status int, elapsed time.Duration) {
@@ -58,6 +59,7 @@ func (p *Proxy) Stats() Stats {
 		r := RouteStats{Service: id.service, URL: id.name, Retries: c.retries.Load(), Ejections: c.ejections.Load()}
 		r.Unavailable = c.unavailable.Load()
 		r.Unanswered = c.unanswered.Load()
+		c.paths.addTo(&r)
 		r.Seconds = float64(c.microseconds.Load()) / 1e6
 		for class := range c.responses {
 			r.Responses[class] = c.responses[class].Load()

@@ -137,6 +137,11 @@ type RouteStats struct {
 	Retries, Ejections uint64
 	// Unanswered counts the responses other than 5xx that broke off, or whose clients gave up waiting for the task.
 	Unanswered uint64 `json:",omitempty"`
+	// Unproven counts the 5xx and unanswered requests for paths that are not known to have worked.
+	Unproven uint64 `json:",omitempty"`
+	// FailedPath is the last path that failed although it had worked, and PathFailed the time since its first failure.
+	FailedPath string        `json:",omitempty"`
+	PathFailed time.Duration `json:",omitempty"`
 }
 
 // Sample counts the tries sent to one version, so that retries do not hide its errors.

@@ -28,16 +28,17 @@ func (b *responseBody) Read(p []byte) (int, error) {
 }
 
 // countUnanswered counts a request whose client gave up waiting for the task, and a response that broke off.
-func (x *exchange) countUnanswered() {
+func (x *exchange) countUnanswered() (isCounted bool) {
 	if x.status == statusClientGone { // sendOnce has counted it for the version
 		if uptime()-x.start >= minStall {
 			x.route.counters.unanswered.Add(1)
+			return true
 		}
-		return
+		return false
 	}
 	b := &x.answer
 	if b.err == nil || errors.Is(b.err, io.EOF) {
-		return
+		return false
 	}
 	// A stream may pause for any time, and may end because its task is replaced.
 	r := x.try.response
@@ -45,5 +46,7 @@ func (x *exchange) countUnanswered() {
 	if !isStream && (b.waited >= minStall || !x.hasClientFailed()) {
 		x.route.counters.unanswered.Add(1)
 		x.try.group.counters.errors.Add(1) // it ejects no task, or any client could
+		return true
 	}
+	return false
 }

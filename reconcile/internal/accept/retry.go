@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -29,11 +30,9 @@ func (a *acceptance) retryFrontends() {
 	written := a.writtenStacks()
 	var index routes.Index
 	for name, e := range a.v.Stacks.All() {
-		if written[name] || !deployment.WentBack(e.Value) {
-			continue
-		}
 		last, _ := deployment.Latest(&e.Value)
-		if last.Reason.ID != plan.ReasonRouteErrors {
+		hasGoneBack := deployment.WentBack(e.Value) || last.Kind == state.RolledBack
+		if written[name] || !hasGoneBack || last.Reason.ID != plan.ReasonRouteErrors {
 			continue
 		}
 		serving := a.servingStacks(&e.Value)
@@ -44,7 +43,7 @@ func (a *acceptance) retryFrontends() {
 			}
 			o, _ := deployment.Latest(&backend.Value)
 			return !o.Ended.Before(last.Started) && slices.ContainsFunc(serving, func(frontend *state.Stack) bool {
-				isStillDown := frontend.Down.ID == plan.ReasonRouteErrors
+				isStillDown := slices.ContainsFunc(sites.Of(a.v, frontend.Name), func(s state.Site) bool { return s.IsDown })
 				return (hasFailed(&backend.Value) || isStillDown) && index.IsBehind(a.v, &backend.Value, frontend)
 			})
 		}

@@ -3,11 +3,11 @@
 //
 //   - [RequireServing] keeps a new task from counting as ready until it listens where its predecessors did.
 //   - [CheckPorts] checks that the published ports and routes of one service lead to a listening socket.
-//   - [CheckRoutes] adds the errors that the proxies have seen. It works on the whole stack, because the service that
-//     breaks a route is often not the one that has it.
+//   - [RequireAnswers] keeps a new task from counting as ready until it answers as well as its predecessors did.
+//   - [CheckSites] adds the answers of sites. It works on the whole stack, because the service that breaks a site is
+//     often not the one that has it.
 //
-// What clients get is an [Answer]. Which change caused a failure is a separate result, [Blame]. All waiting times are
-// in timing.go.
+// What clients get is an [Answer]. The waiting times are in timing.go, and in package sites.
 package answers
 
 import (
@@ -22,17 +22,8 @@ type Answer struct {
 	Failure   state.Reason // it does not
 }
 
-// Findings is what the decisions about a stack's services contribute to the check of its routes.
-type Findings struct {
-	Ports     Answer
-	HasRoutes bool
-	IsPruning bool // this plan removes a service or scales it to zero, which another one may still call
-}
-
-// Add merges the findings of another service. The first failure stays.
-func (f *Findings) Add(other Findings) {
-	f.Ports.IsPending = f.Ports.IsPending || other.Ports.IsPending
-	f.Ports.Failure = cmp.Or(f.Ports.Failure, other.Ports.Failure)
-	f.HasRoutes = f.HasRoutes || other.HasRoutes
-	f.IsPruning = f.IsPruning || other.IsPruning
+// Add merges another answer. The first failure stays.
+func (a *Answer) Add(other Answer) {
+	a.IsPending = a.IsPending || other.IsPending
+	a.Failure = cmp.Or(a.Failure, other.Failure)
 }

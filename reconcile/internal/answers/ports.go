@@ -95,7 +95,7 @@ func (s *Service) checkUpdate(out *PortResult, c *clock) {
 	// Only the node knows the check of the image, so it says when a health check has used up its time.
 	hasNoProblem := r.Reason.ID == "" || r.Reason.ID == converge.ReasonStarting
 	isBeingChecked := r.Running() && r.Health == state.HealthStarting && hasNoProblem
-	isPausedByPort := s.Planned.Step == state.StepPaused && r.Reason.ID == ReasonPortClosed
+	isPausedByPort := s.Planned.Step == state.StepPaused && r.Reason.Is(state.ClassNoAnswer)
 	isCertain := isPausedByPort || r.Reason.Cause.Code == state.CauseNeverPassed
 	if isCertain || !isBeingChecked && c.hasPassed(out.DownSince.Add(startTime(s.Target))) {
 		why := cmp.Or(r.Reason, r.Ended, state.Reason{Message: "it has not started"})
@@ -149,7 +149,8 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 		grace = max(grace, s.Target.Update.Deadline.Std()-s.uptimeAt(newest))
 	}
 	isDue := c.hasPassed(newest.At.Add(grace))
-	isOutage := e.IsRoute || hasServed || len(open) == 0 && isElsewhere
+	isAwaited := isElsewhere || converge.MayOpenLate(e.Port, out.Baseline, &newest.Value)
+	isOutage := e.IsRoute || hasServed || len(open) == 0 && isAwaited
 	why := describeClosed(e, sockets)
 	switch {
 	case !isOutage:
@@ -191,21 +192,6 @@ func (s *Service) uptimeAt(r *state.Entry[state.Report]) time.Duration {
 		return 0
 	}
 	return max(0, s.Wall.Sub(time.Unix(r.Value.StartedUnix, 0))-s.Now.Sub(r.At)).Truncate(time.Second)
-}
-
-// findClosedRoute returns a route of a service on whose port none of its ready tasks listens, with their newest report.
-func findClosedRoute(v *state.View, key, hash string) (closed converge.Entrance, r *state.Report, isFound bool) {
-	spec := v.ServiceSpec(hash)
-	open, newest := findOpenEntrances(v, key, hash, spec)
-	if newest == nil || mayForward(spec) {
-		return closed, nil, false
-	}
-	for _, e := range converge.Entrances(spec, &newest.Value) {
-		if e.IsRoute && !open[e.Name] {
-			return e, &newest.Value, true
-		}
-	}
-	return closed, nil, false
 }
 
 // findOpenEntrances returns the entrances on which a ready task of a spec listens, and the newest report of such tasks.

@@ -30,6 +30,9 @@ func RequireServing(t *rollout.Task, svc *state.Service, target *manifest.Servic
 // Listens reports whether a task has opened the ports and routes that worked before it. Outside a rollout, any open
 // port will do, and [CheckPorts] looks at the others.
 func Listens(t *state.Task, r *state.Report, svc *state.Service, spec *manifest.Service) bool {
+	if slices.Contains(svc.Withheld, t.Gen) {
+		return false
+	}
 	if t.Spec != svc.Target {
 		return true
 	}
@@ -134,4 +137,30 @@ func reloads(spec *manifest.Service) bool {
 // isUnpublished reports whether a ready task of the service's target lacks one of its host ports.
 func isUnpublished(svc *state.Service, r *state.Report) bool {
 	return r.Unpublished.ID != "" && r.Spec == svc.Target && r.Ready()
+}
+
+// HasPassed reports whether a withheld task of a service may get traffic. If no other task serves, one working site is
+// enough: a proxy must not lose all its sites for one that fails.
+func HasPassed(v *state.View, key string, trials []state.Site) bool {
+	isWorking := func(trial state.Site) bool { return trial.Grade == state.SiteWorking }
+	return !slices.ContainsFunc(trials, isUnpassed) || slices.ContainsFunc(trials, isWorking) && !isServing(v, key, nil)
+}
+
+func isUnpassed(trial state.Site) bool {
+	return trial.Asked.IsZero() || trial.Grade == state.SiteFailing && !trial.IsUnrelated
+}
+
+// RequireAnswers makes a withheld task count as starting. It fails once the failure of a trial is confirmed.
+func RequireAnswers(t *rollout.Task, trials []state.Site) {
+	if !t.Report.Running() || !t.Report.Ready() {
+		return
+	}
+	t.Report.Health = state.HealthStarting
+	t.Report.Reason = plan.Reasonf(converge.ReasonStarting, "has not answered a request yet")
+	for _, trial := range trials {
+		if trial.Grade == state.SiteFailing && t.FailAt.IsZero() {
+			t.Report.Reason = Describe(&trial, t.Stack)
+			t.FailAt = trial.Confirmed
+		}
+	}
 }

@@ -9,18 +9,12 @@ import (
 // How long the checks wait. A longer time delays each deployment or each rollback, and a shorter one takes a slow start
 // for a mistake.
 const (
-	// A deployment stays open until the proxies have had time to report errors:
-	finalWatch  = 3 * time.Second // after the last old task has gone, which may have answered until then
-	changeWatch = 5 * time.Second // after a service is pruned, or all services run again
-	watchLimit  = time.Minute     // at most, if something outside the stack extends it, such as a restarting agent
-	reportDelay = time.Second     // between an error and its record
+	// baselineWait is how long a deployment waits for the answers from before it.
+	baselineWait = 500 * time.Millisecond
+	// undoTime is how long a stack that cannot go back waits for others to do so, before it stalls.
+	undoTime = 2 * time.Second
 
-	// A route fails if its errors are this many, last this long, and outlast the last change of the stack's tasks:
-	minFailedRequests = 5
-	errorSilence      = 10 * time.Second // also, without further errors for this long, the clients have left
-	errorGrace        = 15 * time.Second
-
-	// AnswerWatch is how long after a deployment the first errors of its routes still count against it.
+	// AnswerWatch is how long after the end of its rollouts a deployment waits for the sites on its networks.
 	AnswerWatch = 10 * time.Minute
 
 	// A closed port is a mistake once the task has listened elsewhere, without further change, for this long:
@@ -59,22 +53,6 @@ func startTime(spec *manifest.Service) time.Duration {
 		for _, p := range []*manifest.Probe{c.Probe, c.Readiness, c.Startup} {
 			if p != nil {
 				add(p.Timing, p.Delay)
-			}
-		}
-	}
-	return longest
-}
-
-// warmUpTime returns how long a new task may answer 503.
-func warmUpTime(spec *manifest.Service) time.Duration {
-	longest := normalStartTime
-	for _, c := range spec.Containers {
-		if c.Health != nil {
-			longest = max(longest, c.Health.StartPeriod.Std())
-		}
-		for _, p := range []*manifest.Probe{c.Probe, c.Readiness, c.Startup} {
-			if p != nil {
-				longest = max(longest, p.Timing.StartPeriod.Std())
 			}
 		}
 	}

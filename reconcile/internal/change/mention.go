@@ -97,38 +97,6 @@ func findMention(spec *manifest.Service, name Holding, files MountedFiles, isMen
 	return ""
 }
 
-// Calls is the filter of blame. It reports whether a variable or command of the callers mentions a name that only the
-// callees have.
-func Calls(callers, callees []*manifest.Service) bool {
-	isOwn := map[string]bool{}
-	for _, spec := range callers {
-		for _, h := range Holdings(spec) {
-			isOwn[hostOf(h)] = true
-		}
-	}
-	return slices.ContainsFunc(callees, func(callee *manifest.Service) bool {
-		return slices.ContainsFunc(Holdings(callee), func(h Holding) bool {
-			isMentioned := func(spec *manifest.Service) bool { return Mention(spec, h, nil) != "" }
-			return h.Network != "" && !isOwn[hostOf(h)] && slices.ContainsFunc(callers, isMentioned)
-		})
-	})
-}
-
-// StackCalls is [Calls] for the applied releases of two stacks.
-func StackCalls(v *state.View, caller, callee *state.Stack) bool {
-	return Calls(AppliedSpecs(v, caller), AppliedSpecs(v, callee))
-}
-
-// AppliedSpecs returns the services of a stack's applied release.
-func AppliedSpecs(v *state.View, s *state.Stack) (specs []*manifest.Service) {
-	if release := v.AppliedRelease(s); release != nil {
-		for _, name := range release.Names() {
-			specs = append(specs, v.ServiceSpec(release.Services[name]))
-		}
-	}
-	return specs
-}
-
 // hostOf returns a name as clients write it. They leave out the namespace and the domain of a frontend.
 func hostOf(name Holding) string {
 	if name.Kind != KindFrontend {

@@ -12,7 +12,7 @@ import (
 func AdaptBundle(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 	b = keepUnfetchedFiles(v, b)
 	b = deferLifetimes(v, deferJobRules(b, format), format)
-	b = deferLateKeys(v, b)
+	b = deferAppProtocols(deferLateKeys(v, b), format)
 	b = keepOlderKeysDormant(v, b)
 	return deferNames(v, keepDefaultPorts(v, b, format), format)
 }

@@ -29,8 +29,7 @@ func NextStep(stack string, o state.Outcome) string {
 	case o.Trigger.IsValue():
 		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
 	case o.Reason.ID == plan.ReasonRouteErrors:
-		return traits.Next(stack) + ", and push a fix; if the commit is right, " + retry +
-			"; if the errors are intended, set `x-gitops: {rollout: {checkAnswers: false}}`"
+		return traits.Next(stack) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(o.Reason)
 	case traits.Fault == state.FaultUnknown:
 		return "push a fix, or " + retry + " if the commit is right"
 	case traits.Fault == state.FaultOutside, traits.Fault == state.FaultCluster:
@@ -115,4 +114,13 @@ func MayRepairJob(was, target *manifest.Service) bool {
 	plain := *target
 	plain.Definition = ""
 	return manifest.EffectOf(was, &plain) == manifest.Replace
+}
+
+// AdviseAccepting returns the end of the advice for the answer of a site, which may be intended.
+func AdviseAccepting(why state.Reason) string {
+	stack, _, _ := strings.Cut(why.Cause.Task, "/")
+	if stack == "" { // the site of another stack, or the errors of clients
+		return ""
+	}
+	return "; if that answer is intended, run `gitopsctl check " + stack + " --accept`"
 }

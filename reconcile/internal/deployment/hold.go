@@ -1,6 +1,10 @@
 package deployment
 
-import "github.com/gitopsd/gitopsd/reconcile/state"
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
 
 // HoldsOn returns the holds that cover a service.
 func HoldsOn(v *state.View, stack, service string) []state.Hold {
@@ -46,4 +50,15 @@ func isRollingBackData(v *state.View, stack string) bool {
 		}
 	}
 	return false
+}
+
+// IsInterrupted reports whether only operations on its volumes, such as a backup or a move, keep a service from running.
+func IsInterrupted(v *state.View, s *state.Stack, svc *state.Service) bool {
+	spec := v.FindSpec(svc.Target)
+	if spec == nil {
+		return false
+	}
+	holds := HoldsOn(v, s.Name, spec.Name)
+	isOfOperator := func(h state.Hold) bool { return h.Reason.ID != "volume.held" }
+	return (len(holds) > 0 || svc.Hold != "") && !slices.ContainsFunc(holds, isOfOperator)
 }

@@ -16,6 +16,19 @@ import (
 // release until Git changes it.
 func WentBack(s state.Stack) bool { return s.Pinned != nil && s.Pinned.ID == plan.ReasonRolledBack }
 
+// IsOpen reports whether a deployment of the stack is in progress.
+func IsOpen(s *state.Stack) bool { return s.Applied != nil && s.Outcome.Kind == "" }
+
+// HasBegun reports whether an open deployment has changed anything, or continues one that has.
+func HasBegun(v *state.View, s *state.Stack) bool {
+	for _, e := range v.Services.Below(s.Name + "/") {
+		if e.Value.Removing || !e.Value.Started.Before(s.Outcome.Started) {
+			return true
+		}
+	}
+	return !s.Settled.IsZero() || IsUnrestored(s) || len(s.History) > 0 && s.History[0].Kind == state.Superseded
+}
+
 // IsRemovalWatched reports whether the outcome of a stack is that of its removal, which a route may not have survived.
 func IsRemovalWatched(s *state.Stack) bool { return s.Removing && s.Outcome.Started.Equal(s.Pruned) }
 

@@ -61,7 +61,7 @@ func Begin(s *state.Stack, to state.Applied, trigger state.Trigger, now time.Tim
 	s.Outcome = next
 	s.Back = nil
 	s.Banned = nil
-	s.Down = state.Reason{}
+	s.Settled = time.Time{}
 	if s.Ties != nil {
 		ties := *s.Ties
 		ties.IsReady = false

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -193,12 +194,13 @@ func hasStalled(svc *state.Service) bool {
 
 // isFailing reports whether a service that is not a job has stalled, or does not work although its rollout has ended.
 func isFailing(v *state.View, stack *state.Stack, name string, svc *state.Service) bool {
+	isDown := func(s state.Site) bool { return s.Service == name && s.IsDown && s.Grade == state.SiteFailing }
 	switch {
 	case svc.Hold == state.HoldStopped:
 		return false
 	case svc.Step != state.StepDone:
 		return hasStalled(svc)
-	case svc.Down.Is(state.ClassNoAnswer), stack.Down.ID != "" && stack.Down.Cause.Service == name:
+	case svc.Down.Is(state.ClassNoAnswer), slices.ContainsFunc(sites.Of(v, stack.Name), isDown):
 		return true
 	}
 	return slices.ContainsFunc(deployment.TasksOf(v, state.ServiceKey(stack.Name, name)), func(t rollout.Task) bool {

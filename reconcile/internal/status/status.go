@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -80,7 +81,9 @@ type StackStatus struct {
 	DependsOn []string `json:"dependsOn,omitempty"`
 	// Networks names the networks of its services.
 	Networks []string `json:"-"`
-	// Down says which route answers almost only with errors.
+	// Sites has the last answer of each of its sites.
+	Sites []state.Site `json:"sites,omitempty"`
+	// Down says which site fails.
 	Down state.Reason `json:"down,omitzero"`
 	// DownSince is when those errors began.
 	DownSince time.Time `json:"downSince,omitzero"`
@@ -180,7 +183,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 		Outcome:  latest,
 		Problems: withLostNames(s.Wanted.Problems, name, src.Value.LostNames),
 		Removing: s.Removing,
-		Down:     s.Down,
+		Sites:    sites.Of(v, name),
 	}
 	if latest.Kind == state.RolledBack {
 		st.StillNew = deployment.StillNew(v, &s)
@@ -210,19 +213,15 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 		st.Services = append(st.Services, one)
 	}
 	st.Suspended = s.Suspended != nil || deployment.SuspendedInGit(s.Wanted)
-	if st.Down.ID == "" {
-		st.Down = answers.FindOutage(v, &s, &rel)
-	}
-	if st.Down.ID != "" {
-		st.DownSince = answers.FailingSince(v, name)
-	} else if stackHealth(s, st) == Healthy { // otherwise the errors have an explanation
+	st.Down, st.DownSince = answers.Outage(v, name, st.Sites)
+	if st.Down.ID == "" && stackHealth(s, st) == Healthy { // otherwise the errors have an explanation
 		st.Down = answers.RegressionOf(v, &s, &rel)
 	}
 	st.Health = stackHealth(s, st)
 	if !s.Removing {
 		st.Services = append(st.Services, unlistedServices(v, s, rel)...)
 	}
-	st.LastErrors = answers.LastErrors(v, name)
+	st.LastErrors = answers.LastErrors(v, st.Sites)
 	st.DiscountNodes(unheardNodes(v, &st))
 	st.Sync, st.Reasons = syncOf(s, src.Value)
 	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || builds.IsBuilding(&s))

@@ -191,7 +191,7 @@ func (c *Checker) interruptedServers(s *state.Stack) (all []data.User) {
 		return nil
 	}
 	for _, e := range c.View.Services.Below(s.Name + "/") {
-		if spec := c.View.FindSpec(e.Value.Target); c.isInterrupted(s, &e.Value) && !spec.Job() && !RunsOnce(spec) {
+		if spec := c.View.FindSpec(e.Value.Target); deployment.IsInterrupted(c.View, s, &e.Value) && !spec.Job() && !RunsOnce(spec) {
 			all = append(all, data.User{Stack: s.Name, Declarations: &applied.Stack, Spec: spec})
 		}
 	}

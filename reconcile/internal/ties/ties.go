@@ -291,19 +291,8 @@ func (c *Checker) ReleasedBy(s *state.Stack) string {
 func (c *Checker) awaitsOperator(s *state.Stack, svc *state.Service) bool {
 	spec := c.View.FindSpec(svc.Target)
 	awaitsPromotion := spec != nil && rollout.Canary(*svc, spec) && rollout.Steps(spec)[svc.Stage].Promote
-	isStopped := svc.Hold == state.HoldStopped && !c.isInterrupted(s, svc)
+	isStopped := svc.Hold == state.HoldStopped && !deployment.IsInterrupted(c.View, s, svc)
 	return awaitsPromotion || svc.Step != state.StepDone && (svc.Halted != nil || isStopped)
-}
-
-// isInterrupted reports whether only operations on its volumes, such as a backup or a move, keep a service from running.
-func (c *Checker) isInterrupted(s *state.Stack, svc *state.Service) bool {
-	spec := c.View.FindSpec(svc.Target)
-	if spec == nil {
-		return false
-	}
-	holds := deployment.HoldsOn(c.View, s.Name, spec.Name)
-	isOfOperator := func(h state.Hold) bool { return h.Reason.ID != "volume.held" }
-	return (len(holds) > 0 || svc.Hold != "") && !slices.ContainsFunc(holds, isOfOperator)
 }
 
 // WentBackWithOthers reports whether a stack was rolled back only because of another one.

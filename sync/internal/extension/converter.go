@@ -87,7 +87,7 @@ func (c *Converter) SetDefaults(d Defaults) {
 // DecodeService reads the x-gitops of a service from its extension fields, which may be nil.
 func (c *Converter) DecodeService(name string, extensions map[string]any) *Service {
 	x := &Service{}
-	c.Decode(expandRoutes(expandSchedule(extensions)), x, name, "services", name)
+	c.Decode(expandChecks(expandRoutes(expandSchedule(extensions))), x, name, "services", name)
 	c.Out.RollbackStack = c.Out.RollbackStack || x.Rollback == "stack"
 	c.services[name] = x
 	return x
@@ -125,6 +125,7 @@ func (c *Converter) ApplyTraffic(s *manifest.Service) {
 	s.SRV = c.convertSRVPorts(s.Name, x.SRV)
 	c.applyDynamicPorts(s, x.DynamicPorts)
 	c.applyRollout(s, x.Rollout)
+	c.applyChecks(s, x.Check, x.Checks)
 }
 
 // Finish converts what depends on all services: routes, default rollouts, waves and hooks. The awaited services

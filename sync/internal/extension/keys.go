@@ -58,6 +58,9 @@ type Service struct {
 	Route  *route   `yaml:"route" doc:"Serve the service over HTTPS on every node. Also accepts HOST[/PATH]."`
 	Routes []*route `yaml:"routes" doc:"Several routes."`
 
+	Check  *check   `yaml:"check" doc:"Request that must succeed after each deployment. Also accepts the URL alone."`
+	Checks []*check `yaml:"checks" doc:"Several such requests, at most 16."`
+
 	ScaleToZero *scaleToZero `yaml:"scaleToZero" doc:"Stop the tasks while the routes get no requests."`
 
 	Allow *allow                     `yaml:"allow" doc:"Network policy: the connections that the service may accept and make."`

@@ -16,7 +16,7 @@ type Rollout struct {
 	Deadline  string     `yaml:"deadline" doc:"Time after which an unfinished rollout fails, such as 2h."`
 	// ProgressDeadline is Kubernetes' progressDeadlineSeconds, but for each task.
 	ProgressDeadline string `yaml:"progressDeadline" doc:"Time that each new task has to become healthy. Default 5m."`
-	CheckAnswers     *bool  `yaml:"checkAnswers" doc:"Fail a deployment that breaks a published port or route of the service. Default true."`
+	CheckAnswers     *bool  `yaml:"checkAnswers" doc:"Request the service's sites, and fail a deployment that breaks one or a published port. Default true."`
 }
 
 type blueGreen struct {

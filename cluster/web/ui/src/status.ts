@@ -6,10 +6,10 @@ export type Tone = (typeof tones)[number];
 
 const statusesByTone: Record<Tone, string> = {
   bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired",
-  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused",
+  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused doubted",
   busy: "progressing updating monitoring starting pulling pending running joining replace update connecting open",
   neutral: "",
-  good: "healthy synced deployed following alive complete success create recovered heal live inuse valid connected enforce",
+  good: "healthy synced deployed following alive complete success create recovered heal live inuse valid connected enforce working",
 };
 const toneByStatus = new Map(tones.flatMap((tone) => statusesByTone[tone].split(" ").map((word) => [word, tone])));
 

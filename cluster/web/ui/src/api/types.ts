@@ -80,6 +80,15 @@ export interface Stack extends StackState {
   rollbackTargets?: string[];
   canResume?: boolean;
   pending?: Preview;
+  sites?: Site[];
+}
+
+export interface Site {
+  url: string;
+  proxy?: string;
+  answer?: string;
+  grade?: string;
+  asked?: string;
 }
 
 export interface Service {

@@ -1,7 +1,7 @@
 import type { FunctionComponent } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { useQuery } from "../api/query";
-import type { Overview, Stack } from "../api/types";
+import type { Overview, Site, Stack } from "../api/types";
 import { type Concern, causesOf, display } from "../attention";
 import { useCluster } from "../cluster";
 import { Action, ServiceActions } from "../components/Action";
@@ -105,7 +105,26 @@ function Summary({ stack }: Props) {
           }}
         />
       </Card>
+      {stack.sites && <Sites sites={stack.sites} />}
     </>
+  );
+}
+
+function Sites({ sites }: { sites: Site[] }) {
+  return (
+    <Card title="Sites">
+      <Table
+        rows={sites}
+        rowKey={(s) => JSON.stringify(s)}
+        columns={{
+          Site: (s) => <code>{s.url}</code>,
+          Through: (s) => s.proxy ?? <Dash />,
+          Answer: (s) => s.answer ?? <Dash />,
+          Result: (s) => (s.grade ? <Badge status={s.grade} /> : <Dash />),
+          Requested: (s) => (s.asked ? <Time at={s.asked} /> : <Dash />),
+        }}
+      />
+    </Card>
   );
 }
 

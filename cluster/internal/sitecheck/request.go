@@ -1,0 +1,148 @@
+package sitecheck
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/netip"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file sends one request to a task. Whatever the URL or a redirect says, it connects only to that task.
+
+const (
+	userAgent      = "gitopsd-check"
+	requestTimeout = 10 * time.Second // including redirects
+	maxRedirects   = 10
+	maxPage        = 1 << 20 // bytes that are searched for a declared text
+	maxHeader      = 64 << 10
+	traefikPage    = "404 page not found\n"
+)
+
+var errLoop = errors.New("too many redirects")
+
+// fetcher is the transport of one request.
+type fetcher struct {
+	reconcile.SiteRequest
+	addr netip.Addr
+}
+
+// fetch returns the answer of a task. A proxy may serve a host with only one of its two schemes.
+func fetch(ctx context.Context, addr netip.Addr, request reconcile.SiteRequest) state.SiteAnswer {
+	f := fetcher{request, addr}
+	if f.Scheme != "" || f.TLSPort == 0 {
+		return f.get(ctx, cmp.Or(f.Scheme, "http"))
+	}
+	isUnserved := func(a state.SiteAnswer) bool { return a == state.AnswerRefused || a == state.AnswerInvalid }
+	secure := f.get(ctx, "https")
+	if f.Port == 0 || !isUnserved(secure) && secure != state.AnswerNoRoute {
+		return secure
+	}
+	if plain := f.get(ctx, "http"); !isUnserved(plain) {
+		return plain
+	}
+	return secure
+}
+
+// portOf returns the port that serves a scheme, or 0.
+func (f fetcher) portOf(scheme string) (port uint16, isTLS bool) {
+	switch {
+	case scheme == f.Scheme:
+		return max(f.Port, f.TLSPort), f.TLSPort != 0
+	case f.Scheme == "" && scheme == "https":
+		return f.TLSPort, true
+	case f.Scheme == "" && scheme == "http":
+		return f.Port, false
+	}
+	return 0, false
+}
+
+// RoundTrip implements [http.RoundTripper].
+func (f fetcher) RoundTrip(in *http.Request) (*http.Response, error) {
+	port, isTLS := f.portOf(in.URL.Scheme)
+	out := in.Clone(in.Context())
+	out.Host = in.URL.Host
+	out.URL.Host = netip.AddrPortFrom(f.addr, port).String()
+	out.URL.Scheme = map[bool]string{false: "http", true: "https"}[isTLS]
+	out.Header.Set("User-Agent", userAgent)
+	out.Header.Set("Accept", "*/*")
+	if f.Scheme != "" {
+		out.Header.Set("X-Forwarded-Proto", f.Scheme)
+	}
+	// Answers are compared, and nothing secret is sent, so a private authority or a pending certificate does not matter.
+	config := &tls.Config{ServerName: in.URL.Hostname(), InsecureSkipVerify: true}
+	transport := outbound.NewTransport(outbound.Options{TLS: config, Direct: true})
+	transport.MaxResponseHeaderBytes = maxHeader
+	if f.H2C {
+		transport.Protocols = new(http.Protocols)
+		transport.Protocols.SetUnencryptedHTTP2(true)
+	}
+	return transport.RoundTrip(out)
+}
+
+func (f fetcher) checkRedirect(next *http.Request, earlier []*http.Request) error {
+	port, _ := f.portOf(next.URL.Scheme)
+	isSameHost := strings.EqualFold(next.URL.Hostname(), earlier[0].URL.Hostname())
+	isSamePort := next.URL.Port() == "" || next.URL.Port() == strconv.Itoa(int(port))
+	switch {
+	case f.StopsAtRedirect || port == 0 || !isSameHost || !isSamePort:
+		return http.ErrUseLastResponse
+	case len(earlier) >= maxRedirects:
+		return errLoop
+	}
+	return nil
+}
+
+func (f fetcher) get(ctx context.Context, scheme string) state.SiteAnswer {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+cmp.Or(f.Host, "localhost")+f.Path, nil)
+	if err != nil {
+		return state.AnswerInvalid
+	}
+	jar, _ := cookiejar.New(nil) // it never fails; some sites redirect until they get their cookie back
+	response, err := (&http.Client{Transport: f, CheckRedirect: f.checkRedirect, Jar: jar}).Do(request)
+	switch {
+	case err == nil:
+		defer response.Body.Close()
+		return f.read(response)
+	case errors.Is(err, errLoop):
+		return state.AnswerLoop
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return state.AnswerRefused
+	case ctx.Err() != nil:
+		return state.AnswerTimeout
+	}
+	return state.AnswerInvalid
+}
+
+// read reads as little of a page as it can, because that may be a stream.
+func (f fetcher) read(response *http.Response) state.SiteAnswer {
+	needsText := f.Text != "" && response.StatusCode < http.StatusInternalServerError
+	limit := min(max(response.ContentLength, 0), int64(len(traefikPage))+1)
+	if needsText {
+		limit = maxPage
+	}
+	page, err := io.ReadAll(io.LimitReader(response.Body, limit))
+	switch {
+	case response.StatusCode == http.StatusNotFound && string(page) == traefikPage:
+		return state.AnswerNoRoute
+	case needsText && !bytes.Contains(page, []byte(f.Text)):
+		return state.AnswerWrongText
+	case err != nil && !needsText:
+		return state.AnswerInvalid
+	}
+	return state.SiteAnswer(strconv.Itoa(response.StatusCode))
+}

@@ -1,0 +1,207 @@
+// Package sitecheck requests the sites of a cluster. [reconcile.SiteChecker] runs on the leader and says which requests
+// are due. The node of each task sends them.
+package sitecheck
+
+import (
+	"context"
+	"net/netip"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+const (
+	maxConcurrent = 32
+	// askTimeout leaves a node the time to try both schemes.
+	askTimeout = 2*requestTimeout + 2*time.Second
+	// restFactor keeps the checks of a large, busy cluster to a tenth of a CPU.
+	restFactor = 10
+	maxRest    = 250 * time.Millisecond
+)
+
+type service struct {
+	feature.Host
+	events chan func(*reconcile.SiteChecker) // for the leader's loop
+}
+
+// New returns the feature.
+func New(host feature.Host) feature.Feature {
+	s := &service{Host: host, events: make(chan func(*reconcile.SiteChecker))}
+	return feature.Feature{
+		Controllers: []control.Controller{control.OnLeader("site-checks", s.run)},
+		Operations:  []feature.Operation{feature.On(api.CheckSites, s.check)},
+		Routes: []api.Route{
+			api.RequestSite.Handle(func(ctx context.Context, _ api.Reader, r reconcile.SiteRequest) (state.SiteAnswer, error) {
+				return s.send(ctx, r), nil
+			}),
+		},
+		Metrics: s.emitMetrics,
+	}
+}
+
+func (s *service) run(ctx context.Context, leader control.Leader) error {
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var checker reconcile.SiteChecker
+	slots := make(chan struct{}, maxConcurrent)
+	for ctx.Err() == nil {
+		v := leader.View()
+		began := time.Now()
+		step := checker.Next(v, leader.Now(), filediff.Opener(s.Blobs.Open).Texts())
+		rest := min(restFactor*time.Since(began), maxRest)
+		for id, request := range step.Requests {
+			requests.Go(func() {
+				slots <- struct{}{}
+				answer := s.ask(ctx, v, request)
+				<-slots
+				s.post(ctx, func(c *reconcile.SiteChecker) { c.Receive(id, answer) })
+			})
+		}
+		if err := control.ProposeAll(ctx, leader, "site-checks", step.Items); err != nil {
+			return err
+		}
+		ctxtime.Sleep(ctx, rest)
+		var wake <-chan time.Time
+		if !step.Wake.IsZero() {
+			wake = time.After(step.Wake.Sub(leader.Now().Log))
+		}
+		select {
+		case <-ctx.Done():
+		case <-wake:
+		case <-leader.Changed(v.Index):
+		case event := <-s.events:
+			event(&checker)
+		}
+		s.drain(&checker)
+	}
+	return nil
+}
+
+func (s *service) post(ctx context.Context, event func(*reconcile.SiteChecker)) {
+	select {
+	case s.events <- event:
+	case <-ctx.Done():
+	}
+}
+
+func (s *service) drain(checker *reconcile.SiteChecker) {
+	for {
+		select {
+		case event := <-s.events:
+			event(checker)
+		default:
+			return
+		}
+	}
+}
+
+// ask has the node of a task send a request.
+func (s *service) ask(ctx context.Context, v *state.View, request reconcile.SiteRequest) state.SiteAnswer {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	task, _ := v.Tasks.Get(request.Task)
+	local := func() (state.SiteAnswer, error) { return s.send(ctx, request), nil }
+	answer := peer.Ask(ctx, s.Peers, v, []string{task.Value.Node}, api.RequestSite, request, local)[0]
+	if answer.Err != nil || !validAnswer.MatchString(string(answer.Value)) {
+		return state.AnswerUnknown
+	}
+	return answer.Value
+}
+
+var validAnswer = regexp.MustCompile(`^(\d{3}|[a-z-]{1,16})$`)
+
+// send requests a task of this node.
+func (s *service) send(ctx context.Context, request reconcile.SiteRequest) state.SiteAnswer {
+	v := s.View()
+	task, _ := v.Tasks.Get(request.Task)
+	spec := v.FindSpec(task.Value.Spec)
+	if task.Value.Node != s.ID || spec == nil {
+		return state.AnswerUnknown
+	}
+	if spec.NetworkMode == "host" {
+		return fetch(ctx, netip.MustParseAddr("127.0.0.1"), request)
+	}
+	for _, at := range spec.Networks {
+		network, _ := v.Networks.Get(at.Network)
+		if addr, err := netip.ParseAddr(task.Value.Addrs[at.Network]); err == nil && network.Value.Macvlan == nil {
+			return fetch(ctx, addr, request)
+		}
+	}
+	return state.AnswerIdle // a host cannot reach its own macvlan addresses
+}
+
+// check requests sites now, and returns once their answers are stored.
+func (s *service) check(ctx context.Context, r feature.Request, options api.SiteCheck) (result api.Result, err error) {
+	v := r.Leader.View()
+	switch {
+	case v.Format < state.SitesFormat:
+		return result, api.Conflictf("some nodes cannot request sites; upgrade gitopsd on all nodes")
+	case r.Stack != "" && !v.Stacks.Has(r.Stack):
+		return result, api.NotFoundf("stack", r.Stack, control.Keys(v.Stacks))
+	case options.Accept:
+		if result, err = accept(ctx, r); err != nil {
+			return result, err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	demanded := r.Leader.Now().Log
+	s.post(ctx, func(c *reconcile.SiteChecker) { c.Demand(r.Stack, demanded) })
+	var missing string
+	isDone := control.Until(ctx, r.Leader, func(v *state.View) bool {
+		result.Index = v.Index
+		for _, e := range state.Sites.Below(v, strings.TrimPrefix(r.Stack+"/", "/")) {
+			if !e.Value.IsTrial && !e.Value.Asked.After(demanded) {
+				missing = e.Value.URL
+				return false
+			}
+		}
+		return true
+	})
+	if !isDone {
+		return result, api.Conflictf("%s could not be requested in time; see `gitopsctl status`", missing)
+	}
+	return result, nil
+}
+
+func accept(ctx context.Context, r feature.Request) (api.Result, error) {
+	changes, accepted := reconcile.AcceptAnswers(r.Leader.View(), r.Stack)
+	if len(accepted) == 0 {
+		return api.Result{}, api.Conflictf("no site of %s has an answer to accept; to ignore the errors of clients, "+
+			"set `x-gitops: {rollout: {checkAnswers: false}}`", r.Stack)
+	}
+	var answers []string
+	for _, site := range accepted {
+		answers = append(answers, site.Describe())
+	}
+	return r.Commit(ctx, "accepted that "+state.ListSome(answers), changes...)
+}
+
+func (s *service) emitMetrics(emit api.Emit) {
+	worst := map[[4]string]state.Site{}
+	for _, e := range state.Sites.All(s.View()) {
+		site := e.Value
+		labels := [4]string{site.Stack, site.Service, site.URL, site.Proxy}
+		if site.Grade != "" && !site.IsTrial && worst[labels].Grade != state.SiteFailing {
+			worst[labels] = site
+		}
+	}
+	for labels, site := range worst {
+		status, _ := strconv.Atoi(string(site.Answer))
+		emit(api.MetricSiteStatus, float64(status), labels[:]...)
+		emit(api.MetricSiteUp, map[state.SiteGrade]float64{state.SiteWorking: 1}[site.Grade], labels[:]...)
+	}
+}

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func (c *cli) siteCheckCmd() *cobra.Command {
+	var options api.SiteCheck
+	cmd := &cobra.Command{
+		Use:   "check [STACK]",
+		Short: "Request all sites now, and show their answers",
+		Long: `Request the sites of all stacks or of one: routes, the hosts of Traefik, Caddy and nginx, published
+web ports, and declared checks. Deployments send the same requests.
+
+With --accept, the failing answers of the stack's sites count as working from now on. If the stack
+was rolled back for such an answer, it is deployed again.
+
+Exit codes: 0 no site fails, 1 a site fails, 2 error.`,
+		Example: "  gitopsctl check\n" +
+			"  gitopsctl check shop --accept",
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: c.complete(oneOf(stackNames)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.only(); err != nil {
+				return err
+			}
+			return c.checkSites(cmd.Context(), strings.Join(args, ""), options)
+		},
+	}
+	cmd.Flags().BoolVar(&options.Accept, "accept", false, "declare the failing answers to be intended")
+	return cmd
+}
+
+func (c *cli) checkSites(ctx context.Context, stack string, options api.SiteCheck) error {
+	res, err := c.write(ctx, api.CheckSites.With(api.Operation{Stack: stack}, options))
+	if err != nil {
+		return err
+	}
+	limited, cancel := c.limit(ctx, readLimit)
+	defer cancel()
+	var stacks []reconcile.StackStatus
+	err = c.until(limited, stack, res.Index, func(st api.Status) (bool, error) {
+		stacks = st.Stacks
+		return true, nil
+	})
+	if err != nil {
+		return err
+	}
+	if options.Accept {
+		c.noteWrapped(res.Message)
+	}
+	var sites []state.Site
+	for _, s := range stacks {
+		if options.Accept && s.Outcome.Kind == state.RolledBack {
+			return c.operate(ctx, api.Operation{Kind: api.OpRetry, Stack: stack})
+		}
+		sites = append(sites, s.Sites...)
+	}
+	if len(sites) == 0 && c.isTable() {
+		c.note("no site was found; declare one with `x-gitops: {check: URL}`")
+		return nil
+	}
+	if err := c.print(c.siteTable(sites), list(sites)); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(sites, func(s state.Site) bool { return s.Grade == state.SiteFailing }) {
+		return exit(exitDifferent)
+	}
+	return nil
+}
+
+func (c *cli) siteTable(sites []state.Site) *table {
+	t := &table{columns: []string{"SITE", "SERVICE", "THROUGH", "ANSWER", "RESULT", "REQUESTED"}}
+	for _, s := range sites {
+		t.add(s.URL, text(s.URL), text(state.ServiceKey(s.Stack, s.Service)), text(s.Proxy), text(string(s.Answer)),
+			word(string(s.Grade)), text(c.when(s.Asked)))
+	}
+	return t
+}

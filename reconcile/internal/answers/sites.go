@@ -1,0 +1,241 @@
+package answers
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file decides what the answers of sites mean for a deployment. It blames no change. A broken site's own stack
+// goes back first, and then the other open deployments on its networks.
+
+// Result is the result of [CheckSites].
+type Result struct {
+	Answer
+	Site      *state.Site // the one that fails
+	HasBroken bool        // a site worked before this deployment, and is not known to work now
+	MustUndo  bool        // it is this stack's turn to go back
+	Wake      time.Time   // when to check again, or zero
+}
+
+// AwaitedBaseline returns until when a deployment that has just begun waits for the answers from before it, or zero.
+func AwaitedBaseline(g *sites.Groups, e *state.Entry[state.Stack], now time.Time) time.Time {
+	s := &e.Value
+	until := e.At.Add(baselineWait)
+	isAwaited := func(site *state.Site) bool {
+		return site.Grade == state.SiteWorking && !site.Asked.After(s.Outcome.Started)
+	}
+	isNew := deployment.IsOpen(s) && now.Before(until)
+	if isNew && slices.ContainsFunc(g.SitesOf(s.Name), isAwaited) && !deployment.HasBegun(g.View, s) {
+		return until
+	}
+	return time.Time{}
+}
+
+// siteCheck is one run of CheckSites.
+type siteCheck struct {
+	*sites.Groups
+	clock
+	stack *state.Stack
+	out   Result
+}
+
+// CheckSites checks a deployment whose rollouts have ended, by the sites on its networks.
+func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
+	c := siteCheck{Groups: g, clock: clock{now: now}, stack: s}
+	var own, others []*state.Site
+	for _, site := range g.SitesOf(s.Name) {
+		isOwn := site.Stack == s.Name || site.AddedBy == s.Name && site.Good == ""
+		isOwn = isOwn && (site.Answer != state.AnswerErrors || !site.IsUnrelated) // a single page that broke earlier
+		mayHaveBroken := c.mayHaveBroken(site)
+		switch {
+		case !isOwn && !mayHaveBroken:
+			continue
+		case !site.Asked.After(s.Settled):
+			c.wait()
+		case site.Grade != state.SiteFailing:
+			continue
+		case isOwn:
+			own = append(own, site)
+		default:
+			others = append(others, site)
+		}
+		c.out.HasBroken = c.out.HasBroken || mayHaveBroken
+	}
+	for _, site := range own {
+		c.fail(site)
+	}
+	if len(own) == 0 && len(others) > 0 {
+		c.checkOthers(others)
+	}
+	c.out.Wake = c.wake
+	return c.out
+}
+
+// wait keeps the deployment open, and reports whether there is time left for that.
+func (c *siteCheck) wait() bool {
+	hasTime := !c.hasPassed(c.stack.Settled.Add(AnswerWatch))
+	c.out.IsPending = c.out.IsPending || hasTime
+	return hasTime
+}
+
+// mayHaveBroken reports whether a site worked before the deployment, or before one that has stalled for it.
+func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
+	if site.Good == "" {
+		return false
+	}
+	if site.Grade != state.SiteFailing || !site.IsUnrelated && (deployment.IsOpen(c.stack) || c.stack.Removing) {
+		return true
+	}
+	for _, o := range append([]state.Outcome{c.stack.Outcome}, c.stack.History...) {
+		switch {
+		case isStalledBySite(&o) && site.FailingSince.Before(o.Ended) && o.Reason.Cause.Site == site.URL:
+			return true
+		case o.Kind == state.Deployed:
+			return false
+		}
+	}
+	return false
+}
+
+func isStalledBySite(o *state.Outcome) bool {
+	return o.Kind == state.Stalled && o.Reason.ID == plan.ReasonRouteErrors
+}
+
+// fail makes a site fail the deployment, once its failure is confirmed.
+func (c *siteCheck) fail(site *state.Site) {
+	isNewer := func(s *state.Stack) bool { return deployment.IsOpen(s) && !site.Confirmed.After(s.Outcome.Started) }
+	isConfirmed := site.Confirmed.After(c.stack.Settled) && !slices.ContainsFunc(c.StacksOf(site), isNewer)
+	if !isConfirmed && c.wait() {
+		return
+	}
+	mustUndo := isConfirmed && site.Good != "" && !site.IsUnrelated && deployment.IsOpen(c.stack)
+	if c.out.Site == nil || mustUndo && !c.out.MustUndo {
+		c.out.Site = site
+		c.out.MustUndo = mustUndo
+	}
+	if mustUndo && !c.hasPassed(site.Confirmed.Add(undoTime)) { // if it cannot go back, another stack may
+		c.out.IsPending = true
+		return
+	}
+	c.out.Failure = Describe(c.out.Site, c.stack.Name)
+}
+
+// checkOthers handles the broken sites of other stacks, which have the first turn.
+func (c *siteCheck) checkOthers(broken []*state.Site) {
+	for _, site := range broken {
+		if site.IsUnrelated || !deployment.IsOpen(c.stack) { // it has stalled for this one, or is being removed
+			c.fail(site)
+			return
+		}
+	}
+	for _, site := range broken {
+		if slices.ContainsFunc(c.StacksOf(site), func(s *state.Stack) bool { return c.explains(s, site) }) {
+			return
+		}
+	}
+	for _, site := range broken {
+		owner, _ := c.View.Stacks.Get(site.Stack)
+		if s := &owner.Value; deployment.IsOpen(s) && (s.Settled.IsZero() || c.runsNewVersion(s)) {
+			c.wait()
+			return
+		}
+	}
+	for _, site := range broken {
+		c.fail(site)
+	}
+}
+
+// explains reports whether a site fails because of another stack that undoing this one would not repair: that one has
+// failed and cannot go back, or it waits for this one's first deployment.
+func (c *siteCheck) explains(other *state.Stack, site *state.Site) bool {
+	applied := c.View.AppliedRelease(other)
+	switch {
+	case other.Name == c.stack.Name || applied == nil:
+		return false
+	case c.stack.Stable == nil && slices.Contains(applied.Stack.DependsOn, c.stack.Name):
+		return true
+	case other.Outcome.Kind != state.Stalled || other.Outcome.Ended.Before(c.stack.Outcome.Started):
+		return false
+	case other.Name == site.Stack && isStalledBySite(&other.Outcome):
+		return c.runsNewVersion(other)
+	}
+	hasServed := other.Stable != nil || other.Ties != nil
+	return hasServed && slices.ContainsFunc(applied.Names(), func(name string) bool {
+		key := state.ServiceKey(other.Name, name)
+		svc, _ := c.View.Services.Get(key)
+		isNew := svc.Value.Bad == "" && !deployment.WentBack(*other) && !c.View.ServiceSpec(svc.Value.Target).Job()
+		isOwnFailure := svc.Value.Reason.ID != plan.ReasonRouteErrors || svc.Value.Stable != ""
+		return isNew && isOwnFailure && deployment.HasFailed(&svc.Value) && !isServing(c.View, key, svc.Value.Failed)
+	})
+}
+
+// runsNewVersion reports whether something of a stack's deployment has not been rolled back.
+func (c *siteCheck) runsNewVersion(s *state.Stack) bool {
+	return !deployment.WentBack(*s) && (s.Stable == nil || len(deployment.StillNew(c.View, s)) > 0 || !c.hasRolledBack(s))
+}
+
+func (c *siteCheck) hasRolledBack(s *state.Stack) bool {
+	for _, e := range c.View.Services.Below(s.Name + "/") {
+		if e.Value.Bad != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// isServing reports whether a service has a ready task that gets traffic, other than some.
+func isServing(v *state.View, key string, except []string) bool {
+	svc, _ := v.Services.Get(key)
+	return slices.ContainsFunc(deployment.TasksOf(v, key), func(t rollout.Task) bool {
+		isAdmitted := !slices.Contains(svc.Value.Withheld, t.Gen) && !slices.Contains(except, t.ID)
+		return t.Desired == state.DesiredRun && t.Report.Ready() && isAdmitted
+	})
+}
+
+// Describe returns the failure of a site as a reason of a stack.
+func Describe(site *state.Site, stack string) state.Reason {
+	why := plan.Reasonf(plan.ReasonRouteErrors, "%s", site.Describe())
+	why.Cause = state.Cause{Summary: why.Message, Site: site.URL}
+	if site.Answer == state.AnswerErrors { // the path is not for the public
+		why.Cause.Summary = "requests of clients fail"
+	} else if site.Good != "" {
+		why.Message += " (before: " + string(site.Good) + ")"
+	}
+	if site.Stack != stack {
+		why.Cause.Code = state.CauseOtherStack
+		return why.Restate("a site of stack %s fails: %s", site.Stack, why.Message)
+	}
+	why.Cause.Service = site.Service
+	why.Cause.Task = site.Task
+	return why
+}
+
+// Outage returns why a site of a stack is down, and since when. A service without a task reports that itself.
+func Outage(v *state.View, stack string, all []state.Site) (why state.Reason, since time.Time) {
+	for _, site := range all {
+		isDown := site.IsDown && site.Grade == state.SiteFailing && site.Answer != state.AnswerNoTask
+		if isDown && isServing(v, state.ServiceKey(stack, site.Service), nil) {
+			return Describe(&site, stack), site.FailingSince
+		}
+	}
+	return why, since
+}
+
+// ChangedStacks returns the stacks whose decisions may depend on the sites that have changed after an index.
+func ChangedStacks(v *state.View, after uint64) (stacks []string) {
+	if !state.Sites.Changed(v, after) {
+		return nil
+	}
+	for name, e := range v.Stacks.All() {
+		if kind := e.Value.Outcome.Kind; kind == "" || kind == state.Stalled || e.Value.Removing {
+			stacks = append(stacks, name)
+		}
+	}
+	return stacks
+}

@@ -1,0 +1,123 @@
+package sites
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file observes what happens on a site's networks. A failure counts only once that has ended.
+
+// activity is that of some stacks.
+type activity struct {
+	opened    time.Time // the start of the oldest open deployment, or zero
+	changed   time.Time // the last start or end of a deployment's rollouts
+	deadline  time.Time // the last progress deadline of a new task
+	isBusy    bool      // tasks are being replaced, are starting, or were stopped during a deployment
+	hasOutage bool      // a service has lost its node during a deployment
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func observe(v *state.View, now plan.Now, stacks []*state.Stack) (a activity) {
+	for _, s := range stacks {
+		a.changed = later(a.changed, s.Settled)
+		if deployment.IsOpen(s) {
+			a.opened = earlier(a.opened, s.Outcome.Started)
+			a.changed = later(a.changed, s.Outcome.Started)
+		}
+	}
+	isRecent := func(at time.Time) bool { return a.isDuring(at) && now.Log.Before(at.Add(restartTime)) }
+	a.isBusy = isRecent(now.Led)
+	for _, node := range v.Nodes.All() {
+		a.isBusy = a.isBusy || isRecent(node.At)
+	}
+	for _, s := range stacks {
+		for key, e := range v.Services.Below(s.Name + "/") {
+			a.addService(v, now.Log, s, key, &e)
+		}
+	}
+	return a
+}
+
+func (a *activity) isDuring(at time.Time) bool { return !a.opened.IsZero() && at.After(a.opened) }
+
+func (a *activity) addService(v *state.View, now time.Time, s *state.Stack, key string, e *state.Entry[state.Service]) {
+	svc := &e.Value
+	spec := v.ServiceSpec(svc.Target)
+	if spec.Schedule != nil {
+		return
+	}
+	if svc.Hold == state.HoldStopped {
+		isBrief := now.Before(e.At.Add(normalStart))
+		a.isBusy = a.isBusy || a.isDuring(e.At) || isBrief && deployment.IsInterrupted(v, s, svc)
+		return
+	}
+	isWaiting := rollout.Waits(svc) || svc.Halted != nil || rollout.Canary(*svc, spec) && svc.Step == state.StepMonitoring
+	isPresent, isLost := false, false
+	for id, t := range v.TasksOf(key) {
+		r, _ := v.Reports.Get(id)
+		if nodes.IsAbsent(v, t.Value.Node) {
+			node, _ := v.Nodes.Get(t.Value.Node)
+			isLost = isLost || a.isDuring(node.At)
+			continue
+		}
+		isPresent = true
+		if t.Value.Desired != state.DesiredRun {
+			isWaiting = isWaiting || converge.Gated(r.Value.Reason)
+			continue
+		}
+		awaitsCheck := r.Value.Ready() && slices.Contains(svc.Withheld, t.Value.Gen)
+		isWaiting = isWaiting || awaitsCheck || converge.Gated(r.Value.Reason)
+		if isNew := deployment.IsOpen(s) && !t.Value.Made.Before(s.Outcome.Started); isNew && !spec.Job() {
+			a.deadline = later(a.deadline, t.Value.Made.Add(spec.Update.Deadline.Std()))
+			a.isBusy = a.isBusy || now.Before(t.Value.Made.Add(openingTime(svc.Baseline, spec, &r.Value)))
+		}
+	}
+	a.hasOutage = a.hasOutage || isLost && !isPresent && !spec.Job()
+	isReplacing := deployment.IsRollingOut(svc.Step) && (svc.Step != state.StepMonitoring || spec.Job())
+	a.isBusy = a.isBusy || isReplacing && isPresent && !isWaiting && !svc.Removing
+}
+
+// openingTime returns how long a task may take to open the ports that it still lacks. One that listens where its
+// predecessors did not has started.
+func openingTime(before *state.Baseline, spec *manifest.Service, r *state.Report) time.Duration {
+	if r.Sockets == nil || r.Failures > 0 {
+		return 0
+	}
+	was := cmp.Or(before, &state.Baseline{}).Open
+	wasOpen := func(port string) bool { return slices.Contains(was, port) }
+	hasMoved := slices.ContainsFunc(r.Sockets.Loopback, wasOpen) ||
+		slices.ContainsFunc(r.Sockets.Open, func(port string) bool { return !wasOpen(port) })
+	listensNowhere := len(r.Sockets.Open)+len(r.Sockets.Loopback) == 0
+	isServer := len(was)+len(r.Exposed)+len(labeledHosts(spec)) > 0
+	switch {
+	case hasMoved:
+		return 0
+	case listensNowhere && isServer:
+		return spec.Update.Deadline.Std()
+	case len(r.Sockets.Open) < len(was), listensNowhere && before == nil:
+		return normalStart
+	}
+	return 0
+}

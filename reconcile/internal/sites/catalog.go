@@ -1,0 +1,126 @@
+package sites
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// catalog has the targets of a cluster. It reads each spec once.
+type catalog struct {
+	index   uint64
+	specs   []deployed
+	members map[deployed]*member
+	sites   map[string]*target // by ID
+	trials  map[string]*target
+}
+
+type deployed struct{ source, key, spec string }
+
+// targets returns all that is checked in a view, by ID.
+func (c *catalog) targets(v *state.View, files change.MountedFiles) map[string]*target {
+	hasChanged := func(table string) bool {
+		keys, isComplete := v.Since(c.index, table)
+		return len(keys) > 0 || !isComplete || c.index == 0
+	}
+	if v.Format >= state.SitesFormat {
+		if hasChanged("services") || hasChanged("stacks") {
+			c.update(v, files)
+		}
+		c.index = v.Index
+	}
+	all := clientTargets(v)
+	maps.Copy(all, c.sites)
+	maps.Copy(all, c.trials)
+	return all
+}
+
+func (c *catalog) update(v *state.View, files change.MountedFiles) {
+	var staying, leaving []deployed
+	c.trials = map[string]*target{}
+	for name, stack := range v.Stacks.All() {
+		s := &stack.Value
+		applied := v.AppliedRelease(s)
+		isStuck := s.Waits != nil || deployment.HasRolloutFailed(s) // what has left Git serves for now
+		for key, e := range v.Services.Below(name + "/") {
+			d := deployed{s.Source, key, e.Value.Target}
+			switch {
+			case e.Value.Removing || change.WasHandedOver(&e.Value):
+			case !change.DepartureOf(s, applied, key[len(name)+1:]).WillBeRemoved():
+				staying = append(staying, d)
+			case isStuck:
+				leaving = append(leaving, d)
+			}
+			if len(e.Value.Withheld) > 0 {
+				c.addTrials(v, d, e.Value.Withheld)
+			}
+		}
+	}
+	if specs := slices.Concat(staying, leaving); !slices.Equal(specs, c.specs) {
+		c.specs = specs
+		c.discover(v, files)
+	}
+}
+
+func (c *catalog) discover(v *state.View, files change.MountedFiles) {
+	known := c.members
+	c.members = map[deployed]*member{}
+	sources := map[string]source{}
+	for _, d := range c.specs {
+		m := known[d]
+		if m == nil {
+			m = newMember(d.key, v.ServiceSpec(d.spec), files)
+		}
+		c.members[d] = m
+		sources[d.source] = append(sources[d.source], m)
+	}
+	c.sites = map[string]*target{}
+	for _, name := range state.Keys(sources) {
+		for _, t := range sources[name].targets() {
+			id := t.id(name)
+			first := c.sites[id]
+			isInner := first != nil && first.proxy == "" && t.proxy != "" // its own nginx, behind another proxy
+			if first == nil || isInner {
+				c.sites[id] = &t
+			}
+		}
+	}
+}
+
+func (c *catalog) addTrials(v *state.View, d deployed, withheld []int) {
+	for task, e := range v.TasksOf(d.key) {
+		if !slices.Contains(withheld, e.Value.Gen) {
+			continue
+		}
+		for _, t := range ownTargets(d.key, v.ServiceSpec(e.Value.Spec)) {
+			t.Task = task
+			c.trials[trialID(t.id(d.source), task)] = &t
+		}
+	}
+}
+
+// clientTargets has a target for each route on which clients get errors.
+func clientTargets(v *state.View) map[string]*target {
+	all := map[string]*target{}
+	for id, node := range v.Nodes.All() {
+		if !IsTrusted(&node.Value) {
+			continue
+		}
+		for name, e := range state.RouteFaults.OnNode(id).All(v) {
+			t := &target{kind: kindClients, url: "route " + e.Value.URL, fault: e}
+			t.service = state.ServiceKey(stackOf(name), e.Value.Service)
+			svc := v.Services.Ref(t.service)
+			isMeant := svc != nil && !svc.Value.Removing && !v.ServiceSpec(svc.Value.Target).IgnoresAnswers
+			if other := all[t.id(t.service)]; isMeant && (other == nil || e.At.After(other.fault.At)) {
+				all[t.id(t.service)] = t
+			}
+		}
+	}
+	return all
+}
+
+// IsTrusted reports whether the errors that a node has counted are current. A restricted worker could forge them.
+func IsTrusted(n *state.Node) bool { return n.Gone == nil && !n.Restricted }

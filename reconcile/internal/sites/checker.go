@@ -1,0 +1,334 @@
+package sites
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Checker decides when sites are requested, and keeps their records. The leader has one for its term. The zero value is
+// ready to use.
+type Checker struct {
+	catalog  catalog
+	watches  map[string]*watch    // by ID
+	demanded map[string]time.Time // by stack; "" stands for all
+}
+
+// Step is the result of [Checker.Next].
+type Step struct {
+	Items    []state.Item       // to propose before the next call
+	Requests map[string]Request // to send, by the ID to pass to [Checker.Receive]
+	Wake     time.Time          // when to call again at the latest, or zero
+}
+
+// watch is what is not worth a write. A new leader starts without it.
+type watch struct {
+	name string // of the record
+	state.Entry[state.Site]
+
+	sent       time.Time // the last request
+	isOpen     bool      // its answer has not been graded
+	isChanging bool      // a deployment had begun to change things by then
+	wasBusy    bool      // tasks were changing then
+	answer     state.SiteAnswer
+	busy       time.Time // when the site's networks were last seen to change
+	unknown    time.Time // since when its node does not answer
+}
+
+// Receive takes the answer to a request.
+func (c *Checker) Receive(id string, answer state.SiteAnswer) {
+	if w := c.watches[id]; w != nil {
+		w.answer = answer
+	}
+}
+
+// Demand has the sites of a stack requested after a log time, or all sites if stack is empty.
+func (c *Checker) Demand(stack string, at time.Time) {
+	if c.demanded == nil {
+		c.demanded = map[string]time.Time{}
+	}
+	c.demanded[stack] = at
+}
+
+// round is one call of Next.
+type round struct {
+	*Checker
+	Step
+	v          *state.View
+	now        plan.Now
+	groups     Groups
+	sites      map[string]*state.Site // as they will be, by ID
+	activities map[[2]string]activity
+	errors     map[string]time.Time // by service, when its clients began to get errors
+}
+
+// Next grades the answers that have arrived, and returns the requests that are due. files reads mounted files.
+func (c *Checker) Next(v *state.View, now plan.Now, files func(manifest.Mount) map[string]string) Step {
+	r := round{Checker: c, v: v, now: now, groups: Groups{View: v}, Step: Step{Requests: map[string]Request{}}}
+	r.activities = map[[2]string]activity{}
+	targets := c.catalog.targets(v, files)
+	r.load(targets)
+	ids := state.Keys(c.watches)
+	for _, id := range ids { // a site comes before its trials
+		if t := targets[id]; t != nil {
+			r.check(id, t)
+		} else {
+			r.retire(id)
+		}
+	}
+	for _, id := range ids {
+		r.store(id)
+	}
+	return r.Step
+}
+
+// load gives each record and each target a watch.
+func (r *round) load(targets map[string]*target) {
+	old := r.watches
+	r.watches = map[string]*watch{}
+	r.sites = map[string]*state.Site{}
+	r.errors = map[string]time.Time{}
+	prefix := state.Sites.Key("")
+	for key, stored := range r.v.Records.Below(prefix) {
+		name := key[len(prefix):]
+		w := cmp.Or(old[idOf(name)], &watch{})
+		if w.Version != stored.Version {
+			w.name = name
+			w.Entry, _ = state.Sites.Get(r.v, name)
+		}
+		r.watches[idOf(name)] = w
+		r.sites[idOf(name)] = new(w.Value)
+	}
+	for _, id := range state.Keys(targets) {
+		if r.watches[id] == nil {
+			r.watches[id] = cmp.Or(old[id], &watch{})
+			r.watches[id].Entry = state.Entry[state.Site]{}
+		}
+		if t := targets[id]; t.kind == kindClients {
+			r.errors[t.service] = t.fault.At.Add(-t.fault.Value.Lasted / 2) // ever more rarely
+		}
+	}
+}
+
+func (r *round) store(id string) {
+	w, s := r.watches[id], r.sites[id]
+	var item state.Item
+	version := w.Version
+	if version != 0 && (s == nil || s.Stack != stackOf(w.name)) {
+		item = append(item, state.Sites.Delete(w.name, version))
+		version = 0
+	}
+	if s != nil && *s != w.Value {
+		item = append(item, state.Sites.Put(s.Stack+"/"+id, version, *s))
+	}
+	if len(item) > 0 {
+		r.Items = append(r.Items, item)
+	}
+}
+
+// retire handles a site that has left its service. It keeps its last good answer while a deployment may bring it back.
+func (r *round) retire(id string) {
+	s := r.sites[id]
+	stacks := r.groups.StacksOf(s)
+	if s.IsTrial || s.Answer == state.AnswerErrors || !slices.ContainsFunc(stacks, deployment.IsOpen) {
+		delete(r.sites, id)
+		return
+	}
+	if s.Answer != state.AnswerIdle || !s.Asked.After(r.askAfter(s)) && r.isAfter(r.askAfter(s)) {
+		s.Answer = state.AnswerIdle
+		s.Asked = r.now.Log
+		s.Grade = ""
+		clearFailure(s)
+	}
+}
+
+func (r *round) check(id string, t *target) {
+	s := r.siteFor(id, t)
+	if s == nil {
+		delete(r.sites, id)
+		return
+	}
+	r.sites[id] = s
+	w := r.watches[id]
+	if !s.FailingSince.IsZero() && r.activityOf(s).isBusy {
+		w.busy = r.now.Log
+	}
+	if w.isOpen && w.answer != "" {
+		r.record(id, t)
+	}
+	if w.isOpen || !r.isDue(s, w) {
+		return
+	}
+	request, answer := r.prepare(t, s)
+	w.sent = r.now.Log
+	w.isOpen = true
+	w.isChanging = r.isChanging(s)
+	w.wasBusy = r.activityOf(s).isBusy
+	w.answer = answer
+	if answer == "" {
+		r.Requests[id] = request
+		return
+	}
+	r.record(id, t)
+	r.isDue(s, w) // for the wake time
+}
+
+// siteFor returns the record of a target, or nil if it should have none.
+func (r *round) siteFor(id string, t *target) *state.Site {
+	s := r.sites[id]
+	if s == nil {
+		s = &state.Site{}
+		for _, key := range []string{t.proxy, t.service} {
+			if e := r.v.Stacks.Ref(stackOf(key)); e != nil && deployment.IsOpen(&e.Value) {
+				s.AddedBy = e.Value.Name
+			}
+		}
+	}
+	s.URL = t.shownURL()
+	s.Stack, s.Service, _ = strings.Cut(t.service, "/")
+	s.Proxy = t.proxy
+	switch siteID, _, isTrial := strings.Cut(id, "@"); {
+	case isTrial:
+		site := r.sites[siteID]
+		if site == nil || !isBaseline(site) || !r.canAnswer(t) {
+			return nil
+		}
+		s.IsTrial = true
+		s.Task = t.Task
+		if s.Grade != state.SiteWorking {
+			s.Good = site.Good
+			s.Accepted = site.Accepted
+			s.WarmUp = site.WarmUp
+		}
+	case t.kind == kindClients && !r.haveClientsErrors(t, s):
+		return nil
+	}
+	return s
+}
+
+// canAnswer reports whether the task of a trial is ready, and has opened its port as far as that is known.
+func (r *round) canAnswer(t *target) bool {
+	task, _ := r.v.Tasks.Get(t.Task)
+	report, _ := r.v.Reports.Get(t.Task)
+	_, isClosed := r.requestTo(t, &task.Value)
+	return task.Value.Desired == state.DesiredRun && report.Value.Running() && report.Value.Ready() && !isClosed
+}
+
+// askAfter returns the time after which a deployment or a user needs an answer of a site.
+func (r *round) askAfter(s *state.Site) (at time.Time) {
+	for _, stack := range r.groups.StacksOf(s) {
+		at = later(at, stack.Settled)
+		if isNew := s.Asked.IsZero() && s.AddedBy != ""; deployment.IsOpen(stack) && !isNew {
+			at = later(at, stack.Outcome.Started)
+		}
+	}
+	at = later(at, r.errors[state.ServiceKey(s.Stack, s.Service)])
+	return later(at, later(r.demanded[""], r.demanded[s.Stack]))
+}
+
+func (r *round) isDue(s *state.Site, w *watch) bool {
+	after := r.askAfter(s)
+	adder := r.v.Stacks.Ref(s.AddedBy)
+	isBeingAdded := adder != nil && deployment.IsOpen(&adder.Value) && !s.IsTrial && s.Answer == ""
+	switch {
+	case !w.unknown.IsZero():
+		return r.isAfter(w.sent.Add(time.Second))
+	case s.Asked.IsZero() && !isBeingAdded:
+		return true
+	case !after.IsZero() && !s.Asked.After(after) && !s.IsTrial:
+		return r.isAfter(after)
+	case s.FailingSince.IsZero():
+		return false
+	}
+	last := later(w.sent, s.Asked)
+	a := r.activityOf(s)
+	isAwaited := !a.opened.IsZero() && (!s.IsUnrelated || s.Confirmed.IsZero())
+	lasted := last.Sub(later(s.FailingSince, a.changed))
+	if !isAwaited && s.Grade == state.SiteFailing {
+		lasted = min(lasted, last.Sub(w.busy))
+	}
+	return r.isAfter(last.Add(retryDelay(s, lasted, isAwaited)))
+}
+
+// isAfter reports whether a time has passed, and otherwise asks to be called then.
+func (r *round) isAfter(at time.Time) bool {
+	if !r.now.Log.After(at) {
+		r.Wake = earlier(r.Wake, at.Add(time.Millisecond))
+	}
+	return r.now.Log.After(at)
+}
+
+// isChanging reports whether a deployment on a site's networks has changed anything.
+func (r *round) isChanging(s *state.Site) bool {
+	return s.IsTrial || slices.ContainsFunc(r.groups.StacksOf(s), func(stack *state.Stack) bool {
+		isBeingRemoved := stack.Removing && !deployment.IsRemovalWatched(stack)
+		return isBeingRemoved || deployment.IsOpen(stack) && deployment.HasBegun(r.v, stack)
+	})
+}
+
+func (r *round) activityOf(s *state.Site) activity {
+	own, other := r.groups.groupsOf(s)
+	a, isKnown := r.activities[[2]string{own, other}]
+	if !isKnown {
+		a = observe(r.v, r.now, r.groups.StacksOf(s))
+		r.activities[[2]string{own, other}] = a
+	}
+	return a
+}
+
+// prepare returns the request for a site, or its answer if none is to be sent.
+func (r *round) prepare(t *target, s *state.Site) (Request, state.SiteAnswer) {
+	if s.IsTrial {
+		request, _ := r.requestTo(t, &r.v.Tasks.Ref(t.Task).Value)
+		return request, ""
+	}
+	if t.kind == kindClients {
+		return Request{}, state.AnswerErrors
+	}
+	own := endpoints.Find(r.v, endpoints.Observer{}, t.service)
+	receiver := endpoints.Find(r.v, endpoints.Observer{}, cmp.Or(t.proxy, t.service))
+	if isOff(own) || isOff(receiver) {
+		return Request{}, state.AnswerIdle
+	}
+	byAge := func(a, b endpoints.Task) int { return a.Gen - b.Gen }
+	if len(own.Tasks) > 0 {
+		s.Task = slices.MaxFunc(own.Tasks, byAge).ID
+	}
+	ready := endpoints.Ready(receiver.Tasks)
+	if len(ready) == 0 {
+		return Request{}, state.AnswerNoTask
+	}
+	task := slices.MaxFunc(ready, byAge)
+	request, isClosed := r.requestTo(t, task.Task)
+	if isClosed {
+		return Request{}, state.AnswerIdle
+	}
+	return request, ""
+}
+
+// isOff reports whether a service is meant to have no task, or no clients.
+func isOff(s endpoints.Service) bool {
+	return s.Manifest == nil || s.Hold == state.HoldStopped || s.IsIsolated || deployment.IsScaledToZero(s.Service, s.Manifest)
+}
+
+// requestTo returns the request for a task. isClosed is set if the check of its sockets reports that it cannot succeed.
+func (r *round) requestTo(t *target, task *state.Task) (request Request, isClosed bool) {
+	report, _ := r.v.Reports.Get(task.ID)
+	to := *t
+	to.Task = task.ID
+	if spec := r.v.FindSpec(task.Spec); t.route != nil && spec != nil {
+		to.setPort(converge.RoutePort(t.route, spec, &report.Value), t.route.HTTPS)
+	}
+	sockets := report.Value.Sockets
+	isOpen := sockets == nil || slices.Contains(sockets.Open, fmt.Sprint(max(to.Port, to.TLSPort), "/tcp"))
+	return to.Request, t.kind == kindEntrance && !isOpen
+}

@@ -1,0 +1,245 @@
+package sites
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file finds the sites of a source, each with the service that gets its requests.
+
+// member is a service with what its own settings say about sites.
+type member struct {
+	key     string
+	spec    *manifest.Service
+	own     []target
+	labeled []host
+	proxyFiles
+}
+
+func newMember(key string, spec *manifest.Service, files change.MountedFiles) *member {
+	m := &member{key: key, spec: spec}
+	if isChecked(spec) {
+		m.own = ownTargets(key, spec)
+		m.labeled = labeledHosts(spec)
+		m.proxyFiles = readProxyFiles(spec, files)
+	}
+	return m
+}
+
+// source has the services of one source.
+type source []*member
+
+// targets lists its sites. Of those with the same ID, the first counts.
+func (s source) targets() (all []target) {
+	proxies := map[string]source{}
+	for _, m := range s {
+		for _, program := range []string{traefik, caddy} {
+			if isChecked(m.spec) && runsProxy(m.spec, program) {
+				proxies[program] = append(proxies[program], m)
+			}
+		}
+	}
+	for _, m := range s {
+		all = append(all, m.own...)
+		for _, h := range m.labeled {
+			if proxy := proxies[h.program].nearest(m, &h); proxy != nil {
+				all = append(all, proxy.through(&h, m))
+			}
+		}
+		all = append(all, s.targetsInFiles(m)...)
+	}
+	known := all
+	for _, m := range s {
+		for _, t := range declaredTargets(m.spec) {
+			if isChecked(m.spec) && !isOwnHost(t.Host, m.spec) {
+				all = append(all, s.resolve(t, m, known))
+			}
+		}
+	}
+	return all[:min(len(all), maxPerSource)]
+}
+
+// nearest returns the proxy that most likely serves a label, or nil. One on another network will do, because leaving
+// the proxy's network is a mistake to notice.
+func (s source) nearest(m *member, h *host) *member {
+	rank := func(proxy *member) (points int) {
+		if slices.ContainsFunc(h.entryPoints, func(name string) bool { return proxy.entryPoints[name] != 0 }) {
+			points++
+		}
+		if change.SharesNetwork(proxy.spec, m.spec) {
+			points += 2
+		}
+		return points
+	}
+	if len(s) == 0 {
+		return nil
+	}
+	return slices.MaxFunc(s, func(a, b *member) int { return rank(a) - rank(b) })
+}
+
+// through returns the request for a host of this proxy.
+func (m *member) through(h *host, owner *member) target {
+	t := h.target(kindProxied)
+	t.service = owner.key
+	if owner != m {
+		t.proxy = m.key
+	}
+	if h.port != 0 {
+		t.setPort(h.port, h.scheme == "https")
+		return t
+	}
+	t.Port = cmp.Or(m.entryPoints["web"], m.entryPoints["http"], m.behindPort(80), 80)
+	if h.scheme != "http" {
+		t.TLSPort = cmp.Or(m.entryPoints["websecure"], m.entryPoints["https"], m.behindPort(443), 443)
+	}
+	if len(h.entryPoints) > 0 {
+		if port := m.entryPoints[h.entryPoints[0]]; port != 0 && port != t.Port && port != t.TLSPort {
+			t.Port = port // Traefik serves both protocols on each entry point
+			t.TLSPort = port
+		}
+	}
+	return t
+}
+
+// behindPort returns the container port to which a published port leads, or 0.
+func (m *member) behindPort(published uint16) uint16 {
+	for _, p := range m.spec.Ports {
+		if p.Published == published && p.Proto() == "tcp" {
+			return p.Target
+		}
+	}
+	return 0
+}
+
+// targetsInFiles lists the hosts in a proxy's files. Each belongs to its upstream, or else to the proxy.
+func (s source) targetsInFiles(proxy *member) (all []target) {
+	var ignored []string
+	for _, h := range proxy.hosts[:min(len(proxy.hosts), maxPerSource)] {
+		owner := cmp.Or(s.named(h.upstream.host, proxy), proxy)
+		t := proxy.through(&h, owner)
+		if !strings.Contains(h.host, ".") { // many services have a server called localhost
+			t.url = proxy.key + " as " + t.url
+		}
+		if !isChecked(owner.spec) {
+			ignored = append(ignored, t.url)
+		}
+		at := slices.IndexFunc(all, func(o target) bool { return o.url == t.url })
+		if at < 0 {
+			all = append(all, t)
+			continue
+		}
+		first := &all[at] // nginx often has one server for each scheme
+		first.Port = cmp.Or(first.Port, t.Port)
+		first.TLSPort = cmp.Or(first.TLSPort, t.TLSPort)
+		if first.proxy == "" {
+			first.service = t.service
+			first.proxy = t.proxy
+		}
+	}
+	return slices.DeleteFunc(all, func(t target) bool { return slices.Contains(ignored, t.url) })
+}
+
+// named returns the service that a caller means by a name, or nil. Its own stack comes first, and then its networks.
+func (s source) named(name string, caller *member) (found *member) {
+	for _, m := range s {
+		isNamed := func(h change.Holding) bool {
+			return h.Network != "" && (h.Value == name || h.Value+"."+stackOf(m.key) == name)
+		}
+		switch {
+		case name == "" || !slices.ContainsFunc(change.Holdings(m.spec), isNamed):
+		case stackOf(m.key) == stackOf(caller.key):
+			return m
+		case found == nil, !change.SharesNetwork(found.spec, caller.spec):
+			found = m
+		}
+	}
+	return found
+}
+
+// resolve finds the service that gets a declared request: the one with that name, the one that serves that host, the
+// one that publishes that port, or else the declaring one. No name is looked up outside the source.
+func (s source) resolve(t target, owner *member, known []target) target {
+	t.service = owner.key
+	var site *target
+	for i := range known {
+		k := &known[i]
+		isPrefix := k.Host == t.Host && k.kind != kindBehind && strings.HasPrefix(t.Host+t.Path, k.url)
+		if isPrefix && (site == nil || len(k.url) > len(site.url)) {
+			site = k
+		}
+	}
+	port := max(t.Port, t.TLSPort)
+	publisher := slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 })
+	switch named := s.named(t.Host, owner); {
+	case site != nil:
+		t.proxy = cmp.Or(site.proxy, site.service)
+		t.Port = site.Port
+		t.TLSPort = site.TLSPort
+		t.H2C = site.H2C
+		t.Scheme = site.Scheme
+		t.route = site.route
+		if t.route != nil && t.route.StripPrefix {
+			t.Path = cmp.Or(strings.TrimPrefix(t.Path, t.route.Path), "/")
+		}
+	case named != nil:
+		t.proxy = named.key
+		t.url = named.key + t.url[len(t.Host):]
+	case publisher >= 0:
+		t.proxy = s[publisher].key
+		t.setPort(s[publisher].behindPort(port), t.TLSPort != 0)
+	}
+	if t.proxy == t.service {
+		t.proxy = ""
+	}
+	return t
+}
+
+// checkedStacks returns the stacks of a revision that have a site, or get the requests for one.
+func checkedStacks(b *manifest.Bundle, files change.MountedFiles) map[string]bool {
+	var s source
+	for i := range b.Stacks {
+		for k := range b.Stacks[i].Services {
+			spec := &b.Stacks[i].Services[k]
+			s = append(s, newMember(state.ServiceKey(b.Stacks[i].Name, spec.Name), spec, files))
+		}
+	}
+	stacks := map[string]bool{}
+	for _, t := range s.targets() {
+		stacks[stackOf(t.service)] = true
+		stacks[stackOf(t.proxy)] = true
+	}
+	return stacks
+}
+
+// Unchecked returns the services that some steps start or replace, and that have neither a health check nor a
+// site in their stack.
+func Unchecked(b *manifest.Bundle, files change.MountedFiles, steps []plan.Step) (keys []string) {
+	var hasSites map[string]bool
+	revision := change.Revision{Bundle: b}
+	hasOwnCheck := func(c manifest.Container) bool {
+		return c.Health != nil && !c.Health.Disabled || c.Probe != nil || c.Readiness != nil
+	}
+	for _, step := range steps {
+		stack := revision.Rendered(step.Stack)
+		if stack == nil || step.Action != plan.ActCreate && step.Action != plan.ActReplace {
+			continue
+		}
+		spec := stack.Service(step.Service)
+		if spec == nil || !isChecked(spec) || slices.ContainsFunc(spec.Containers, hasOwnCheck) {
+			continue
+		}
+		if hasSites == nil {
+			hasSites = checkedStacks(b, files)
+		}
+		if !hasSites[step.Stack] {
+			keys = append(keys, state.ServiceKey(step.Stack, step.Service))
+		}
+	}
+	return slices.Compact(keys)
+}

@@ -1,0 +1,106 @@
+package sites
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func TestDiscovery(t *testing.T) {
+	type labels = map[string]string
+	const rule = "traefik.http.routers.blog.rule"
+	for name, c := range map[string]struct {
+		image, file, text string // of the proxy
+		labels            labels
+		edit              func(*manifest.Service)
+		want              string
+	}{
+		"nothing": {},
+		"Traefik labels": {
+			image: "traefik:3",
+			labels: labels{
+				rule: "Host(`a.test`) || Host(`b.test`) && PathPrefix(`/api`)",
+				"traefik.http.services.blog.loadBalancer.server.port": "2368",
+			},
+			want: "a.test at blog/web 2368/0; a.test at edge/proxy 80/443; b.test/api at edge/proxy 80/443",
+		},
+		"Traefik entry point": {
+			image: "traefik:3", file: "/traefik.yml", text: "entryPoints:\n  lan:\n    address: \":81\"\n",
+			labels: labels{rule: "Host(`a.test`)", "traefik.http.routers.blog.entrypoints": "lan"},
+			want:   "a.test at edge/proxy 81/81",
+		},
+		"disabled": {image: "traefik:3", labels: labels{rule: "Host(`a.test`)", "traefik.enable": "false"}},
+		"unchecked": {
+			image: "traefik:3", labels: labels{rule: "Host(`a.test`)"}, edit: func(s *manifest.Service) { s.IgnoresAnswers = true },
+		},
+		"secret host": {
+			image: "traefik:3", labels: labels{rule: "Host(`a.test`)"},
+			edit: func(s *manifest.Service) { s.Sensitive = []string{"containers[web].labels." + rule} },
+			want: "a site of blog/web at edge/proxy 80/443",
+		},
+		"Traefik YAML": {
+			image: "traefik:3", file: "/conf/blog.yml", want: "a.test at edge/proxy 80/443",
+			text: "http:\n  routers:\n    b:\n      service: b\n      rule: Host(`a.test`)\n    # rule: Host(`old.test`)\n" +
+				"  services:\n    b:\n      loadBalancer:\n        servers:\n          - url: http://web:2368\n",
+		},
+		"Traefik TOML": {
+			image: "traefik:3", file: "/conf/blog.toml", want: "a.test at edge/proxy 80/443",
+			text: "[http.routers.b]\nrule = \"Host(`a.test`)\"\nservice = \"b\"\n" +
+				"[[http.services.b.loadBalancer.servers]]\nurl = \"http://web:2368\"\n",
+		},
+		"Caddy labels": {
+			image: "lucaslorentz/caddy-docker-proxy:2", labels: labels{"caddy": "a.test", "caddy.reverse_proxy": "{{upstreams 2368}}"},
+			want: "a.test at blog/web 2368/0; a.test at edge/proxy 80/443",
+		},
+		"Caddyfile": {
+			file: "/etc/caddy/Caddyfile", want: "a.test at edge/proxy 80/443; b.test at edge/proxy 81/0",
+			text: "{\n  admin off\n}\n(common) {\n  log {\n  }\n}\na.{$DOMAIN}, http://b.test:81 {\n  reverse_proxy web:2368\n}\n",
+		},
+		"nginx": {
+			file: "/etc/nginx/nginx.conf", want: "a.test at edge/proxy 80/443",
+			text: "http { upstream pool { server web:2368; }\nserver { server_name a.test _ *.test; return 301 https://$host; }\n" +
+				"server { listen 443 ssl; server_name a.test; location / { proxy_pass http://pool; } } }\n" +
+				"stream { server { listen 22; proxy_pass web:22; } }",
+		},
+		"ports": {
+			edit: func(s *manifest.Service) {
+				for _, port := range []uint16{22, 25, 80, 1000, 2000, 8080, 9000} {
+					s.Ports = append(s.Ports, manifest.Port{Published: port + 1, Target: port})
+				}
+				s.AppProtocols = labels{"1000": "https", "8080": "mqtt"}
+				s.Main().Health = &manifest.Health{Test: []string{"CMD", "curl", "http://localhost:2000/up"}}
+			},
+			want: "port 81 at blog/web 80/0; port 1001 at blog/web 0/1000; port 2001 at blog/web 2000/0",
+		},
+		"declared": {
+			edit: func(s *manifest.Service) {
+				s.Checks = []manifest.Check{{URL: "http://localhost:1/up?key=1"}, {URL: "http://a.test"}, {URL: "http://192.0.2.1:2/"}}
+			},
+			want: "blog/web:1/up at blog/web 1/0; a.test at edge/proxy 80/0; 192.0.2.1:2/ at blog/web 2/0",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			networks := []manifest.Attachment{{Network: "front"}}
+			proxy := &manifest.Service{Name: "proxy", Networks: networks, Ports: manifest.Ports{{Published: 80, Target: 80}}}
+			proxy.Containers = []manifest.Container{{Image: c.image, Env: labels{"DOMAIN": "test"}, Mounts: []manifest.Mount{{Digest: "1"}}}}
+			web := &manifest.Service{Name: "web", Networks: networks, Containers: []manifest.Container{{Name: "web", Labels: c.labels}}}
+			if c.edit != nil {
+				c.edit(web)
+			}
+			files := func(manifest.Mount) map[string]string { return labels{c.file: c.text} }
+			var got []string
+			for _, s := range (source{newMember("edge/proxy", proxy, files), newMember("blog/web", web, files)}).targets()[1:] {
+				got = append(got, fmt.Sprintf("%s at %s %d/%d", s.shownURL(), cmp.Or(s.proxy, s.service), s.Port, s.TLSPort))
+				if s.service != "blog/web" {
+					t.Errorf("%s belongs to %s", s.url, s.service)
+				}
+			}
+			if got := strings.Join(got, "; "); got != c.want {
+				t.Errorf("got  %s\nwant %s", got, c.want)
+			}
+		})
+	}
+}

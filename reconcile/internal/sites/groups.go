@@ -1,0 +1,146 @@
+package sites
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Groups has the stacks and sites of one view, by the networks that connect them. It reads the view on first use.
+type Groups struct {
+	View *state.View
+
+	groups map[string]string // by stack
+	stacks map[string][]*state.Stack
+	sites  map[string][]*state.Site
+	byID   map[string]*state.Site
+}
+
+func (g *Groups) groupOf(stack string) string {
+	if g.groups == nil {
+		var index routes.Index
+		g.groups = map[string]string{}
+		g.stacks = map[string][]*state.Stack{}
+		for name := range g.View.Stacks.All() {
+			s := &g.View.Stacks.Ref(name).Value
+			group := index.Group(g.View, s)
+			g.groups[name] = group
+			g.stacks[group] = append(g.stacks[group], s)
+		}
+	}
+	return g.groups[stack]
+}
+
+// groupsOf returns the group of a site's stack, and that of its proxy, which may use the host's network.
+func (g *Groups) groupsOf(s *state.Site) (own, other string) {
+	own = g.groupOf(s.Stack)
+	if other = g.groupOf(stackOf(s.Proxy)); other == own {
+		other = ""
+	}
+	return own, other
+}
+
+// StacksOf returns the stacks that may be behind a site.
+func (g *Groups) StacksOf(s *state.Site) []*state.Stack {
+	own, other := g.groupsOf(s)
+	return append(slices.Clip(g.stacks[own]), g.stacks[other]...)
+}
+
+func (g *Groups) readSites() {
+	if g.byID != nil {
+		return
+	}
+	g.byID = map[string]*state.Site{}
+	g.sites = map[string][]*state.Site{}
+	for name, e := range state.Sites.All(g.View) {
+		g.byID[idOf(name)] = &e.Value
+		own, other := g.groupsOf(&e.Value)
+		for _, group := range []string{own, other} {
+			if group != "" && !e.Value.IsTrial {
+				g.sites[group] = append(g.sites[group], &e.Value)
+			}
+		}
+	}
+}
+
+// SitesOf returns the sites that a stack may be behind.
+func (g *Groups) SitesOf(stack string) []*state.Site {
+	if g.readSites(); len(g.sites) == 0 {
+		return nil
+	}
+	return g.sites[g.groupOf(stack)]
+}
+
+// Trials returns a record for each request that a new task must answer because its predecessors have. It is empty if
+// the task has not been asked yet.
+func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string) (all []state.Site) {
+	if g.readSites(); len(g.byID) == 0 {
+		return nil
+	}
+	for _, t := range ownTargets(state.ServiceKey(stack.Name, spec.Name), spec) {
+		id := t.id(stack.Source)
+		if site := g.byID[id]; site == nil || !isBaseline(site) {
+			continue
+		}
+		if trial := g.byID[trialID(id, task)]; trial != nil {
+			all = append(all, *trial)
+		} else {
+			all = append(all, state.Site{URL: t.shownURL()})
+		}
+	}
+	return all
+}
+
+// isBaseline reports whether a site worked before the open deployments.
+func isBaseline(s *state.Site) bool { return s.Good != "" && !s.IsUnrelated }
+
+func trialID(id, task string) string { return id + "@" + task }
+
+func idOf(recordName string) string {
+	_, id, _ := strings.Cut(recordName, "/")
+	return id
+}
+
+// Of returns the sites of a stack, sorted.
+func Of(v *state.View, stack string) (all []state.Site) {
+	if v.Records.Len() == 0 {
+		return nil
+	}
+	for _, e := range state.Sites.Below(v, stack+"/") {
+		if !e.Value.IsTrial {
+			all = append(all, e.Value)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b state.Site) int { return strings.Compare(a.URL+" "+a.Proxy, b.URL+" "+b.Proxy) })
+	return all
+}
+
+// Accept returns the changes that make the failing answers of a stack's sites count as working, or else those for
+// which it was last rolled back. It also returns those sites, with these answers.
+func Accept(v *state.View, stack string) (item state.Item, accepted []state.Site) {
+	all := Of(v, stack)
+	for name, e := range state.Sites.Below(v, stack+"/") {
+		s := e.Value
+		answer := s.Rejected
+		for _, other := range all { // a proxy passes on what the task answers
+			if other.URL == s.URL && other.Proxy == "" && other.Rejected != "" {
+				answer = other.Rejected
+			}
+		}
+		if isWrong := s.Grade == state.SiteFailing || s.Grade == state.SiteDoubted; isWrong && s.Answer != state.AnswerNoTask {
+			answer = s.Answer
+		}
+		if answer == "" || answer == state.AnswerErrors || s.IsTrial {
+			continue
+		}
+		s.Accepted = answer
+		s.Rejected = ""
+		item = append(item, state.Sites.Put(name, e.Version, s))
+		s.Answer = answer
+		accepted = append(accepted, s)
+	}
+	return item, accepted
+}

@@ -1,0 +1,157 @@
+package sites
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file writes an answer into the record of its site.
+
+func (r *round) record(id string, t *target) {
+	s, w := r.sites[id], r.watches[id]
+	w.isOpen = false
+	if w.answer == state.AnswerUnknown {
+		w.unknown = earlier(w.unknown, w.sent)
+		if r.now.Log.Before(w.unknown.Add(unknownWait)) {
+			return
+		}
+	}
+	w.unknown = time.Time{}
+	before := *s
+	s.Answer = w.answer
+	if s.Answer == state.AnswerNoRoute && !r.isFromProxy(t, s) {
+		s.Answer = notFound
+	}
+	s.Grade = t.grade(s, w.isChanging)
+	siteID, _, _ := strings.Cut(id, "@")
+	site := r.sites[siteID]
+	switch s.Grade {
+	case state.SiteWorking:
+		if s.IsTrial || s.AddedBy != "" {
+			site.WarmUp = r.warmUpOf(&before, w)
+		}
+		if s.Answer == s.Accepted {
+			s.Accepted = ""
+		}
+		s.Good = s.Answer
+		s.AddedBy = ""
+		clearFailure(s)
+	case "":
+		clearFailure(s)
+	default:
+		r.recordFailure(t, s, w)
+		isRejected := s.IsTrial || !s.Confirmed.IsZero() && !s.IsUnrelated
+		if isRejected && s.Answer != state.AnswerNoTask {
+			site.Rejected = s.Answer
+		}
+	}
+	if s.Grade == state.SiteWorking && r.isOfNewAttempt(s) {
+		site.Rejected = ""
+	}
+	if *s != before || !s.Asked.After(r.askAfter(s)) { // the same answer again is no news
+		s.Asked = w.sent
+	}
+}
+
+// isOfNewAttempt reports whether an answer is the first in a deployment of its stack, or comes from a new task.
+func (r *round) isOfNewAttempt(s *state.Site) bool {
+	e, _ := r.v.Stacks.Get(s.Stack)
+	stack := &e.Value
+	return s.IsTrial || deployment.IsOpen(stack) && stack.Pinned == nil && s.Asked.Before(stack.Outcome.Started)
+}
+
+// isFromProxy tells Traefik's 404 page from that of any other program in Go.
+func (r *round) isFromProxy(t *target, s *state.Site) bool {
+	stack, _ := r.v.Stacks.Get(s.Stack)
+	behind := r.sites[(&target{kind: kindBehind, url: t.url}).id(stack.Value.Source)]
+	return t.kind == kindProxied && t.proxy != "" && (behind == nil || behind.Answer != notFound)
+}
+
+// warmUpOf returns how long a task that now answers has failed by itself.
+func (r *round) warmUpOf(before *state.Site, w *watch) time.Duration {
+	const longest = 5 * time.Minute
+	if before.FailingSince.IsZero() || !mayBeStarting(before.Answer) {
+		return 0
+	}
+	quiet := later(later(before.FailingSince, w.busy), r.activityOf(before).changed)
+	return min(max(w.sent.Sub(quiet), 0), longest).Truncate(time.Second)
+}
+
+func clearFailure(s *state.Site) {
+	s.FailingSince = time.Time{}
+	s.Confirmed = time.Time{}
+	s.IsDown = false
+	s.IsUnrelated = false
+}
+
+func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
+	now := r.now.Log
+	a := r.activityOf(s)
+	s.FailingSince = earlier(s.FailingSince, w.sent)
+	if a.isBusy {
+		w.busy = now
+	}
+	quiet := later(later(s.FailingSince, w.busy), a.changed)
+	failed := now
+	isStarting := s.Answer == unavailable || s.Answer == state.AnswerTimeout && r.hasNewImage(s)
+	if t.kind == kindClients {
+		failed = t.fault.At
+		isStarting = t.fault.Value.IsUnavailable
+		if t.fault.Value.Failed < minClientErrors {
+			return
+		}
+	}
+	isLasting := w.sent.After(quiet) && !failed.Before(quiet.Add(graceOf(s)))
+	isExcused := isStarting && now.Before(a.deadline) && !s.IsUnrelated
+	if isLasting && !isExcused {
+		s.Confirmed = earlier(s.Confirmed, now)
+	} else {
+		s.Confirmed = time.Time{}
+	}
+	isConfirmed := !s.Confirmed.IsZero()
+	s.IsDown = s.IsDown || isConfirmed || s.Good != "" && failed.Sub(s.FailingSince) >= normalStart
+	isOlder := !w.isChanging && !w.wasBusy && t.kind != kindClients
+	s.IsUnrelated = s.IsUnrelated || isOlder || isConfirmed && (a.hasOutage || !w.isChanging)
+}
+
+// hasNewImage reports whether a site's service tries an image that may take longer to start than the stable one.
+func (r *round) hasNewImage(s *state.Site) bool {
+	svc, _ := r.v.Services.Get(state.ServiceKey(s.Stack, s.Service))
+	stack, _ := r.v.Stacks.Get(s.Stack)
+	if stack.Value.Stable == nil {
+		return s.Good == ""
+	}
+	release, _ := r.v.Releases.Get(stack.Value.Stable.Release)
+	old, next := r.v.FindSpec(release.Value.Services[s.Service]), r.v.FindSpec(svc.Value.Target)
+	return old != nil && next != nil && old.Main().Image != next.Main().Image
+}
+
+// haveClientsErrors reports whether the errors that the ingress has counted make a site fail, and describes them.
+func (r *round) haveClientsErrors(t *target, s *state.Site) bool {
+	fault := &t.fault.Value
+	a := r.activityOf(s)
+	isOutdated := t.fault.At.Before(a.changed)
+	mayHaveEnded := isOutdated || s.Confirmed.IsZero()
+	if fault.IsOfUnprovenPaths || mayHaveEnded && r.isAfter(t.fault.At.Add(clientSilence)) {
+		return false
+	}
+	began := t.fault.At.Add(-fault.Lasted)
+	s.Answer = state.AnswerErrors
+	s.FailingSince = cmp.Or(s.FailingSince, began)
+	s.IsUnrelated = s.IsUnrelated || s.Asked.IsZero() && t.fault.At.Add(-fault.PathFailed).Before(a.opened)
+	if fault.HasAnswered {
+		s.Good = "200"
+	}
+	if !s.IsDown { // new counts are no news
+		s.Detail = fmt.Sprintf("failed %d of its last %d requests", fault.Failed, fault.Requests)
+		if fault.Path != "" {
+			s.Detail += ", such as one for " + fault.Path
+		}
+	}
+	return true
+}

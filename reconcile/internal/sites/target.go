@@ -1,0 +1,238 @@
+// Package sites finds the web sites of a source, decides when they are requested, and grades their answers.
+//
+// target.go, discover.go and proxies.go say what is requested. Every request goes to a task of the site's own source.
+// [Checker] keeps the records of [state.Sites], and package answers decides what follows from them. A host name that
+// was misread does no harm: it never works, and so never counts.
+package sites
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// The limits of what is requested.
+const (
+	maxPerService = 32
+	maxPerSource  = 1000
+)
+
+// Request is one GET request to a task.
+type Request struct {
+	Task string `json:"task"`
+	Host string `json:"host,omitempty"` // empty means localhost
+	Path string `json:"path"`
+	// At least one of the task's ports is set. With both, TLS is tried first.
+	Port    uint16 `json:"port,omitempty"`
+	TLSPort uint16 `json:"tlsPort,omitempty"`
+	H2C     bool   `json:"h2c,omitempty"`
+	// Scheme is the one that clients use, if a route forwards their requests.
+	Scheme string `json:"scheme,omitempty"`
+	// StopsAtRedirect is set if a redirect is the expected answer, or names paths that a proxy rewrites.
+	StopsAtRedirect bool   `json:"stopsAtRedirect,omitempty"`
+	Text            string `json:"text,omitempty"`
+}
+
+type kind string
+
+const (
+	kindEntrance kind = "entrance" // a route or a published port, whose socket package answers checks
+	kindProxied  kind = "proxied"  // a host of the user's own proxy
+	kindBehind   kind = "behind"   // the same host at the task, because a login in front may hide its errors
+	kindDeclared kind = "declared"
+	kindClients  kind = "clients" // the errors that the ingress has counted; nothing is requested
+)
+
+// target is one site.
+type target struct {
+	Request
+	kind     kind
+	url      string
+	isSecret bool   // the URL has the value of a secret variable
+	service  string // the key of the site's service
+	proxy    string // the key of the service that gets the request, if that is another one
+	status   int    // as declared
+	route    *manifest.Route
+	fault    state.Entry[state.RouteFault]
+}
+
+// id identifies a site across renames and moves of its service.
+func (t *target) id(source string) string {
+	return manifest.Hash([]any{source, t.kind, t.url, t.status, t.Text})[:16]
+}
+
+func (t *target) shownURL() string {
+	if t.isSecret {
+		return "a site of " + t.service
+	}
+	url, _, _ := strings.Cut(t.url, "?")
+	return url
+}
+
+func (t *target) setPort(port uint16, isTLS bool) {
+	if isTLS {
+		t.TLSPort = port
+	} else {
+		t.Port = port
+	}
+}
+
+func isChecked(spec *manifest.Service) bool {
+	return len(spec.Containers) > 0 && !spec.IgnoresAnswers && !spec.Job() && spec.NetworkMode != "none"
+}
+
+// ownTargets lists the requests that a task of a spec must answer itself.
+func ownTargets(key string, spec *manifest.Service) []target {
+	if !isChecked(spec) {
+		return nil
+	}
+	var all []target
+	for _, t := range declaredTargets(spec) {
+		if isOwnHost(t.Host, spec) {
+			t.url = fmt.Sprintf("%s:%d%s", key, max(t.Port, t.TLSPort), t.Path)
+			all = append(all, t)
+		}
+	}
+	all = append(all, routeTargets(spec)...)
+	for _, t := range slices.Concat(targetsBehindLabels(spec), portTargets(key, spec)) {
+		hasSamePort := func(o target) bool { return o.kind != kindDeclared && o.Port == t.Port && o.TLSPort == t.TLSPort }
+		if !slices.ContainsFunc(all, hasSamePort) {
+			all = append(all, t)
+		}
+	}
+	for i := range all {
+		all[i].service = key
+	}
+	return all[:min(len(all), maxPerService)]
+}
+
+func isOwnHost(host string, spec *manifest.Service) bool {
+	return host == "localhost" || host == "127.0.0.1" || spec.Container(host) != nil
+}
+
+// routeTargets requests the task as the ingress would, so that no check counts as traffic or waits for a certificate.
+func routeTargets(spec *manifest.Service) (all []target) {
+	for i := range spec.Routes {
+		r := &spec.Routes[i]
+		if r.Internal || r.Redirect.To != "" || r.PathRegex != "" || len(r.Headers) > 0 {
+			continue
+		}
+		t := target{kind: kindEntrance, url: r.Host + r.Path, route: r}
+		t.Request = Request{Host: strings.Replace(r.Host, "*", "www", 1), Path: cmp.Or(r.Path, "/"), H2C: r.H2C}
+		t.Scheme, _, _ = strings.Cut(r.URL(spec.Name), ":")
+		if r.StripPrefix {
+			t.Path = "/"
+			t.StopsAtRedirect = true
+		}
+		t.setPort(r.Port, r.HTTPS)
+		all = append(all, t)
+	}
+	return all
+}
+
+// webPorts are the container ports that usually speak HTTP. 9000 is missing because of PHP-FPM.
+var webPorts = map[uint16]string{
+	80: "http", 443: "https", 3000: "http", 5000: "http", 8000: "http", 8080: "http", 8443: "https",
+}
+
+func portTargets(key string, spec *manifest.Service) (all []target) {
+	for _, p := range spec.Ports {
+		scheme := schemeOf(spec, p)
+		if p.Proto() != "tcp" || scheme != "http" && scheme != "https" {
+			continue
+		}
+		t := target{kind: kindEntrance, url: fmt.Sprint("port ", p.Published), Request: Request{Path: "/"}}
+		if isOnAllAddresses := p.HostIP == "" && p.Mode == ""; p.Published == 0 || !isOnAllAddresses {
+			t.url = fmt.Sprintf("%s:%d", key, p.Target)
+		}
+		t.setPort(p.Target, scheme == "https")
+		all = append(all, t)
+	}
+	return all
+}
+
+var localURL = regexp.MustCompile(`\b(https?)://(?:localhost|127\.0\.0\.1|0\.0\.0\.0):(\d+)`)
+
+// schemeOf returns the protocol of a published port, or "" if it is not known.
+func schemeOf(spec *manifest.Service, p manifest.Port) string {
+	if declared := spec.AppProtocols[strconv.Itoa(int(p.Target))]; declared != "" {
+		return declared
+	}
+	for i := range spec.Containers {
+		c := &spec.Containers[i]
+		for _, probe := range []*manifest.Probe{c.Probe, c.Readiness} {
+			if probe != nil && probe.HTTP != "" && probe.Port == p.Target {
+				return map[bool]string{false: "http", true: "https"}[probe.HTTPS]
+			}
+		}
+		if c.Health == nil {
+			continue
+		}
+		if m := localURL.FindStringSubmatch(strings.Join(c.Health.Test, " ")); m != nil && parsePort(m[2]) == p.Target {
+			return m[1]
+		}
+	}
+	if p.Published == 80 || p.Published == 443 {
+		return cmp.Or(webPorts[p.Target], webPorts[p.Published])
+	}
+	return webPorts[p.Target]
+}
+
+func declaredTargets(spec *manifest.Service) (all []target) {
+	for i, check := range spec.Checks {
+		a, isValid := parseAddress(check.URL)
+		if !isValid {
+			continue
+		}
+		t := target{kind: kindDeclared, status: check.Status}
+		_, t.url, _ = strings.Cut(check.URL, "://")
+		t.isSecret = slices.Contains(spec.Sensitive, fmt.Sprintf("checks[%d].http", i))
+		t.Request = Request{Host: a.host, Path: cmp.Or(a.path, "/"), Text: check.Text, StopsAtRedirect: check.Status/100 == 3}
+		t.setPort(a.portOrDefault(), a.scheme == "https")
+		all = append(all, t)
+	}
+	return all
+}
+
+// address is a URL in which only the host is required.
+type address struct {
+	scheme, host, path string
+	port               uint16
+}
+
+var addressPattern = regexp.MustCompile(`^(?:(https?)://)?([A-Za-z0-9][\w.-]{0,252})(?::(\d+))?([/?]\S*)?$`)
+
+func parseAddress(text string) (a address, isValid bool) {
+	m := addressPattern.FindStringSubmatch(text)
+	if m == nil {
+		return a, false
+	}
+	return address{scheme: m[1], host: strings.ToLower(m[2]), port: parsePort(m[3]), path: m[4]}, true
+}
+
+func (a address) portOrDefault() uint16 {
+	if a.scheme == "https" {
+		return cmp.Or(a.port, 443)
+	}
+	return cmp.Or(a.port, 80)
+}
+
+// parsePort returns 0 for anything but a port.
+func parsePort(text string) uint16 {
+	port, err := strconv.ParseUint(text, 10, 16)
+	if err != nil {
+		return 0
+	}
+	return uint16(port)
+}
+
+func stackOf(key string) string {
+	stack, _, _ := strings.Cut(key, "/")
+	return stack
+}

@@ -1,0 +1,138 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file lets the answers of sites decide about new tasks and deployments.
+
+// SiteChecker decides when the sites of a cluster are requested, and keeps [state.Sites].
+type SiteChecker = sites.Checker
+
+// SiteRequest is a request that a [SiteChecker] wants sent.
+type SiteRequest = sites.Request
+
+// AcceptAnswers returns the changes that make the failing answers of a stack's sites count as working, and those sites.
+func AcceptAnswers(v *state.View, stack string) (state.Item, []state.Site) {
+	return sites.Accept(v, stack)
+}
+
+// UncheckedServices returns the services that a plan starts or replaces, and whose answers nothing checks.
+func UncheckedServices(in Intake, p Plan) []string {
+	return sites.Unchecked(in.Bundle, in.MountedFiles, p.Steps)
+}
+
+// awaitsBaseline reports whether a deployment must change nothing yet, because its sites are being requested.
+func (s *stackRun) awaitsBaseline() bool {
+	if s.dry != nil {
+		return false
+	}
+	until := answers.AwaitedBaseline(&s.sites, &s.entry, s.now.Log)
+	s.plan.WakeAt(s.name, until)
+	return !until.IsZero()
+}
+
+// checkAnswers returns what clients get from the ports of the stack, and from the sites on its networks.
+func (s *stackRun) checkAnswers(isPruning bool) (r answers.Result) {
+	kind := s.next.Outcome.Kind
+	isUndecided := kind == "" || kind == state.Stalled
+	settled := s.next.Settled
+	s.next.Settled = time.Time{}
+	s.next.Down = state.Reason{}
+	switch {
+	case !isUndecided || !s.hasSites():
+	case isPruning || s.portAnswer.IsPending || !s.haveRolloutsEnded():
+		r.IsPending = true
+		r.HasBroken = true
+	default:
+		s.next.Settled = cmp.Or(settled, s.now.Log)
+		r = answers.CheckSites(&s.sites, &s.next, s.now.Log)
+		s.plan.WakeAt(s.name, r.Wake)
+	}
+	r.Add(s.portAnswer)
+	return r
+}
+
+func (s *stackRun) hasSites() bool {
+	return s.dry == nil && s.v.Format >= state.SitesFormat && len(s.sites.SitesOf(s.name)) > 0
+}
+
+func (s *stackRun) haveRolloutsEnded() bool {
+	r := s.collectResults()
+	return !r.pending && (r.stalled == nil || s.leavesResultToSites(r.stalled))
+}
+
+// leavesResultToSites reports whether a service may have stalled only because another one has broken a site.
+func (s *stackRun) leavesResultToSites(stalled *state.Service) bool {
+	isUnanswered := stalled.Reason.ID == ReasonRouteErrors && stalled.Stable == ""
+	return isUnanswered || s.isPostHook(stalled.Reason.Cause.Service)
+}
+
+// watchRemoval keeps the record and the volumes of a stack without services while the sites on its networks may still
+// need it, and reports whether it does. isLast is set if this plan deletes its last services.
+func (s *stackRun) watchRemoval(isLast bool) bool {
+	isOfOther := func(site *state.Site) bool { return site.Stack != s.name }
+	if !s.hasSites() || !slices.ContainsFunc(s.sites.SitesOf(s.name), isOfOther) {
+		return false
+	}
+	if isLast || s.next.Settled.IsZero() {
+		s.next.Pruned = s.entry.At // when the removal was stored
+		s.next.Settled = s.now.Log
+		return true
+	}
+	settled := s.next.Settled
+	end := settled.Add(AnswerWatch) // the errors may be intended
+	r := answers.CheckSites(&s.sites, &s.next, s.now.Log)
+	if !s.now.Log.Before(end) || !r.IsPending && r.Failure.ID == "" {
+		return false
+	}
+	s.plan.WakeAt(s.name, cmp.Or(r.Wake, end))
+	if r.Failure.ID != "" && !deployment.IsRemovalWatched(&s.next) {
+		src, _ := s.v.Sources.Get(s.next.Source)
+		removal := state.Applied{Revision: src.Value.Accepted, Release: s.next.Applied.Release}
+		deployment.Begin(&s.next, removal, state.Trigger{}, s.next.Pruned)
+		s.next.Settled = settled
+		why := r.Failure.Restate("since this stack was removed, %s", r.Failure.Message)
+		s.finish(deployment.Result{Kind: state.Stalled, Why: why.Advise("revert the removal in Git, or correct what still calls it")})
+	}
+	return true
+}
+
+// admitTasks gives traffic to the withheld tasks that have answered.
+func (s *serviceRun) admitTasks(svc *state.Service) {
+	if len(svc.Withheld) == 0 {
+		return
+	}
+	before := svc.Withheld
+	svc.Withheld = nil
+	for _, e := range s.v.TasksOf(s.key) {
+		isWithheld := slices.Contains(before, e.Value.Gen) && e.Value.Desired != state.DesiredStop
+		if isWithheld && s.dry == nil && !answers.HasPassed(s.v, s.key, s.trialsOf(&e.Value)) {
+			svc.Withheld = append(svc.Withheld, e.Value.Gen)
+		}
+	}
+	slices.Sort(svc.Withheld)
+}
+
+// withholdTasks keeps traffic from the tasks that this plan has created after a generation, if they must answer first.
+func (s *serviceRun) withholdTasks(svc *state.Service, target *manifest.Service, after int) {
+	isUpdate := svc.Step == state.StepUpdating && svc.Bad == "" && s.next.Pinned == nil && deployment.IsOpen(&s.next)
+	if svc.Gen == after || !isUpdate || s.isKept || !s.hasSites() || len(s.sites.Trials(&s.next, target, "")) == 0 {
+		return
+	}
+	for gen := after + 1; gen <= svc.Gen; gen++ {
+		svc.Withheld = append(slices.Clip(svc.Withheld), gen)
+	}
+}
+
+func (s *stackRun) trialsOf(t *state.Task) []state.Site {
+	return s.sites.Trials(&s.next, s.v.ServiceSpec(t.Spec), t.ID)
+}

@@ -1,0 +1,99 @@
+package state
+
+import "time"
+
+// SitesFormat is the first log format in which the agent requests sites.
+const SitesFormat = 10
+
+// Sites are written by the leader. A name starts with the site's stack and a slash.
+const Sites Records[Site] = "site"
+
+func init() { Declare(Sites) }
+
+// Site is what one URL of a source answers. All times are log times.
+type Site struct {
+	URL     string `json:"url"` // without the scheme, which may change
+	Stack   string `json:"stack"`
+	Service string `json:"service"`
+	// Proxy is the key of the service that gets the request, unless that is the site's own.
+	Proxy string `json:"proxy,omitempty"`
+	Task  string `json:"task,omitempty"` // the newest one of the site's service
+	// IsTrial marks the record of one task that gets no traffic yet; see [Service.Withheld].
+	IsTrial bool `json:"trial,omitempty"`
+	// AddedBy is the stack whose deployment has brought the site, until the site has worked.
+	AddedBy string `json:"addedBy,omitempty"`
+
+	Answer SiteAnswer `json:"answer,omitempty"`
+	Asked  time.Time  `json:"asked,omitzero"` // when that request was sent
+	Grade  SiteGrade  `json:"grade,omitempty"`
+	Detail string     `json:"detail,omitempty"` // replaces the description of the answer
+
+	Good     SiteAnswer `json:"good,omitempty"`     // the last answer that worked
+	Rejected SiteAnswer `json:"rejected,omitempty"` // the last one that was confirmed to fail
+	Accepted SiteAnswer `json:"accepted,omitempty"` // one that a user has declared to be intended
+	// WarmUp is how long a new task last listened before it answered.
+	WarmUp time.Duration `json:"warmUp,omitempty"`
+
+	FailingSince time.Time `json:"failingSince,omitzero"`
+	// Confirmed is since when the failure has outlasted all changes on the site's networks. A new change clears it.
+	Confirmed time.Time `json:"confirmed,omitzero"`
+	// IsDown is set once the failure is worth an alarm.
+	IsDown bool `json:"down,omitempty"`
+	// IsUnrelated is set if no open deployment has caused the failure: it is older, or a node is lost.
+	IsUnrelated bool `json:"unrelated,omitempty"`
+}
+
+// SiteGrade says what an answer means.
+type SiteGrade string
+
+// The grades. A site without one is not known to work or fail.
+const (
+	SiteWorking SiteGrade = "working"
+	SiteDoubted SiteGrade = "doubted" // it has never worked, and its answer decides nothing
+	SiteFailing SiteGrade = "failing"
+)
+
+// SiteAnswer is an HTTP status, such as "200", or one of the constants.
+type SiteAnswer string
+
+// The answers that are not a status.
+const (
+	AnswerIdle      SiteAnswer = "idle"       // not requested, as for a service that sleeps or is stopped
+	AnswerUnknown   SiteAnswer = "unknown"    // the leader does not reach the task's node
+	AnswerNoTask    SiteAnswer = "no-task"    // no task is ready
+	AnswerRefused   SiteAnswer = "refused"    // the connection
+	AnswerTimeout   SiteAnswer = "timeout"    // before the header
+	AnswerInvalid   SiteAnswer = "invalid"    // it is not HTTP, or breaks off
+	AnswerLoop      SiteAnswer = "loop"       // of redirects
+	AnswerNoRoute   SiteAnswer = "no-route"   // the 404 page of Traefik itself
+	AnswerWrongText SiteAnswer = "wrong-text" // the page lacks the declared text
+	AnswerErrors    SiteAnswer = "errors"     // of clients; see [RouteFault]
+)
+
+var answerTexts = map[SiteAnswer]string{
+	"":              "has not been requested yet",
+	AnswerIdle:      "is not requested now",
+	AnswerUnknown:   "cannot be requested, because the leader does not reach its node",
+	AnswerNoTask:    "has no ready task",
+	AnswerRefused:   "refuses connections",
+	AnswerTimeout:   "does not answer in time",
+	AnswerInvalid:   "gives no valid answer",
+	AnswerLoop:      "redirects in a loop",
+	AnswerNoRoute:   "gets the proxy's own 404 page",
+	AnswerWrongText: "lacks the expected text",
+}
+
+// Describe returns the last answer as a sentence about the site. It quotes nothing of the response.
+func (s Site) Describe() string {
+	text, isKnown := answerTexts[s.Answer]
+	switch {
+	case s.Detail != "":
+		text = s.Detail
+	case !isKnown:
+		text = "answers " + string(s.Answer)
+	}
+	if s.Proxy != "" {
+		return s.URL + " (through " + s.Proxy + ") " + text
+	}
+	return s.URL + " " + text
+}
