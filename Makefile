@@ -33,7 +33,7 @@ whole     := /fixtures/(lab|demo/tour)$$
 lab-core  := ^Test(Cluster|AgentKilled|ContainerdKilled|Reboot|BadInput|Sources|SecretsStayHidden|Volumes|Nodes)$$
 deployment := ^TestAgentKilled$$
 # Expands to a command that tests the packages $(2), apart from those of EXCEPT, with the flags $(1).
-test-dirs  = $(if $(filter-out $(EXCEPT),$(2)),.ci/test $(1) $(TESTFLAGS) $(addprefix ./,$(filter-out $(EXCEPT),$(2))),true)
+test-dirs  = $(if $(filter-out $(EXCEPT),$(2)),$(1) $(TESTFLAGS) $(addprefix ./,$(filter-out $(EXCEPT),$(2))))
 
 .DEFAULT_GOAL := help
 .PHONY: help check race-check build core kubernetes deps unit test acceptance groups current compat cross vuln soak soak-data dist lab sim
@@ -66,19 +66,15 @@ unit: check ## run the quick tests; needs no root and installs nothing
 
 test: check ## run the package tests and, as root, one real deployment
 	@.ci/deps --optional
-	@export GO=$(GO); failed=0; \
-	.ci/test -timeout 9m -p $$((1 + $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
-		$$($(GO) list ./... | grep -v -E -e '$(whole)' $(patsubst %,-e '/gitopsd/%$$',$(sim) $(as-root) $(EXCEPT))) || failed=1; \
-	$(call test-dirs,-short,$(as-root)) || failed=1; \
-	.ci/test -count=1 -run '$(deployment)' $(TESTFLAGS) ./fixtures/lab || failed=1; \
-	exit $$failed
+	@GO=$(GO) .ci/test -timeout 9m -p $$((1 + $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
+		$$($(GO) list ./... | grep -v -E -e '$(whole)' $(patsubst %,-e '/gitopsd/%$$',$(sim) $(as-root) $(EXCEPT))) \
+		+ $(call test-dirs,-short,$(as-root)) \
+		+ -count=1 -run '$(deployment)' $(TESTFLAGS) ./fixtures/lab
 
 lab: check deps ## run the tests of containers and networks, and the core of the lab; needs root
 	@.ci/deps --optional
-	@export GO=$(GO); failed=0; \
-	$(call test-dirs,-count=1 -timeout 15m,$(as-root)) || failed=1; \
-	.ci/test -count=1 -timeout 15m -run '$(lab-core)' -skip '$(deployment)' $(TESTFLAGS) ./fixtures/lab || failed=1; \
-	exit $$failed
+	@GO=$(GO) .ci/test $(call test-dirs,-count=1 -timeout 15m,$(as-root)) \
+		+ -count=1 -timeout 15m -run '$(lab-core)' -skip '$(deployment)' $(TESTFLAGS) ./fixtures/lab
 
 acceptance: check deps ## test with third-party programs and run the long lab scenarios, or one GROUP; needs root
 	@GO=$(GO) GROUP='$(GROUP)' LAB_CORE='$(lab-core)' .ci/acceptance $(TESTFLAGS)
