@@ -4,20 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/google/renameio/v2"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -64,11 +59,7 @@ func (j *job) reload(ctx context.Context, c *manifest.Container, now Container) 
 	}
 	needsSignal := slices.ContainsFunc(changed, func(m manifest.Mount) bool { return !m.InPlace })
 	if needsSignal && now.Phase != Created {
-		err := j.signalReload(ctx, c, now.ID)
-		if errors.Is(err, errRejected) && ctxtime.Sleep(ctx, rejectionTime) { // a new name may not have resolved yet
-			err = j.signalReload(ctx, c, now.ID)
-		}
-		if err != nil {
+		if err := j.signalReload(ctx, c, now); err != nil {
 			return err
 		}
 		j.log.Info("reloaded mounted files", "task", j.task.ID, "container", c.Name, "signal", c.ReloadSignal)
@@ -80,37 +71,16 @@ func (j *job) reload(ctx context.Context, c *manifest.Container, now Container) 
 	return errors.Join(errs...)
 }
 
-var (
-	// rejection matches the line with which nginx or Prometheus keeps its old configuration. A signal has no other result.
-	rejection = regexp.MustCompile(`^(nginx: |[\d/]+ [\d:]+ )\[emerg\] |^\w+=\S+ .*msg="Error reloading config"`)
-	// lineTime matches the time at the start of that line, which would make each retry a new report.
-	lineTime = regexp.MustCompile(`^([\d/]+ [\d:]+|\w+=\S+) `)
-
-	errRejected = errors.New("the program has rejected them")
-)
-
-// rejectionTime is how long a program has to log a rejection.
-const rejectionTime = time.Second
-
-// signalReload sends the reload signal, and returns errRejected if the container then logs a rejection.
-func (j *job) signalReload(ctx context.Context, c *manifest.Container, id string) (rejected error) {
+// signalReload sends the reload signal if the new files pass their test.
+func (j *job) signalReload(ctx context.Context, c *manifest.Container, now Container) error {
 	signaler, ok := j.cfg.Runtime.(Signaler)
 	if !ok {
 		return errors.ErrUnsupported
 	}
-	sent := time.Now()
-	if err := signaler.Signal(ctx, id, c.ReloadSignal); err != nil {
+	if err := j.checkReload(ctx, c, now); err != nil {
 		return err
 	}
-	query := tasklog.Query{Since: sent, Until: time.Now().Add(rejectionTime), Follow: true}
-	_ = tasklog.Read(ctx, j.logDir(j.task.ID, c.Name), query, func(e tasklog.Entry) error { // an unreadable log shows nothing
-		if rejection.Match(e.Text) {
-			line := lineTime.ReplaceAllString(j.MaskOutput(&j.task.Spec, string(e.Text)), "")
-			rejected = fmt.Errorf("%w: %.300s", errRejected, strings.TrimSpace(line))
-		}
-		return rejected
-	})
-	return rejected
+	return signaler.Signal(ctx, now.ID, c.ReloadSignal)
 }
 
 func (j *job) updateMount(ctx context.Context, c *manifest.Container, m manifest.Mount) error {

@@ -66,6 +66,15 @@ func TestContainerKeys(t *testing.T) {
 		"image: x, ipc: 'service:a'":                               {"set ipc: shareable"},
 		"image: x, x-gitops: {reload: NONE}":                       {"unknown signal"},
 		"image: x, post_start: [{command: a b, privileged: true}]": {`"command":["a","b"]`, "privileged is ignored"},
+
+		"image: x, x-gitops: {reloadCheck: [t]}":                     {"needs a signal"},
+		"image: x, x-gitops: {reload: HUP, reloadCheck: [t]}":        {`"reloadCheck":["t"]`},
+		"image: prometheus/alertmanager, x-gitops: {reload: HUP}":    {"test them with"},
+		"image: x, x-gitops: {check: 'http://localhost/up'}":         {`"checks":[{"http":"http://localhost/up"}]`},
+		"image: x, x-gitops: {check: /up}":                           {"the URL is invalid"},
+		"image: x, x-gitops: {checks: ['http://me:pw@a/']}":          {"the URL is invalid"},
+		"image: x, x-gitops: {check: 'http://a:70000'}":              {"the URL is invalid"},
+		"image: x, x-gitops: {check: {url: 'http://a', status: 99}}": {"error: x-gitops.check.status"},
 	} {
 		b := load(t, Options{Source: "shop", Root: writeTree(t, map[string]string{
 			"compose.yaml": "services:\n  a: {image: a, ipc: private, volumes: ['/srv:/srv']}\n  b: {" +

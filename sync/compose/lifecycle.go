@@ -2,7 +2,7 @@ package compose
 
 import (
 	"path"
-	"strings"
+	"regexp"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/sys/signal"
@@ -12,6 +12,9 @@ import (
 )
 
 const hookKeys = "[].command [].user [].privileged [].working_dir [].environment [].environment.*"
+
+// selfTestingImage matches the images whose program has a test that nodes run before a reload.
+var selfTestingImage = regexp.MustCompile(`(^|/)(nginx|nginx-unprivileged|caddy)([:@][^/]*)?$`)
 
 // lifecycle converts post_start, pre_stop and x-gitops reload.
 func (c *converter) lifecycle(in types.ServiceConfig, x *extension.Service, k *manifest.Container) {
@@ -23,10 +26,14 @@ func (c *converter) lifecycle(in types.ServiceConfig, x *extension.Service, k *m
 	if _, err := signal.ParseSignal(x.Reload); x.Reload != "" && err != nil {
 		c.Refuse(in.Name, extension.Key+".reload", "unknown signal %q; use a name such as SIGHUP", x.Reload)
 	}
-	logsRejection := strings.Contains(in.Image, "nginx") || strings.Contains(in.Image, "prometheus")
-	if x.Reload != "" && in.HealthCheck == nil && !logsRejection {
+	k.ReloadCheck = x.ReloadCheck
+	if x.Reload == "" && len(x.ReloadCheck) > 0 {
+		c.Refuse(in.Name, extension.Key+".reloadCheck", "needs a signal; add `reload: SIGHUP`, or remove it")
+	}
+	isTested := len(x.ReloadCheck) > 0 || in.HealthCheck != nil || selfTestingImage.MatchString(in.Image)
+	if x.Reload != "" && !isTested {
 		c.Notice(in.Name, extension.Key+".reload",
-			"files that the program rejects would go unnoticed until its next start; add a healthcheck that tests them")
+			"files that the program rejects would go unnoticed until its next start; test them with `reloadCheck: [COMMAND]`")
 	}
 }
 

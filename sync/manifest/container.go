@@ -15,6 +15,8 @@ type Container struct {
 	PreStop   []LifecycleHook `json:"preStop,omitempty"`
 	// ReloadSignal is sent when mounted repository files change, instead of replacing the task.
 	ReloadSignal string `json:"reloadSignal,omitempty"`
+	// ReloadCheck is the command that must accept the new files before the signal is sent.
+	ReloadCheck []string `json:"reloadCheck,omitempty" since:"10"`
 
 	Identity []IdentityToken `json:"identity,omitempty"` // sorted by name; log format 6
 

@@ -23,6 +23,7 @@ func RequireServing(t *rollout.Task, svc *state.Service, target *manifest.Servic
 		requireListener(t, svc, target, &c)
 	}
 	requirePublished(t, svc)
+	requireReloaded(t, svc, target)
 	requireRunning(t, svc, target)
 	return c.wake
 }
@@ -126,6 +127,15 @@ func requirePublished(t *rollout.Task, svc *state.Service) {
 		t.Report.Health = state.HealthStarting
 		t.Report.Reason = t.Report.Unpublished
 		t.FailAt = t.Since.Add(remapGrace)
+	}
+}
+
+// requireReloaded fails a task of an update whose program rejects its new files, because its next start would fail.
+func requireReloaded(t *rollout.Task, svc *state.Service, target *manifest.Service) {
+	isRejected := t.Report.Spec == svc.Target && t.Report.Reason.ID == converge.ReasonReload
+	if isRejected && svc.Bad == "" && reloads(target) {
+		t.Report.Health = state.HealthStarting
+		t.FailAt = svc.Started.Add(misplacedGrace) // its node tries again, since a new name may not have resolved yet
 	}
 }
 

@@ -41,6 +41,8 @@ type Service struct {
 
 	UpdateInPlace []string `yaml:"updateInPlace" doc:"Sources of repository mounts whose files change in the running task, without a restart or a signal."`
 
+	ReloadCheck []string `yaml:"reloadCheck" doc:"Command that tests changed files before a reload. Default for nginx and Caddy: their own."`
+
 	Reload       string `yaml:"reload" doc:"Signal to send when mounted repository files change, instead of replacing the task."`
 	BuildTimeout string `yaml:"buildTimeout" doc:"Time limit of the image build. Default 30m, at most 6h."`
 
@@ -95,6 +97,7 @@ type Service struct {
 // containerKeys are the keys that each container of a task may set.
 var containerKeys = []string{
 	"probe", "seed", "init", "storage", "rollback", "reload", "buildTimeout", "hostPrograms", "artifacts", "templates",
+	"reloadCheck",
 }
 
 // TaskKeys lists the keys that are set and apply to a whole task instead of one container.
