@@ -291,6 +291,8 @@ type Preview struct {
 	IsPolicy bool `json:"policy,omitempty"`
 	// Unchecked lists the changed services that have neither a health check nor a site in their stack.
 	Unchecked []string `json:"unchecked,omitempty"`
+	// Known lists those Problems and Findings that the deployed revision has too, in stacks that the plan leaves alone.
+	Known []manifest.Problem `json:"known,omitempty"`
 }
 
 // ChartChange names the chart and version of a Helm release before and after a plan.

@@ -29,7 +29,7 @@ const marker = "<!-- gitopsd plan -->"
 // that it can neither break out of its place nor bring links, images, mentions or HTML. What a comment has no room for is left out at its end.
 func Markdown(w io.Writer, p api.Preview) {
 	var whole strings.Builder
-	markdownSections(&whole, p)
+	markdownSections(&whole, withoutKnown(p))
 	_, _ = io.WriteString(w, fitting(whole.String()))
 }
 

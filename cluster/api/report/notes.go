@@ -1,8 +1,11 @@
 package report
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // notesOf returns the single lines at the end of a plan.
@@ -10,5 +13,16 @@ func notesOf(p api.Preview) (notes []string) {
 	if len(p.Unchecked) > 0 {
 		notes = append(notes, "No site or health check shows whether these work: "+state.ListSome(p.Unchecked)+".")
 	}
+	if len(p.Known) > 0 {
+		notes = append(notes, Plural(len(p.Known), "earlier message")+" about unchanged stacks: see `gitopsctl plan -o wide`.")
+	}
 	return notes
+}
+
+// withoutKnown leaves out the messages that are not about the plan's commit.
+func withoutKnown(p api.Preview) api.Preview {
+	isKnown := func(problem manifest.Problem) bool { return slices.Contains(p.Known, problem) }
+	p.Problems = slices.DeleteFunc(slices.Clone(p.Problems), isKnown)
+	p.Findings = slices.DeleteFunc(slices.Clone(p.Findings), isKnown)
+	return p
 }

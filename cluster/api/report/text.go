@@ -83,6 +83,10 @@ func subject(s reconcile.Step) string {
 
 // Plan writes the steps of a plan, its findings and its verdict.
 func (t Text) Plan(p api.Preview) {
+	if t.Wide {
+		p.Known = nil
+	}
+	p = withoutKnown(p)
 	title := "Plan of " + p.Source
 	if p.Revision.Commit != "" {
 		title += " " + Commit(p.Revision)

@@ -152,6 +152,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 			out.Hardening = append(out.Hardening, api.Hardening{Stack: st.Name, Applied: a})
 		}
 	}
+	out.Known = knownProblems(v, out)
 	return out, nil
 }
 

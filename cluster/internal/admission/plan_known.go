@@ -1,0 +1,25 @@
+package admission
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// knownProblems returns the value of [api.Preview.Known]. Errors are left out, because they decide the verdict.
+func knownProblems(v *state.View, p api.Preview) (known []manifest.Problem) {
+	for _, problem := range slices.Concat(p.Findings, p.Problems) {
+		stack, _ := v.Stacks.Get(problem.Stack)
+		isSame := func(old manifest.Problem) bool {
+			return old.Service == problem.Service && old.Message == problem.Message
+		}
+		isChanged := changesStack(reconcile.Plan{Steps: p.Steps}, problem.Stack)
+		if problem.Severity != manifest.Error && !isChanged && slices.ContainsFunc(stack.Value.Wanted.Problems, isSame) {
+			known = append(known, problem)
+		}
+	}
+	return known
+}
