@@ -41,7 +41,7 @@ func (s policySite) intake(t *testing.T, commit int) reconcile.Intake {
 	return in
 }
 
-func TestPlanAndStatusWarnOfACallerThatAPolicyCutsOff(t *testing.T) {
+func TestPlanWarnsOfACallerThatAPolicyCutsOff(t *testing.T) {
 	admit := func(service string, port uint16) *manifest.AllowList {
 		ports := []manifest.PortRange{{First: port, Last: port, Protocol: "tcp"}}
 		return &manifest.AllowList{Rules: []manifest.AllowRule{{Service: service, Ports: ports}}}
@@ -50,21 +50,21 @@ func TestPlanAndStatusWarnOfACallerThatAPolicyCutsOff(t *testing.T) {
 	everybody := &manifest.AllowList{Rules: []manifest.AllowRule{{CIDR: "0.0.0.0/0"}}}
 	open, allowed, denied := policySite{}, policySite{ingress: admit("shop/app", 5432)}, policySite{ingress: nobody}
 	for name, c := range map[string]struct {
-		commits          []policySite
-		inPlan, inStatus bool // of the last commit
+		commits []policySite
+		inPlan  bool // of the last commit
 	}{
-		"a default deny":       {[]policySite{open, denied}, true, true},
-		"the rule is lost":     {[]policySite{allowed, denied}, true, true},
-		"a wrong port":         {[]policySite{allowed, {ingress: admit("shop/app", 5433)}}, true, true},
-		"the caller's egress":  {[]policySite{open, {egress: nobody}}, true, true},
-		"a renamed caller":     {[]policySite{allowed, {"web app:1 env.DB_HOST=db", allowed.ingress, nil}}, true, true},
-		"a repair that fails":  {[]policySite{open, {egress: nobody}, {egress: admit("store/pg", 1)}}, false, true},
-		"a correct rule":       {[]policySite{open, allowed}, false, false},
-		"a rule for a network": {[]policySite{open, {ingress: everybody, egress: everybody}}, false, false},
-		"denied all along":     {[]policySite{denied, {ingress: admit("shop/other", 5432)}}, false, false},
-		"no mention":           {[]policySite{allowed, {"app app:1", nobody, nil}}, false, false},
-		"a revert":             {[]policySite{allowed, denied, allowed}, false, false},
-		"the caller changes":   {[]policySite{allowed, denied, {"app app:2 env.DB_HOST=db", nobody, nil}}, false, false},
+		"a default deny":       {[]policySite{open, denied}, true},
+		"the rule is lost":     {[]policySite{allowed, denied}, true},
+		"a wrong port":         {[]policySite{allowed, {ingress: admit("shop/app", 5433)}}, true},
+		"the caller's egress":  {[]policySite{open, {egress: nobody}}, true},
+		"a renamed caller":     {[]policySite{allowed, {"web app:1 env.DB_HOST=db", allowed.ingress, nil}}, true},
+		"a repair that fails":  {[]policySite{open, {egress: nobody}, {egress: admit("store/pg", 1)}}, false},
+		"a correct rule":       {[]policySite{open, allowed}, false},
+		"a rule for a network": {[]policySite{open, {ingress: everybody, egress: everybody}}, false},
+		"denied all along":     {[]policySite{denied, {ingress: admit("shop/other", 5432)}}, false},
+		"no mention":           {[]policySite{allowed, {"app app:1", nobody, nil}}, false},
+		"a revert":             {[]policySite{allowed, denied, allowed}, false},
+		"the caller changes":   {[]policySite{allowed, denied, {"app app:2 env.DB_HOST=db", nobody, nil}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, run := threeNodes(t)
@@ -88,11 +88,6 @@ func TestPlanAndStatusWarnOfACallerThatAPolicyCutsOff(t *testing.T) {
 			}
 			if got := slices.ContainsFunc(warnings, isCutoff); got != c.inPlan {
 				t.Errorf("a warning in the plan: %t, want %t; %q", got, c.inPlan, warnings)
-			}
-			st, _ := reconcile.StatusOf(w.view(), "shop")
-			isWarning := func(p manifest.Problem) bool { return p.Rule == "caller-denied" && isCutoff(p.Message) }
-			if got := slices.ContainsFunc(st.Problems, isWarning); got != c.inStatus {
-				t.Errorf("a warning in the status: %t, want %t; %v", got, c.inStatus, st.Problems)
 			}
 		})
 	}

@@ -214,15 +214,15 @@ func TestPlanListsWhatClientsLose(t *testing.T) {
 	for _, c := range []struct{ before, after, want string }{
 		{"  api api:1 net=f@front", "  api api:1", "network front, but proxy/nginx mentions it in its variable API"},
 		{"  web web:1 net=f@front", "  www web:1 net=f@front", "but proxy/nginx mentions it in its file /conf/site"},
-		{"  db db:1 net=f@front", "", "the name db of shop/db leaves network front"},
+		{"  db db:1 net=f@front", "", ""},
 		{"  web web:1 net=f@front", "blog\n  web web:1 net=f@front", ""},
 		{"  db db:1", "", ""},
-		{"  blog web:1 net=f@front", "  www web:1 net=f@front", "the name blog of shop/blog leaves network front"},
-		{"  row web:1 net=f@front", "  www web:1 net=f@front", "the name row of shop/row leaves network front"},
+		{"  blog web:1 net=f@front", "  www web:1 net=f@front", ""},
+		{"  row web:1 net=f@front", "  www web:1 net=f@front", ""},
 		{"  rows web:1 net=f@front", "  www web:1 net=f@front", "but proxy/nginx mentions it in its file /conf/app.py"},
 		{"  db db:1 port=80:80", "  db db:1 port=81:80", "shop/db closes port 80/tcp"},
 		{"  db db:1 port=80:80", "  db2 db:1 port=80:80", ""},
-		{"  db db:1 port=80:80", "blog\n  db db:1 port=80:80", "shop/db gives port 80/tcp to stack blog"},
+		{"  db db:1 port=80:80", "blog\n  db db:1 port=80:80", ""},
 		{"  db db:1 route=80", "  db db:1", "shop/db closes route db.shop.test"},
 	} {
 		w, run := threeNodes(t)
@@ -301,37 +301,18 @@ func TestSuspendedStackReportsAPendingSecret(t *testing.T) {
 	}
 }
 
-func TestStatusWarnsOfANameThatIsStillMentioned(t *testing.T) {
-	const caller = "shop\n  app app:1 net=site@site env.DB_HOST=db:5432\n"
-	const database = "store\n  db db:1 net=site@site\n"
-	const other = "blog\n  web web:%d\n"
-	for name, c := range map[string]struct {
-		commits []string
-		warns   bool
-	}{
-		"its stack is removed":   {[]string{caller}, true},
-		"it is renamed":          {[]string{caller + "store\n  pg db:1 net=site@site\n"}, true},
-		"it leaves the network":  {[]string{caller + "store\n  db db:1\n"}, true},
-		"another stack changes":  {[]string{caller, caller}, true},
-		"it moves":               {[]string{caller + "data\n  db db:1 net=site@site\n"}, false},
-		"the caller is updated":  {[]string{"shop\n  app app:1 net=site@site\n"}, false},
-		"the commit is reverted": {[]string{caller, caller + database}, false},
-		"the caller changes":     {[]string{caller, strings.Replace(caller, "app:1", "app:2", 1)}, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w, run := threeNodes(t)
-			for i, files := range append([]string{caller + database}, c.commits...) {
-				run(fmt.Sprintf("commit c%d", i+1), files+fmt.Sprintf(other, i)+idleStacks)
-				run("settle", "")
-			}
-			st, _ := reconcile.StatusOf(w.view(), "shop")
-			isWarning := func(p manifest.Problem) bool {
-				return p.Rule == manifest.RuleNameLost && strings.HasPrefix(p.Message, "app mentions db in its variable DB_HOST")
-			}
-			if got := slices.ContainsFunc(st.Problems, isWarning); got != c.warns {
-				t.Errorf("warning: %t, want %t; %v", got, c.warns, st.Problems)
-			}
-		})
+func TestLostNameIsOnlyANoteInThePlan(t *testing.T) {
+	for variable, isCall := range map[string]bool{"DB_HOST=db:5432": true, "TITLE=db": false} {
+		caller := "shop\n  app app:1 net=site@site env." + variable + "\n"
+		w := newPlanWorld(t)
+		w.deployRevision("apps", caller+"store\n  db db:1 net=site@site\n"+idleStacks)
+		if plan := w.forecast(caller + idleStacks); strings.Contains(plan, reconcile.ReasonLoss) != isCall {
+			t.Errorf("with %s, the plan is\n%s", variable, plan)
+		}
+		w.deployRevision("apps", caller+idleStacks)
+		if st, _ := reconcile.StatusOf(w.view(), "shop"); len(st.Problems) > 0 || w.view().Services.Has("store/db") {
+			t.Errorf("with %s, the removal was held or left a warning: %v", variable, st.Problems)
+		}
 	}
 }
 
@@ -363,25 +344,6 @@ func TestRemovalOfRequiredApprovalNeedsOne(t *testing.T) {
 				t.Errorf("it still waits, for %v", s.Waits)
 			}
 		})
-	}
-}
-
-func TestCallerOfAMovedContainerPortIsNamed(t *testing.T) {
-	const files = "shop\n  app app:1 net=site@site env.API=http://api:%d\nback\n  api on-%d:1 net=site@site env.PORT=%[2]d"
-	w, run := threeNodes(t)
-	for i, c := range []struct {
-		called, opened int
-		warns          bool
-	}{{8000, 8000, false}, {8001, 8001, false}, {8001, 8002, true}, {8001, 8001, false}} {
-		run(fmt.Sprintf("commit c%d", i), fmt.Sprintf(files, c.called, c.opened))
-		run("settle", "")
-		st, _ := reconcile.StatusOf(w.view(), "shop")
-		isWarning := func(p manifest.Problem) bool {
-			return strings.HasPrefix(p.Message, "app mentions api:8001 in its variable API")
-		}
-		if slices.ContainsFunc(st.Problems, isWarning) != c.warns {
-			t.Errorf("%+v: got %v", c, st.Problems)
-		}
 	}
 }
 

@@ -2,7 +2,9 @@ package reconcile
 
 import (
 	"slices"
+	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
@@ -18,6 +20,32 @@ func (s *stackRun) checkTies() {
 	s.next.Delay = state.Reason{}
 	isLettingGo := s.next.Ties != nil && len(s.keptNames()) == 0
 	s.tie = s.ties.Check(&s.next, isLettingGo)
+	if t := s.next.Ties; t != nil && !t.Withdrawn.IsZero() && !s.tie.MayRelease {
+		s.updateTies(func(t *state.Ties) { t.Withdrawn = time.Time{} })
+	}
+}
+
+// withdrawalDelay is the time that nodes and proxies get to stop sending traffic to a kept service.
+const withdrawalDelay = 2 * time.Second
+
+// isTryingWithout finds out whether the old version of a failed stack needs what is kept: that gets no traffic until
+// each site has answered. If one fails, it stays. It reports whether the removal has to wait.
+func (s *stackRun) isTryingWithout() bool {
+	if !s.tie.IsDoubtful || !s.hasSites() {
+		return false
+	}
+	asked := s.next.Ties.Withdrawn
+	isPending, hasBroken := answers.CheckWithdrawal(s.sites.SitesOf(s.name), asked, withdrawalDelay)
+	switch {
+	case asked.IsZero() && !isPending:
+		s.updateTies(func(t *state.Ties) { t.Withdrawn = s.now.Log.Add(withdrawalDelay) })
+	case hasBroken:
+		s.updateTies(func(t *state.Ties) {
+			t.Withdrawn = time.Time{}
+			t.IsTentative = false
+		})
+	}
+	return asked.IsZero() || isPending || hasBroken
 }
 
 // keptNames lists the services that have left Git and may still be needed, and what the others keep.
@@ -54,7 +82,7 @@ func (s *stackRun) letGo() (mayPrune, hasBegun bool) {
 	}
 	t := s.next.Ties
 	isAlone := len(t.Awaits)+len(t.Follows) == 0
-	if !isAlone && (!t.IsReady || !s.tie.MayRelease) {
+	if !isAlone && (!t.IsReady || !s.tie.MayRelease || s.isTryingWithout()) {
 		return false, false
 	}
 	s.updateTies(func(t *state.Ties) { t.IsReleased = true })
@@ -100,8 +128,10 @@ func (s *stackRun) keepStack() bool {
 	s.updateTies(func(t *state.Ties) { t.IsReady = true })
 	s.checkTies()
 	switch {
-	case s.tie.MayRelease || isOverridden:
+	case isOverridden:
 		return false
+	case s.tie.MayRelease:
+		return s.isTryingWithout()
 	case s.tie.Culprit == "":
 		st.Waits = nil
 		st.Delay = ties.ExplainWait(s.tie.Pending, []string{s.name})

@@ -1,8 +1,11 @@
 package reconcile
 
 import (
+	"reflect"
+	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
@@ -10,8 +13,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file delays the updates that need a service which changes with them, in any stack: a job, and a caller of a new
-// name. A service that waits keeps its current spec, and so do those that depend on it.
+// This file orders the changes of a commit on each network, in any stack: new services, then updates, then jobs.
+// A service that waits keeps its current spec, and so do those that depend on it.
 
 // findTurns records which services may not begin their updates yet.
 func (s *stackRun) findTurns() {
@@ -55,26 +58,23 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 		s.next.Delay = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s has run", spec.Name, job)
 		return turnWaits
 	}
-	awaited, hasFailed := s.ties.AwaitedCallee(&s.next, spec.Name)
-	if awaited != "" && (hasFailed || s.tie.Culprit != "") {
-		return turnNever
-	}
-	if opening := s.ties.OpeningCallee(&s.next, spec.Name, s.now.Log); awaited == "" && opening != "" {
-		s.plan.WakeAt(s.name, s.now.Log.Add(time.Second)) // the reports of another stack do not wake this one
-		s.next.Delay = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s listens", spec.Name, opening)
-		return turnWaits
-	}
-	deadline := s.next.Outcome.Started.Add(spec.Update.Deadline.Std())
-	hasOwnDeadline := s.v.Services.Has(awaited) // a callee that has begun
-	if awaited == "" && ties.RunsOnce(spec) {
+	awaited := ""
+	if ties.RunsOnce(spec) {
 		awaited = s.ties.AwaitedServer(&s.next, data.User{Stack: s.name, Declarations: &s.release.Stack, Spec: spec})
+	} else if e := s.v.Services.Ref(state.ServiceKey(s.name, spec.Name)); e != nil && s.isUpdate(&e.Value, spec) {
+		awaited = s.ties.AwaitedNewcomer(&s.next, spec, s.now.Log)
 	}
-	if awaited == "" || !hasOwnDeadline && !s.now.Log.Before(deadline) {
+	if awaited == "" || !s.now.Log.Before(s.next.Outcome.Started.Add(spec.Update.Deadline.Std())) {
 		return turnNow
 	}
-	if !hasOwnDeadline {
-		s.plan.WakeAt(s.name, deadline)
-	}
+	s.plan.WakeAt(s.name, s.now.Log.Add(time.Second))
 	s.next.Delay = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s is deployed", spec.Name, awaited)
 	return turnWaits
+}
+
+// isUpdate reports whether a service that works would get new tasks or files. A repair does not wait.
+func (s *stackRun) isUpdate(svc *state.Service, next *manifest.Service) bool {
+	isAdded := slices.Contains(change.Added(s.v, &s.next, &s.release), next.Name)
+	isChanged := !reflect.DeepEqual(s.v.ServiceSpec(svc.Target).Containers, next.Containers)
+	return !isAdded && isChanged && !next.Job() && svc.Step != state.StepPaused
 }

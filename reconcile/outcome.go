@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -200,7 +201,12 @@ func (s *stackRun) resultOf(r serviceResults, routes *answers.Result) deployment
 	case r.rolledBack != nil:
 		return s.rollbackResult(r.rolledBack)
 	}
-	return s.resultOfTies()
+	result := s.resultOfTies()
+	if result.Kind == state.Deployed && routes.Giver != "" {
+		s.next.Delay = ties.ExplainWait(routes.Giver, nil)
+		return deployment.Result{}
+	}
+	return result
 }
 
 func (s *stackRun) rollbackResult(svc *state.Service) deployment.Result {

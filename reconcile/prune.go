@@ -3,6 +3,8 @@ package reconcile
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -70,7 +72,7 @@ func (s *stackRun) removeService(name string, why state.Reason) bool {
 		}
 		r, _ := s.v.Reports.Get(id)
 		switch {
-		case t.Value.Desired == state.DesiredStop && r.Value.Phase == state.PhaseGone, s.node(t.Value.Node) == nil:
+		case t.Value.Desired == state.DesiredStop && r.Value.Phase == state.PhaseGone, s.isAbandoned(&t.Value, &r.Value):
 			item = append(item, plan.DeleteTask(s.v, id, t.Version)...)
 		case t.Value.Desired != state.DesiredStop:
 			left++
@@ -102,6 +104,17 @@ func (s *stackRun) removeService(name string, why state.Reason) bool {
 		s.plan.Items = append(s.plan.Items, item)
 	}
 	return left == 0
+}
+
+// isAbandoned reports whether a removal need not wait for a task: its node has been removed, or is lost and has no
+// data of it. A node that returns removes the containers of unknown tasks.
+func (s *stackRun) isAbandoned(t *state.Task, r *state.Report) bool {
+	if s.node(t.Node) == nil {
+		return true
+	}
+	spec := s.v.ServiceSpec(t.Spec)
+	isLost := t.Desired == state.DesiredStop && nodes.IsLost(s.v, t.Node)
+	return isLost && !spec.Single() && len(data.Mounts(data.StackOfTask(s.v, t), spec, r.Volumes)) == 0
 }
 
 // dependenciesInUse returns the services that a running task depends on. They stop after it, as under

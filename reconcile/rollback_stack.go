@@ -187,34 +187,12 @@ func (s *stackRun) findBrokenSite(_ change.Deployment, routes *answers.Result) *
 	return new(answers.Describe(routes.Site, s.name))
 }
 
-// splitsServices reports whether a rollback has left services that cannot reach each other, which nothing shows behind
-// a published port: a name of the stable release is gone, or one side of a moved container port is still new.
+// splitsServices reports whether a service has rolled back, while one of the stable release has been stopped for its
+// successor.
 func (s *stackRun) splitsServices(d change.Deployment) bool {
-	if s.next.Outcome.Kind != "" {
-		return false
-	}
-	failed := slices.DeleteFunc(slices.Clone(s.names), func(name string) bool {
-		return s.plannedService(name).Bad != s.release.Services[name]
-	})
-	if len(failed) == 0 {
-		return false
-	}
-	if slices.ContainsFunc(d.Removed(), func(old data.User) bool { return canTakeBack(d, old) }) {
-		return true
-	}
-	editOf := func(name string) change.Edit {
-		var fields []manifest.Change
-		if old := s.ix.spec(d.Stable.Services[name]); old != nil {
-			_, fields = manifest.Compare(old, s.v.ServiceSpec(s.release.Services[name]))
-		}
-		return change.EditOf(fields, cmp.Or(s.plannedService(name).Baseline, &state.Baseline{}).Open)
-	}
-	movesFor := func(server, caller string) bool {
-		return change.MovedContainerPort(editOf(server), editOf(caller)) != ""
-	}
-	return slices.ContainsFunc(deployment.StillNew(s.v, &s.next), func(kept string) bool {
-		return slices.ContainsFunc(failed, func(back string) bool { return movesFor(kept, back) || movesFor(back, kept) })
-	})
+	hasFailed := slices.ContainsFunc(s.names, func(name string) bool { return s.plannedService(name).Bad == s.release.Services[name] })
+	isHandedOver := func(old data.User) bool { return canTakeBack(d, old) }
+	return s.next.Outcome.Kind == "" && hasFailed && slices.ContainsFunc(d.Removed(), isHandedOver)
 }
 
 // rollbackObstacle returns why the stack must not return to the stable release by itself, or "".

@@ -327,7 +327,6 @@ func (s *serviceRun) stepRollout(
 		Exclusion:      s.exclusion,
 		Migrated:       migrated,
 		Migrating:      func() string { return migration.MigratingData(s.v, svc, slots) },
-		CalleesUp:      func() time.Time { return s.ties.CalleesUp(&s.next, target.Name) },
 		Now:            s.now.Log,
 	}
 	in.Target.Replicas = deployment.WantedReplicas(s.v, svc, target)

@@ -70,10 +70,11 @@ func (s *stackRun) haveRolloutsEnded() bool {
 	return !r.pending && (r.stalled == nil || s.leavesResultToSites(r.stalled))
 }
 
-// leavesResultToSites reports whether a service may have stalled only because another one has broken a site.
+// leavesResultToSites reports whether the rest of a stack may have broken a site, although one service has stalled: a
+// new one, or the hook after the deployment.
 func (s *stackRun) leavesResultToSites(stalled *state.Service) bool {
-	isUnanswered := stalled.Reason.ID == ReasonRouteErrors && stalled.Stable == ""
-	return isUnanswered || s.isPostHook(stalled.Reason.Cause.Service)
+	isAdded := s.next.Stable != nil && stalled.Stable == "" && deployment.HasFailed(stalled)
+	return isAdded && !s.v.ServiceSpec(stalled.Target).Job() || s.isPostHook(stalled.Reason.Cause.Service)
 }
 
 // watchRemoval keeps the record and the volumes of a stack without services while the sites on its networks may still

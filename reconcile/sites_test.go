@@ -22,9 +22,15 @@ func (w *world) setAnswer(answer state.SiteAnswer, services ...string) {
 }
 
 // answerOf returns what a task answers: what was set for its service, its variable ANSWER, or what the service in its
-// variable CALLS answers.
+// variable CALLS answers. With TO, it is a proxy for that address.
 func (w *world) answerOf(task state.Task) state.SiteAnswer {
 	env := w.view().ServiceSpec(task.Spec).Main().Env
+	if name, port, isProxy := strings.Cut(env["TO"], ":"); isProxy {
+		upstream := endpoints.Ready(endpoints.Find(w.view(), endpoints.Observer{}, w.behind(w.addressOf(name))).Tasks)
+		if len(upstream) == 0 || cmp.Or(upstream[0].Manifest.Main().Env["PORT"], port) != port {
+			return "502"
+		}
+	}
 	if own := cmp.Or(w.answers[task.Key()], state.SiteAnswer(env["ANSWER"])); own != "" || env["CALLS"] == "" {
 		return cmp.Or(own, "200")
 	}

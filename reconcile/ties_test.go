@@ -31,7 +31,7 @@ func (w *world) pushAndWatch(text string, observe func()) {
 	w.put(state.Set("apps", source.Value))
 	w.propose(reconcile.Accept(w.view(), in))
 	observe()
-	for i, idle := 0, 0; idle < 12 && i < 120; i++ {
+	for i, idle := 0, 0; (idle < 12 || idle < 25 && w.checker != nil) && i < 150; i++ {
 		entry := w.entry
 		w.now = w.now.Add(time.Second)
 		w.propose(w.decide())
@@ -39,6 +39,8 @@ func (w *world) pushAndWatch(text string, observe func()) {
 			observe()
 		}
 		w.nodes()
+		w.checkSites()
+		w.checkSites()
 		idle++
 		if w.entry > entry {
 			observe()
@@ -144,6 +146,7 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 			repaired:     []string{"shop\n web" + app, proxyTo("on-80:1", "web")},
 			afterFailure: "proxy RolledBack [nginx], shop Stalled [web app]",
 			afterRepair:  "proxy Deployed [nginx], shop Deployed [web]",
+			mayInterrupt: true, // while it is tried without the old service
 		},
 		"renamed service, proxy does not render": {
 			before:       []string{"shop\n app" + app, proxy},
@@ -163,7 +166,7 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 			before:       []string{"shop\n app" + app, proxy},
 			broken:       []string{"shop deny\n web" + app, proxyTo("on-80:1", "web")},
 			repaired:     []string{"shop\n web" + app, proxyTo("on-80:1", "web")},
-			afterFailure: "proxy Stalled [nginx], shop Deployed [app]",
+			afterFailure: "proxy RolledBack [nginx], shop Deployed [app]",
 			afterRepair:  "proxy Deployed [nginx], shop Deployed [web]",
 		},
 		"renamed service with data, proxy crashes": {
@@ -227,6 +230,7 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 			repaired:     []string{"mall\n web" + app, proxyTo("on-80:1", "web")},
 			afterFailure: "mall Deployed [web], proxy RolledBack [nginx], shop Kept [app]",
 			afterRepair:  "mall Deployed [web], proxy Deployed [nginx]",
+			mayInterrupt: true, // while it is tried without the old service
 		},
 		"alias moves to a service that crashes": {
 			before:       []string{"shop\n blue" + app + " alias=app", "mall\n b b:1", proxy},
@@ -256,6 +260,7 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 				w := newPlanWorld(t)
 				w.gates = true
 				w.defersIndexCheck = true
+				w.checker = &reconcile.SiteChecker{}
 				w.pushAndWatch(site(c.before...), func() {})
 				atFirst := w.summary()
 				push := func(stacks []string, want string) {
@@ -325,6 +330,7 @@ func TestAddressFollowsItsName(t *testing.T) {
 
 func TestStopEndsAKeptService(t *testing.T) {
 	w := newPlanWorld(t)
+	w.checker = &reconcile.SiteChecker{}
 	w.pushAndWatch(site("shop\n app on-8000:1 NET", proxyTo("on-80:1", "app")), func() {})
 	w.pushAndWatch(site("shop\n web on-8000:1 NET", proxyTo("crash:1", "web")), func() {})
 	if why := w.outcomeOf("shop").Reason.Message; !strings.Contains(why, "shop/app is kept") || !strings.Contains(why, "proxy") {
@@ -411,13 +417,14 @@ func TestMovedStopFirstServiceNeverRunsTwice(t *testing.T) {
 
 func TestRetryOfTheCulpritResumesTheCommit(t *testing.T) {
 	w := newPlanWorld(t)
-	w.pushAndWatch(site("shop\n app on-8000:1 NET bind=/srv", proxyTo("on-80:1", "app")), func() {})
-	broken := site("shop\n web on-8000:1 NET bind=/srv", proxyTo("crash:1", "web"))
+	w.checker = &reconcile.SiteChecker{}
+	w.pushAndWatch(site("shop\n a a:1\n app on-8000:1 NET bind=/srv"), func() {})
+	broken := site("shop\n a crash:2", "mall\n app on-8000:1 NET bind=/srv")
 	w.pushAndWatch(broken, func() {})
-	if st, _ := reconcile.StatusOf(w.view(), "shop"); st.StoppedBy != "proxy" {
-		t.Fatalf("shop is stopped by %q", st.StoppedBy)
+	if st, _ := reconcile.StatusOf(w.view(), "mall"); st.StoppedBy != "shop" {
+		t.Fatalf("mall is stopped by %q", st.StoppedBy)
 	}
-	r, err := reconcile.Retry(w.view(), reconcile.RetryRequest{Stack: "proxy"}, w.now)
+	r, err := reconcile.Retry(w.view(), reconcile.RetryRequest{Stack: "shop"}, w.now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -425,9 +432,9 @@ func TestRetryOfTheCulpritResumesTheCommit(t *testing.T) {
 	hasResumed := false
 	w.pushAndWatch(broken, func() {
 		w.checkOneWriter()
-		hasResumed = hasResumed || w.view().Services.Has("shop/web")
+		hasResumed = hasResumed || w.view().Services.Has("mall/app")
 	})
-	if got := w.summary(); got != "proxy RolledBack [nginx], shop RolledBack [app]" || !hasResumed {
+	if got := w.summary(); got != "mall RolledBack [], shop RolledBack [a app]" || !hasResumed {
 		t.Errorf("%s; resumed: %t", got, hasResumed)
 	}
 }
@@ -435,6 +442,7 @@ func TestRetryOfTheCulpritResumesTheCommit(t *testing.T) {
 func TestRenamedCallerWaitsForItsRenamedCallee(t *testing.T) {
 	const web = "\n web on-80:1 NET port=8080:80 env.TO=%s:8000"
 	w := newPlanWorld(t)
+	w.checker = &reconcile.SiteChecker{}
 	w.pushAndWatch(site("api\n api on-8000:1 NET", "shop"+fmt.Sprintf(web, "api")), func() {})
 	w.pushAndWatch(site("svc\n core crash:1 NET", "store"+fmt.Sprintf(web, "core")), func() {
 		if got := w.answerAt(8080); got != "shop/web" {

@@ -85,8 +85,7 @@ func sourceConcerns(s SourceStatus) (out []Concern) {
 
 // rulesOfConcerns are the warnings of a stack that also concern those who did not read its plan.
 var rulesOfConcerns = []string{
-	manifest.RuleExposed, manifest.RuleClosed, manifest.RuleSecretPending, manifest.RuleNameLost, manifest.RuleDataUnseen,
-	manifest.RuleCallerDenied,
+	manifest.RuleExposed, manifest.RuleClosed, manifest.RuleSecretPending, manifest.RuleDataUnseen,
 }
 
 func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Concern) {

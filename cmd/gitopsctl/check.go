@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -46,9 +45,9 @@ func (c *cli) checkSites(ctx context.Context, stack string, options api.SiteChec
 	}
 	limited, cancel := c.limit(ctx, readLimit)
 	defer cancel()
-	var stacks []reconcile.StackStatus
+	var status api.Status
 	err = c.until(limited, stack, res.Index, func(st api.Status) (bool, error) {
-		stacks = st.Stacks
+		status = st
 		return true, nil
 	})
 	if err != nil {
@@ -58,8 +57,8 @@ func (c *cli) checkSites(ctx context.Context, stack string, options api.SiteChec
 		c.noteWrapped(res.Message)
 	}
 	var sites []state.Site
-	for _, s := range stacks {
-		if options.Accept && s.Outcome.Kind == state.RolledBack {
+	for _, s := range status.Stacks {
+		if options.Accept && status.VerdictOf(s.Name).End == api.EndRolledBack {
 			return c.operate(ctx, api.Operation{Kind: api.OpRetry, Stack: stack})
 		}
 		sites = append(sites, s.Sites...)

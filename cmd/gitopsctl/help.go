@@ -23,9 +23,9 @@ func (c *cli) commandGroups() []commandGroup {
 	group := func(title string, commands ...*cobra.Command) commandGroup { return commandGroup{title, commands} }
 	return []commandGroup{
 		group("Daily commands", c.statusCmd(), c.logsCmd(), c.execCmd(), c.planCmd(), c.syncCmd(), c.diffCmd(),
-			c.siteCheckCmd(), c.retryCmd(), c.rollbackCmd(), c.uiCmd()),
+			c.retryCmd(), c.rollbackCmd(), c.uiCmd()),
 		group("Investigate", c.explainCmd(), c.psCmd(), c.topCmd(), c.eventsCmd(), c.historyCmd(), c.inspectCmd(),
-			c.getCmd(), c.auditCmd()),
+			c.siteCheckCmd(), c.getCmd(), c.auditCmd()),
 		group("Local files", c.validateCmd(), c.renderCmd(), c.policyCmd(), c.scaleCmd(), c.setCmd()),
 		group("Migrate", c.initCmd(), c.adoptCmd()),
 		group("Follow Git", c.sourceCmd(), c.approveCmd(), c.suspendCmd(), c.resumeCmd(), c.unpinCmd()),

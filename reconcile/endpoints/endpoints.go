@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -128,6 +129,7 @@ func Find(v *state.View, o Observer, key string) Service {
 	s.addFormer(v)
 	s.IsReplaced = change.WasHandedOver(s.Service) && s.isLeaving(v)
 	s.withhold()
+	s.withdraw(v)
 	hasListener := slices.ContainsFunc(s.Tasks, func(t Task) bool { return t.fitness == ready && !t.listensNowhere })
 	for i, t := range s.Tasks {
 		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && hasListener {
@@ -135,6 +137,17 @@ func Find(v *state.View, o Observer, key string) Service {
 		}
 	}
 	return s
+}
+
+// withdraw takes the traffic from a service whose removal is being tried; see [state.Ties.Withdrawn].
+func (s Service) withdraw(v *state.View) {
+	stack, _, _ := strings.Cut(s.Key, "/")
+	if e := v.Stacks.Ref(stack); e == nil || e.Value.Ties == nil || e.Value.Ties.Withdrawn.IsZero() || !s.isLeaving(v) {
+		return
+	}
+	for i := range s.Tasks {
+		s.Tasks[i].fitness = excluded
+	}
 }
 
 // withhold keeps traffic from the new tasks that have not answered, unless their rollout has stalled and no other serves.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -47,25 +46,9 @@ func (m *machine) doubtRestartedPods() {
 
 // checkRestartedPod is [machine.checkTask] for a restarted pod.
 func (m *machine) checkRestartedPod(t *Task) (state.Reason, bool) {
-	if m.crashesWithoutExcuse(t) {
-		return t.blame(t.Report.Reason.ID, ": ").Quote(t.Report.Reason), true
-	}
 	if t.Report.Ready() || !m.isOverdue(t) {
 		return state.Reason{}, false
 	}
 	return t.blame(ReasonDeadline, fmt.Sprintf(" restarted and did not stay ready within %s (progressDeadline): ",
 		m.policy.Deadline)).Quote(cmp.Or(t.Report.Reason, t.Report.Ended)), true
-}
-
-// calleeGrace is how long after its callees are ready a pod may still crash for lack of them.
-const calleeGrace = 10 * time.Second
-
-// crashesWithoutExcuse reports whether a pod has crashed although its new callees are ready. The old pods have lost
-// theirs, so clients would be without service until the progress deadline.
-func (m *machine) crashesWithoutExcuse(t *Task) bool {
-	if t.Report.Reason.Cause.Code != state.CauseBackoff || m.in.CalleesUp == nil {
-		return false
-	}
-	up := m.in.CalleesUp()
-	return !up.IsZero() && t.Since.After(up.Add(calleeGrace))
 }

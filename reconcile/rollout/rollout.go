@@ -96,8 +96,7 @@ type Input struct {
 	// until that task is ready or has crashed, unless the failure action is set to rollback.
 	// It may be nil. It reads the whole stack, so it is called only after a failure.
 	Migrating func() string
-	// CalleesUp returns since when the services have been ready that replaced those which the old tasks call, or zero
-	// if there are none or they are still changing. It may be nil.
+	// CalleesUp has no effect.
 	CalleesUp func() time.Time
 }
 

@@ -37,7 +37,7 @@ type Source struct {
 	Reading int `json:"reading,omitzero" since:"7"`
 	// PlainHTTP allows fetches, pushes and requests to the forge without TLS.
 	PlainHTTP bool `json:"plainHTTP,omitzero" since:"7"`
-	// LostNames lists the names that have left Git although a service still mentions them.
+	// LostNames was written up to 0.6.0.
 	LostNames []LostName `json:"lostNames,omitempty" since:"9"`
 }
 

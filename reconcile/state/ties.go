@@ -1,5 +1,7 @@
 package state
 
+import "time"
+
 // TiesFormat is the first log format with [Ties] and [Service.NamedVIPs].
 const TiesFormat = 9
 
@@ -8,11 +10,11 @@ const TiesFormat = 9
 type Ties struct {
 	// Awaits lists the stacks that must be deployed before this one gives anything up.
 	Awaits []string `json:"awaits,omitempty"`
-	// Follows lists the stacks without which its new version cannot work. If one of them fails, it rolls back.
+	// Follows lists the stacks with which it hands something over. If one of them fails, it rolls back.
 	Follows []string `json:"follows,omitempty"`
 	// Takes lists the stacks from which it takes over a name, port, route or data.
 	Takes []string `json:"takes,omitempty"`
-	// Calls maps a service to the keys of the services whose new names it uses. Its update waits for them.
+	// Calls was written up to 0.6.0.
 	Calls map[string][]string `json:"calls,omitempty"`
 	// Keeps lists the ports, routes and aliases that its services hold until IsReleased, although Git lacks them.
 	Keeps []string `json:"keeps,omitempty"`
@@ -21,6 +23,10 @@ type Ties struct {
 	IsReady bool `json:"ready,omitempty"`
 	// IsReleased is set once it has begun to give up what it kept.
 	IsReleased bool `json:"released,omitempty"`
+	// IsTentative is set until a site has shown that it needs what is kept. Only then does a failed stack hold that.
+	IsTentative bool `json:"tentative,omitempty" since:"10"`
+	// Withdrawn is set while the kept services get no traffic, to find that out. Sites are requested after this log time.
+	Withdrawn time.Time `json:"withdrawn,omitzero" since:"10"`
 }
 
 // LostName is a name that has left a network, with a service that may still call it.

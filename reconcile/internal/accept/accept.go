@@ -102,6 +102,7 @@ func Revision(v *state.View, in Intake) plan.Plan {
 	next.Problems = a.sourceProblems()
 	next.Waiting, a.holds = a.approvals()
 	next.Trouble = nil
+	next.LostNames = nil
 	switch broken := a.revisionError(); {
 	case len(next.Waiting) > 0:
 		a.reportWaits(next.Waiting)
@@ -110,11 +111,10 @@ func Revision(v *state.View, in Intake) plan.Plan {
 		a.reportError(*broken)
 	default:
 		a.markAccepted(&next)
-		a.findTies(&next)
+		a.findTies()
 		a.acceptStacks()
 		a.prune()
-		a.retryCallers(next.LostNames)
-		a.retryFrontends()
+		a.retryRestOfCommit()
 		a.tieOtherStacks()
 		a.plan.Items = append(a.plan.Items, a.origins...)
 		a.recordSubmoduleStacks()

@@ -2,10 +2,11 @@ package accept
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -13,39 +14,19 @@ import (
 
 // This file retries the stacks that a revision leaves as they are, if it may remove the cause of their failure.
 
-// retryCallers deploys the stacks again that failed while a name that they mention was missing, once it is back.
-// stillLost lists the names that remain missing.
-func (a *acceptance) retryCallers(stillLost []state.LostName) {
-	for _, lost := range a.src.LostNames {
-		e := a.v.Stacks.Ref(lost.Stack)
-		if e != nil && !slices.Contains(stillLost, lost) && !a.writtenStacks()[lost.Stack] {
-			a.retry(e)
-		}
-	}
-}
-
-// retryFrontends deploys the stacks again that were rolled back for the errors of their routes, if the revision may
-// repair another stack behind them. That one changed at the same time, and has failed or still breaks the route.
-func (a *acceptance) retryFrontends() {
+// retryRestOfCommit deploys the stacks again that may have failed only because another part of their commit had, if the
+// revision changes that part.
+func (a *acceptance) retryRestOfCommit() {
 	written := a.writtenStacks()
 	var index routes.Index
 	for name, e := range a.v.Stacks.All() {
-		last, _ := deployment.Latest(&e.Value)
-		hasGoneBack := deployment.WentBack(e.Value) || last.Kind == state.RolledBack
-		if written[name] || !hasGoneBack || last.Reason.ID != plan.ReasonRouteErrors {
+		if written[name] || e.Value.Source != a.in.Source || !hasFailed(&e.Value) {
 			continue
 		}
-		serving := a.servingStacks(&e.Value)
 		mayRepair := func(other string) bool {
-			backend := a.v.Stacks.Ref(other)
-			if backend == nil || a.revision.Rendered(other) == nil || !a.isChanged(other) {
-				return false
-			}
-			o, _ := deployment.Latest(&backend.Value)
-			return !o.Ended.Before(last.Started) && slices.ContainsFunc(serving, func(frontend *state.Stack) bool {
-				isStillDown := slices.ContainsFunc(sites.Of(a.v, frontend.Name), func(s state.Site) bool { return s.IsDown })
-				return (hasFailed(&backend.Value) || isStillDown) && index.IsBehind(a.v, &backend.Value, frontend)
-			})
+			isDeployable := a.revision.Rendered(other) != nil && !a.in.Reviews[other].Deny && len(a.holds[other]) == 0
+			stored := a.v.Stacks.Ref(other)
+			return isDeployable && stored != nil && a.mayRepair(&stored.Value, &e.Value, &index)
 		}
 		if slices.ContainsFunc(state.Keys(written), mayRepair) {
 			a.retry(&e)
@@ -53,15 +34,36 @@ func (a *acceptance) retryFrontends() {
 	}
 }
 
-// servingStacks returns a stack that was rolled back, and those that have its routes again.
-func (a *acceptance) servingStacks(s *state.Stack) []*state.Stack {
-	all := []*state.Stack{s}
-	for i := 0; s.Ties != nil && i < len(s.Ties.Takes); i++ {
-		if e := a.v.Stacks.Ref(s.Ties.Takes[i]); e != nil {
-			all = append(all, &e.Value)
+// mayRepair reports whether the next version of a stack may remove the cause of another one's failure.
+func (a *acceptance) mayRepair(next, failed *state.Stack, index *routes.Index) bool {
+	last, _ := deployment.Latest(failed)
+	other, _ := deployment.Latest(next)
+	wasWithheld := next.Wanted.Decision != state.DecisionAccepted
+	if !wasWithheld && !a.isChanged(next.Name) {
+		return false
+	}
+	isUndoneBySite := last.Reason.ID == plan.ReasonRouteErrors && (deployment.WentBack(*failed) || last.Kind == state.RolledBack)
+	for _, e := range state.Sites.All(a.v) {
+		isOfNext := e.Value.Stack == next.Name || strings.HasPrefix(e.Value.Proxy, next.Name+"/")
+		if isUndoneBySite && last.Reason.Cause.Code == state.CauseOtherStack && e.Value.URL == last.Reason.Cause.Site && isOfNext {
+			return true // a caller that was forgotten
 		}
 	}
-	return all
+	isConcurrent := !other.Ended.Before(last.Started) && !other.Started.After(last.Ended)
+	failedWithIt := wasWithheld && next.Wanted.Revision == last.Revision || hasFailed(next) && isConcurrent
+	isApart := next.Stable != nil && failed.Ties == nil && next.Ties == nil && !index.IsBehind(a.v, next, failed)
+	return failedWithIt && !isApart && last.Reason.ID != plan.ReasonTied && (isUndoneBySite || a.movesNames(next))
+}
+
+// movesNames reports whether the revision removes a service of a stack, or a stack that waits for it.
+func (a *acceptance) movesNames(s *state.Stack) bool {
+	for _, e := range a.v.Stacks.All() {
+		if ties := e.Value.Ties; ties != nil && (e.Value.Name == s.Name || slices.Contains(ties.Awaits, s.Name)) {
+			return true
+		}
+	}
+	applied := a.v.AppliedRelease(s)
+	return applied != nil && len(change.Dropped(applied, a.revision.Rendered(s.Name))) > 0
 }
 
 func hasFailed(s *state.Stack) bool {
@@ -91,7 +93,7 @@ func (a *acceptance) retry(e *state.Entry[state.Stack]) {
 			continue
 		case svc.Bad != "":
 			rollout.Retry(&svc)
-		case deployment.HasFailed(&svc) && !a.v.ServiceSpec(svc.Target).Job():
+		case deployment.HasFailed(&svc) && svc.Reason.ID != rollout.ReasonMigrating:
 			svc.Restart++
 			svc.Reason = state.Reason{}
 			deployment.BeginRollout(&svc, a.now())

@@ -11,17 +11,12 @@ import (
 
 // This file records which stacks of a revision depend on each other.
 
-// findTies computes the ties of the revision, and the names that it takes from their callers. A dry run has no ties,
-// because it lists all removals at once.
-func (a *acceptance) findTies(src *state.Source) {
-	if a.v.Format < state.TiesFormat || a.in.approved && len(src.LostNames) == 0 {
+// findTies computes the ties of the revision. A dry run has none, because it lists all removals at once.
+func (a *acceptance) findTies() {
+	if a.v.Format < state.TiesFormat || a.in.approved {
 		return
 	}
-	in := change.TieInput{Removed: a.gone, IsChanged: a.isChanged, Files: a.in.MountedFiles}
-	src.LostNames = a.revision.LostNames(in, src.LostNames)
-	if a.in.approved {
-		return
-	}
+	in := change.TieInput{IsChanged: a.isChanged, IsDenied: func(name string) bool { return a.in.Reviews[name].Deny }}
 	// The others must also wait if a stack stays only because its successor cannot be deployed.
 	in.Removed = slices.DeleteFunc(slices.Clone(a.revision.UnlistedStacks()), func(name string) bool {
 		return a.isPruneOff(a.v.Stacks.Ref(name).Value)

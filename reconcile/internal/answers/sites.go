@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
@@ -20,6 +21,7 @@ type Result struct {
 	Site      *state.Site // the one that fails
 	HasBroken bool        // a site worked before this deployment, and is not known to work now
 	MustUndo  bool        // it is this stack's turn to go back
+	Giver     string      // another stack of the commit, whose removals have yet to be checked
 	Wake      time.Time   // when to check again, or zero
 }
 
@@ -56,7 +58,7 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
 		switch {
 		case !isOwn && !mayHaveBroken:
 			continue
-		case !site.Asked.After(s.Settled):
+		case !site.Asked.After(s.Settled), mayHaveBroken && c.awaitsOthers(site):
 			c.wait()
 		case site.Grade != state.SiteFailing:
 			continue
@@ -75,6 +77,34 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
 	}
 	c.out.Wake = c.wake
 	return c.out
+}
+
+// awaitsOthers reports whether a site must answer again, because another stack is going back or has removed something.
+// This deployment may not work without what that one had. A removal is also the first thing to be undone.
+func (c *siteCheck) awaitsOthers(site *state.Site) (awaits bool) {
+	if !deployment.IsOpen(c.stack) || deployment.WentBack(*c.stack) {
+		return false
+	}
+	isReturning := func(svc *state.Service) bool { return deployment.IsRollingOut(svc.Step) && !change.WasHandedOver(svc) }
+	for _, other := range c.StacksOf(site) {
+		isUnchecked := other.Settled.IsZero() || !site.Asked.After(other.Settled)
+		switch {
+		case other.Name == c.stack.Name:
+		case change.IsKept(other):
+			hasLostSuccessor := other.Waits != nil || site.Answer == state.AnswerIdle
+			awaits = awaits || hasLostSuccessor && c.hasService(other, isReturning)
+		case !deployment.IsOpen(other):
+		case deployment.WentBack(*other), c.hasRolledBack(other):
+			awaits = awaits || isUnchecked
+		case other.Ties == nil || !slices.Contains(other.Ties.Awaits, c.stack.Name):
+		case !other.Ties.IsReleased:
+			c.out.Giver = other.Name
+		default:
+			hasRemoved := c.stack.Ties != nil && c.stack.Ties.IsReleased && len(c.stack.Ties.Awaits) > 0
+			awaits = awaits || isUnchecked || site.Grade == state.SiteFailing && !hasRemoved
+		}
+	}
+	return awaits
 }
 
 // wait keeps the deployment open, and reports whether there is time left for that.
@@ -140,6 +170,9 @@ func (c *siteCheck) checkOthers(broken []*state.Site) {
 		}
 	}
 	for _, site := range broken {
+		if t := c.stack.Ties; t != nil && t.IsReleased && slices.Contains(t.Awaits, site.Stack) {
+			break
+		}
 		owner, _ := c.View.Stacks.Get(site.Stack)
 		if s := &owner.Value; deployment.IsOpen(s) && (s.Settled.IsZero() || c.runsNewVersion(s)) {
 			c.wait()
@@ -165,13 +198,11 @@ func (c *siteCheck) explains(other *state.Stack, site *state.Site) bool {
 	case other.Name == site.Stack && isStalledBySite(&other.Outcome):
 		return c.runsNewVersion(other)
 	}
-	hasServed := other.Stable != nil || other.Ties != nil
-	return hasServed && slices.ContainsFunc(applied.Names(), func(name string) bool {
+	return slices.ContainsFunc(applied.Names(), func(name string) bool {
 		key := state.ServiceKey(other.Name, name)
 		svc, _ := c.View.Services.Get(key)
 		isNew := svc.Value.Bad == "" && !deployment.WentBack(*other) && !c.View.ServiceSpec(svc.Value.Target).Job()
-		isOwnFailure := svc.Value.Reason.ID != plan.ReasonRouteErrors || svc.Value.Stable != ""
-		return isNew && isOwnFailure && deployment.HasFailed(&svc.Value) && !isServing(c.View, key, svc.Value.Failed)
+		return isNew && svc.Value.Stable != "" && deployment.HasFailed(&svc.Value) && !isServing(c.View, key, svc.Value.Failed)
 	})
 }
 
@@ -181,8 +212,12 @@ func (c *siteCheck) runsNewVersion(s *state.Stack) bool {
 }
 
 func (c *siteCheck) hasRolledBack(s *state.Stack) bool {
+	return c.hasService(s, func(svc *state.Service) bool { return svc.Bad != "" })
+}
+
+func (c *siteCheck) hasService(s *state.Stack, matches func(*state.Service) bool) bool {
 	for _, e := range c.View.Services.Below(s.Name + "/") {
-		if e.Value.Bad != "" {
+		if matches(&e.Value) {
 			return true
 		}
 	}
@@ -196,6 +231,17 @@ func isServing(v *state.View, key string, except []string) bool {
 		isAdmitted := !slices.Contains(svc.Value.Withheld, t.Gen) && !slices.Contains(except, t.ID)
 		return t.Desired == state.DesiredRun && t.Report.Ready() && isAdmitted
 	})
+}
+
+// CheckWithdrawal reports whether sites have yet to answer after a time, and whether one has broken in the delay before
+// it or since. With the zero time, it waits only for the failures of open deployments.
+func CheckWithdrawal(all []*state.Site, after time.Time, delay time.Duration) (isPending, hasBroken bool) {
+	for _, site := range all {
+		isFailing := site.Grade == state.SiteFailing && site.Good != ""
+		hasBroken = hasBroken || isFailing && !after.IsZero() && !site.FailingSince.Before(after.Add(-delay))
+		isPending = isPending || site.Good != "" && !site.Asked.After(after) || isFailing && !site.IsUnrelated
+	}
+	return isPending, hasBroken
 }
 
 // Describe returns the failure of a site as a reason of a stack.
@@ -233,7 +279,7 @@ func ChangedStacks(v *state.View, after uint64) (stacks []string) {
 		return nil
 	}
 	for name, e := range v.Stacks.All() {
-		if kind := e.Value.Outcome.Kind; kind == "" || kind == state.Stalled || e.Value.Removing {
+		if kind := e.Value.Outcome.Kind; kind == "" || kind == state.Stalled || e.Value.Removing || e.Value.Ties != nil {
 			stacks = append(stacks, name)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 )
 
 // This file guesses from the numbers that settings lose whether a server and its caller move a container port.
+// Only plans use it.
 
 // remoteAddress matches the address of another host, such as db:5432.
 var remoteAddress = regexp.MustCompile(`[\w.-]*[A-Za-z][\w.-]*:\d+\b`)
@@ -48,26 +49,6 @@ func EditOf(changes []manifest.Change, sockets []string) (e Edit) {
 	return e
 }
 
-// droppedAddresses returns the addresses of other hosts that the settings of a service lose. files may be nil.
-func droppedAddresses(old, next *manifest.Service, files MountedFiles) []string {
-	addressesOf := func(spec *manifest.Service) []string {
-		return remoteAddress.FindAllString(strings.Join(settingsOf(spec, files), "\n"), -1)
-	}
-	return missingFrom(addressesOf(old), addressesOf(next))
-}
-
-// calling returns the edit of a caller, with the ports of those dropped addresses that name a server.
-func (e Edit) calling(server *manifest.Service, dropped []string) Edit {
-	for _, address := range dropped {
-		host, port, _ := strings.Cut(address, ":")
-		isNamed := func(h Holding) bool { return h.Kind == KindName && h.Value == host }
-		if slices.ContainsFunc(Holdings(server), isNamed) {
-			e.remotePorts = append(slices.Clip(e.remotePorts), port)
-		}
-	}
-	return e
-}
-
 // EditBetween is [EditOf] for two specs, which may have different names.
 func EditBetween(old, next *manifest.Service, sockets []string) Edit {
 	if old.Name != next.Name { // a comparison pairs containers by name
@@ -93,11 +74,6 @@ func splitWords(text string) (words, remotePorts []string) {
 
 func missingFrom(words, others []string) []string {
 	return slices.DeleteFunc(words, func(word string) bool { return slices.Contains(others, word) })
-}
-
-func (e Edit) mayMovePort() bool {
-	isOwn := func(port string) bool { return slices.Contains(e.ownNumbers, port) }
-	return e.changesFiles && len(e.open) > 0 || slices.ContainsFunc(e.open, isOwn)
 }
 
 // MovedContainerPort returns the port of a server that its own changes and those of a caller move together, or "".
@@ -140,9 +116,12 @@ func (r *Revision) closedAddresses(u Update) (all []Holding) {
 }
 
 // ownWords returns the words of a service's variables and commands, without the addresses of other hosts.
-func ownWords(spec *manifest.Service) []string {
-	words, _ := splitWords(strings.Join(settingsOf(spec, nil), " "))
-	return words
+func ownWords(spec *manifest.Service) (all []string) {
+	for _, s := range settingsOf(spec, nil) {
+		words, _ := splitWords(s.text)
+		all = append(all, words...)
+	}
+	return all
 }
 
 func setsPort(spec *manifest.Service, port string) bool { return slices.Contains(ownWords(spec), port) }
@@ -153,4 +132,17 @@ func setsOtherPort(old, next *manifest.Service) bool {
 		_, err := strconv.ParseUint(word, 10, 16)
 		return err == nil
 	})
+}
+
+// openPorts returns the sockets on which a service listened before its current rollout.
+func openPorts(v *state.View, key string) []string {
+	if svc := &v.Services.Ref(key).Value; svc.Baseline != nil && svc.Step != state.StepDone {
+		return svc.Baseline.Open
+	}
+	for id, t := range v.TasksOf(key) {
+		if r := v.Reports.Ref(id); r != nil && t.Value.Desired == state.DesiredRun && r.Value.Sockets != nil {
+			return r.Value.Sockets.Open
+		}
+	}
+	return nil
 }

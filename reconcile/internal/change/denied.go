@@ -62,7 +62,7 @@ func (f *lossFinder) findDenials(updates map[string]Update) (all []denial) {
 					continue
 				}
 				couldReach := func(old data.User) bool { return f.canReach(old, before[name], name) }
-				where := Mention(caller.Spec, name, f.files)
+				where := Call(caller.Spec, name, callee.Stack, f.files)
 				if where == "" || !slices.ContainsFunc(f.Predecessors(caller), couldReach) {
 					continue
 				}
@@ -79,21 +79,6 @@ func (f *lossFinder) findDenials(updates map[string]Update) (all []denial) {
 		}
 	}
 	return all
-}
-
-// isStillDenied reports whether an earlier denial holds after the updates. It ends when the caller is replaced, because
-// the mention may have been no call.
-func (f *lossFinder) isStillDenied(lost state.LostName, updates map[string]Update) bool {
-	key := state.ServiceKey(lost.Stack, lost.Service)
-	if u := updates[key]; u.Old != nil && u.Next != nil && manifest.EffectOf(u.Old, u.Next) == manifest.Replace {
-		return false
-	}
-	at := slices.IndexFunc(f.own, func(user data.User) bool { return user.Stack == lost.Stack && user.Spec.Name == lost.Service })
-	return at >= 0 && slices.ContainsFunc([]Kind{KindName, KindFrontend}, func(kind Kind) bool {
-		name := Holding{kind, lost.Network, lost.Name}
-		callees := f.calleesOf(name)
-		return len(callees) > 0 && !f.canReach(f.own[at], callees, name)
-	})
 }
 
 func keyOf(user data.User) string { return state.ServiceKey(user.Stack, user.Spec.Name) }

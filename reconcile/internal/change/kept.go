@@ -2,7 +2,6 @@ package change
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -165,9 +164,18 @@ func userOf(v *state.View, stack *state.Stack, hash string) data.User {
 	return data.User{Stack: stack.Name, Declarations: &v.ReleaseOf(stack, spec.Name, hash).Stack, Spec: spec}
 }
 
-// MayBeWanted reports whether Git may still have a service of a stack. A later commit can have renamed it again.
-func MayBeWanted(v *state.View, stack *state.Stack, key string) bool {
-	_, service, _ := strings.Cut(key, "/")
-	release := v.Releases.Ref(stack.Wanted.Release)
-	return !stack.Wanted.Removal() && (release == nil || release.Value.Services[service] != "")
+// Added returns the services of a release that the stable one of its stack lacks.
+func Added(v *state.View, stack *state.Stack, release *state.Release) []string {
+	return slices.DeleteFunc(release.Names(), func(name string) bool { return stableSpec(v, stack, name) != "" })
+}
+
+// MayHandOver reports whether a new service may need what the update of another one gives up.
+func MayHandOver(v *state.View, stack *state.Stack, updated *manifest.Service, to data.User) bool {
+	hash := stableSpec(v, stack, updated.Name)
+	if !v.Specs.Has(hash) {
+		return false
+	}
+	old := userOf(v, stack, hash)
+	isTaken := func(h Holding) bool { return h.Network == "" && slices.Contains(Holdings(to.Spec), h) }
+	return link{old, to}.needsStop() || slices.ContainsFunc(Holdings(old.Spec), isTaken)
 }

@@ -1,6 +1,7 @@
 package change
 
 import (
+	"reflect"
 	"slices"
 	"strings"
 
@@ -157,4 +158,14 @@ func (l link) resemblance() []int {
 		sameStack = 1
 	}
 	return []int{sameName, sameTargets, sameSources, sameStack}
+}
+
+// changesSettings reports whether the variables, command or mounted files of a service change.
+func changesSettings(old, next *manifest.Service) bool {
+	return !slices.EqualFunc(old.Containers, next.Containers, func(a, b manifest.Container) bool {
+		hasSameContent := func(m, o manifest.Mount) bool { return m.Digest == o.Digest }
+		hasSameCommand := reflect.DeepEqual(a.Command, b.Command) && reflect.DeepEqual(a.Entrypoint, b.Entrypoint)
+		hasSameVariables := len(a.Env)+len(b.Env) == 0 || reflect.DeepEqual(a.Env, b.Env)
+		return hasSameCommand && hasSameVariables && slices.EqualFunc(a.Mounts, b.Mounts, hasSameContent)
+	})
 }

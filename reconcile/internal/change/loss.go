@@ -19,23 +19,23 @@ type Update struct {
 	Old, Next      *manifest.Service
 }
 
-// maxMentions limits the callers that one loss names.
-const maxMentions = 3
+const (
+	maxMentions = 3  // callers that one loss names
+	maxDenials  = 50 // of one service
+)
 
 // lossFinder knows the cluster after all updates.
 type lossFinder struct {
 	*Revision
 	files   MountedFiles
-	holders map[Holding]string         // a stack that has it
-	stacks  map[string]map[string]bool // by network
-	all     []data.User                // the services of all sources
-	own     []data.User                // the services of the source
-	callees map[Holding][]data.User    // all, by the names that clients call; built on first use
-	callers map[string][]data.User     // all, by each word of their settings; built on first use
+	holders map[Holding]string      // a stack that has it
+	all     []data.User             // the services of all sources
+	callees map[Holding][]data.User // all, by the names that clients call; built on first use
+	callers map[string][]data.User  // all, by each word of their settings; built on first use
 }
 
 // Losses is the filter of the plan's first lines. By the key of an updated service, it describes the names that leave a
-// network where they may be called, the ports and routes that close or go to another stack, and the callers that a
+// network where they are called, the ports and routes that close, and the callers that a
 // network policy cuts off.
 func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[string][]string {
 	var f *lossFinder
@@ -43,7 +43,7 @@ func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[str
 	if r.mayDeny(updates) {
 		f = r.newLossFinder(updates, files)
 		for _, d := range f.findDenials(updates) {
-			if len(losses[d.cause]) < maxLostNames {
+			if len(losses[d.cause]) < maxDenials {
 				losses[d.cause] = append(losses[d.cause], d.String())
 			}
 		}
@@ -89,83 +89,59 @@ func (u Update) droppedHoldings() (dropped []Holding) {
 }
 
 func (r *Revision) newLossFinder(updates map[string]Update, files MountedFiles) *lossFinder {
-	f := &lossFinder{Revision: r, files: files, holders: map[Holding]string{}, stacks: map[string]map[string]bool{}}
+	f := &lossFinder{Revision: r, files: files, holders: map[Holding]string{}}
 	for _, user := range r.DeployedServices() {
 		if _, isUpdated := updates[state.ServiceKey(user.Stack, user.Spec.Name)]; !isUpdated {
-			f.add(user, r.View.Stacks.Ref(user.Stack).Value.Source == r.Source)
+			f.add(user)
 		}
 	}
 	for _, key := range state.Keys(updates) {
 		if u := updates[key]; u.Next != nil {
-			f.add(data.User{Stack: u.Stack, Spec: u.Next}, true)
+			f.add(data.User{Stack: u.Stack, Spec: u.Next})
 		}
 	}
 	return f
 }
 
-func (f *lossFinder) add(user data.User, isOwn bool) {
+func (f *lossFinder) add(user data.User) {
 	f.all = append(f.all, user)
 	for _, h := range Holdings(user.Spec) {
 		f.holders[h] = user.Stack
 	}
-	for _, at := range user.Spec.Networks {
-		if f.stacks[at.Network] == nil {
-			f.stacks[at.Network] = map[string]bool{}
-		}
-		f.stacks[at.Network][user.Stack] = true
-	}
-	if isOwn {
-		f.own = append(f.own, user)
-	}
 }
 
-// describeEntrances describes the ports and routes that leave the stack, grouped by their fate.
-func (f *lossFinder) describeEntrances(u Update, dropped []Holding) (texts []string) {
-	byFate := map[string][]string{}
+// describeEntrances describes the ports and routes that close.
+func (f *lossFinder) describeEntrances(u Update, dropped []Holding) []string {
+	var closed []string
 	for _, h := range dropped {
-		holder := f.holders[h]
-		var label string
-		switch h.Kind {
-		case KindPort:
-			protocol, address, _ := strings.Cut(h.Value, "/")
-			label = "port " + address + "/" + protocol
-			if holder == "" { // it may open on all addresses
-				holder = f.holders[Holding{Kind: KindPort, Value: protocol + "/" + address[strings.LastIndexByte(address, ':')+1:]}]
-			}
-		case KindRoute:
+		switch {
+		case f.holders[h] != "":
+		case h.Kind == KindRoute:
 			hostAndPath, _, _ := strings.Cut(h.Value, " ")
-			label = "route " + hostAndPath
-		default:
-			continue
-		}
-		if holder != u.Stack {
-			byFate[holder] = append(byFate[holder], label)
-		}
-	}
-	for _, holder := range state.Keys(byFate) {
-		key, list := state.ServiceKey(u.Stack, u.Service), state.ListSome(byFate[holder])
-		if holder == "" {
-			texts = append(texts, fmt.Sprintf("%s closes %s", key, list))
-		} else {
-			texts = append(texts, fmt.Sprintf("%s gives %s to stack %s", key, list, holder))
+			closed = append(closed, "route "+hostAndPath)
+		case h.Kind == KindPort:
+			protocol, address, _ := strings.Cut(h.Value, "/")
+			onAllAddresses := Holding{Kind: KindPort, Value: protocol + "/" + address[strings.LastIndexByte(address, ':')+1:]}
+			if f.holders[onAllAddresses] == "" {
+				closed = append(closed, "port "+address+"/"+protocol)
+			}
 		}
 	}
-	return texts
+	if len(closed) == 0 {
+		return nil
+	}
+	return []string{state.ServiceKey(u.Stack, u.Service) + " closes " + state.ListSome(closed)}
 }
 
-// describeNames describes each name that nobody takes over, if another stack is on its network or a service mentions it.
+// describeNames describes each name that nobody takes over, if a service calls it.
 func (f *lossFinder) describeNames(u Update, dropped []Holding) (texts []string) {
 	for _, h := range dropped {
 		if h.Network == "" || f.holders[h] != "" {
 			continue
 		}
-		stacks := f.stacks[h.Network]
-		isShared := len(stacks) > 1 || len(stacks) == 1 && !stacks[u.Stack]
 		text := fmt.Sprintf("the name %s of %s leaves network %s", h.Value, state.ServiceKey(u.Stack, u.Service), h.Network)
 		if mentions := f.findMentions(u, h); len(mentions) > 0 {
 			texts = append(texts, text+", but "+strings.Join(mentions, ", and "))
-		} else if isShared {
-			texts = append(texts, text)
 		}
 	}
 	return texts
@@ -226,37 +202,12 @@ func (f *lossFinder) indexCallers() {
 	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '_' && r != '-' }
 	f.callers = map[string][]data.User{}
 	for _, user := range f.all {
-		for _, text := range settingsOf(user.Spec, f.files) {
-			for word := range strings.FieldsFuncSeq(text, isSeparator) {
+		for _, s := range settingsOf(user.Spec, f.files) {
+			for word := range strings.FieldsFuncSeq(s.text, isSeparator) {
 				if known := f.callers[word]; len(known) == 0 || known[len(known)-1] != user {
 					f.callers[word] = append(known, user)
 				}
 			}
 		}
 	}
-}
-
-// settingsOf returns the texts that [Mention] searches.
-func settingsOf(spec *manifest.Service, files MountedFiles) (texts []string) {
-	for i := range spec.Containers {
-		c := &spec.Containers[i]
-		for _, key := range state.Keys(c.Env) {
-			texts = append(texts, c.Env[key])
-		}
-		for _, words := range []*[]string{c.Entrypoint, c.Command} {
-			if words != nil {
-				texts = append(texts, *words...)
-			}
-		}
-		for _, m := range c.Mounts {
-			if m.Digest == "" || files == nil {
-				continue
-			}
-			byPath := files(m)
-			for _, path := range state.Keys(byPath) {
-				texts = append(texts, byPath[path])
-			}
-		}
-	}
-	return texts
 }

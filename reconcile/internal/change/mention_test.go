@@ -6,33 +6,25 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-func TestContainsHost(t *testing.T) {
-	for text, want := range map[string]bool{
-		"app":                         true,
-		"proxy_pass http://app:8000;": true,
-		"postgres://me:pw@app/db":     true,
-		"my-app app.shop":             true,
-		"/srv/app/main.py":            false,
-		"my-app:80":                   false,
-		"app://app:secret@db/app":     false,
-		"www.app":                     false,
-		"app_data apps":               false,
-	} {
-		if got := containsHost(text, "app", ""); got != want {
-			t.Errorf("%q: got %t", text, got)
-		}
-	}
-}
-
-func TestCallSkipsAccounts(t *testing.T) {
+func TestOnlyAnAddressIsACall(t *testing.T) {
 	spec := &manifest.Service{Containers: []manifest.Container{{Mounts: []manifest.Mount{{Digest: "d"}}}}}
 	for text, isCall := range map[string]bool{
-		`connect(host="db", user="postgres", dbname='postgres')`: false,
-		`connect(user="postgres", host="postgres")`:              true,
-		`connect("user=app host=postgres")`:                      true,
+		"proxy_pass http://app;":                       true,
+		"targets: [app.shop:9100]":                     true,
+		"postgres://me:pw@app/db":                      true,
+		`connect(user="app", host="app")`:              true,
+		"DB_HOST=app":                                  true,
+		"psql -h app":                                  true,
+		`connect(host="db", user="app", dbname='app')`: false,
+		"  # proxy_pass http://app:8000;":              false,
+		"create table app (id int);":                   false,
+		"entryPoints:\n  app:\n    address: \":80\"":   false,
+		"/srv/app/main.py example/app:1":               false,
+		"my-app:80 www.app:80 http://app.example.org":  false,
+		"app://app:secret@db/app":                      false,
 	} {
-		files := func(manifest.Mount) map[string]string { return map[string]string{"/app.py": text} }
-		if got := Call(spec, Holding{Kind: KindName, Network: "data", Value: "postgres"}, "db", files); (got != "") != isCall {
+		files := func(manifest.Mount) map[string]string { return map[string]string{"/conf": text} }
+		if got := Call(spec, Holding{Kind: KindName, Network: "data", Value: "app"}, "shop", files); (got != "") != isCall {
 			t.Errorf("%s: %q", text, got)
 		}
 	}

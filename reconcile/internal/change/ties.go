@@ -2,9 +2,7 @@ package change
 
 import (
 	"net/netip"
-	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -16,8 +14,8 @@ import (
 // TieInput is what [Revision.Ties] needs to know beyond the revision.
 type TieInput struct {
 	Removed   []string                // the stacks that the revision removes
+	IsDenied  func(stack string) bool // whether policy denies it
 	IsChanged func(stack string) bool // whether this revision changes what Git wants of a stack
-	Files     MountedFiles
 }
 
 // pendingStack is a stack whose version in Git has not been deployed yet.
@@ -34,8 +32,6 @@ type holder struct {
 	stack *pendingStack
 	spec  *manifest.Service
 }
-
-func (h holder) key() string { return state.ServiceKey(h.stack.name, h.spec.Name) }
 
 func (h holder) user() data.User {
 	return data.User{Stack: h.stack.name, Declarations: h.stack.next, Spec: h.spec}
@@ -61,9 +57,7 @@ type tying struct {
 	holders     map[Holding][]holder
 	served      map[*pendingStack]map[Holding]bool // what each stable release holds
 	newServices []holder
-	neighbors   map[string][]string // the changed stacks, by network
-	lostNames   map[Holding]bool
-	isKeptOn    map[string]bool // by network: a name leaves it, and whether that name can stay meanwhile
+	neighbors   map[string][]*pendingStack // the changed stacks, by network
 }
 
 // Ties is the filter that orders the stacks of a revision. It compares what has served with what Git wants, so the
@@ -78,9 +72,7 @@ func (r *Revision) Ties(in TieInput) map[string]*state.Ties {
 		for _, l := range losses {
 			t.tieNeighbors(l, t.tieSuccessors(l))
 		}
-		t.tieCallers()
 	}
-	t.tieEdits(losses)
 	return t.ties
 }
 
@@ -98,16 +90,12 @@ func MergeTies(a, b *state.Ties) *state.Ties {
 		out.Follows = union(out.Follows, t.Follows)
 		out.Takes = union(out.Takes, t.Takes)
 		out.Keeps = union(out.Keeps, t.Keeps)
-		for _, service := range state.Keys(t.Calls) {
-			if out.Calls == nil {
-				out.Calls = map[string][]string{}
-			}
-			out.Calls[service] = union(out.Calls[service], t.Calls[service])
-		}
 		out.IsReady = t.IsReady
+		out.IsTentative = t.IsTentative
+		out.Withdrawn = t.Withdrawn
 		out.IsReleased = t.IsReleased
 	}
-	if len(out.Awaits)+len(out.Follows)+len(out.Takes)+len(out.Calls)+len(out.Keeps) == 0 {
+	if len(out.Awaits)+len(out.Follows)+len(out.Takes)+len(out.Keeps) == 0 {
 		return nil
 	}
 	return &out
@@ -115,7 +103,7 @@ func MergeTies(a, b *state.Ties) *state.Ties {
 
 func (t *tying) of(stack string) *state.Ties {
 	if t.ties[stack] == nil {
-		t.ties[stack] = &state.Ties{}
+		t.ties[stack] = &state.Ties{IsTentative: t.View.Format >= state.SitesFormat}
 	}
 	return t.ties[stack]
 }
@@ -123,6 +111,10 @@ func (t *tying) of(stack string) *state.Ties {
 func (t *tying) await(stack, other string) {
 	if stack != other {
 		t.of(stack).Awaits = append(t.of(stack).Awaits, other)
+	}
+	isUnreadable := slices.ContainsFunc(t.unreadable, func(p *pendingStack) bool { return p.name == other })
+	if isUnreadable && t.in.IsChanged(other) {
+		t.of(stack).IsTentative = false
 	}
 }
 
@@ -175,9 +167,12 @@ func (t *tying) findLosses() (losses []loss) {
 		if p.isUnreadable() || p.stored.Applied == nil || p.isRemoved && t.needsSubnetOf(p.name) {
 			continue
 		}
-		for key := range t.View.Services.Below(p.name + "/") {
+		for key, e := range t.View.Services.Below(p.name + "/") {
 			name := key[len(p.name)+1:]
 			hash, old := t.servedSpec(p, name)
+			if old == nil && p.isRemoved { // it has not served yet, but callers may have its address
+				t.tieCopy(p.name, t.View.ServiceSpec(e.Value.Target))
+			}
 			if old == nil {
 				continue
 			}
@@ -231,9 +226,7 @@ func (r *Revision) needsSubnetOf(removed string) bool {
 func (t *tying) indexHoldings() {
 	t.holders = map[Holding][]holder{}
 	t.served = map[*pendingStack]map[Holding]bool{}
-	t.neighbors = map[string][]string{}
-	t.lostNames = map[Holding]bool{}
-	t.isKeptOn = map[string]bool{}
+	t.neighbors = map[string][]*pendingStack{}
 	for _, p := range t.pending {
 		t.served[p] = map[Holding]bool{}
 		isOn := map[string]bool{}
@@ -258,9 +251,10 @@ func (t *tying) indexHoldings() {
 				t.holders[h] = append(t.holders[h], to)
 			}
 		}
-		if t.in.IsChanged(p.name) && !p.isRemoved {
+		mayHaveChanged := p.isUnreadable() && t.View.Format >= state.SitesFormat
+		if t.in.IsChanged(p.name) && !p.isRemoved || mayHaveChanged {
 			for _, network := range state.Keys(isOn) {
-				t.neighbors[network] = append(t.neighbors[network], p.name)
+				t.neighbors[network] = append(t.neighbors[network], p)
 			}
 		}
 	}
@@ -319,7 +313,7 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 		}
 	}
 	if !hasSuccessor {
-		t.tieCopy(l)
+		t.tieCopy(giver, l.old.Spec)
 	}
 	return stoppers
 }
@@ -338,11 +332,11 @@ func (t *tying) tieUnreadable(l loss, h Holding) {
 }
 
 // tieCopy finds the successor of a service that moves in two commits: the first has copied it to another stack.
-func (t *tying) tieCopy(l loss) {
+func (t *tying) tieCopy(giver string, old *manifest.Service) {
 	for i := range t.Bundle.Stacks {
 		stack := &t.Bundle.Stacks[i]
-		if spec := stack.Service(l.old.Spec.Name); spec != nil && linkSpecs(l.old.Spec, spec).isCopy() {
-			t.of(stack.Name).Takes = append(t.of(stack.Name).Takes, l.stack.name)
+		if spec := stack.Service(old.Name); spec != nil && linkSpecs(old, spec).isCopy() {
+			t.of(stack.Name).Takes = append(t.of(stack.Name).Takes, giver)
 			return
 		}
 	}
@@ -358,157 +352,33 @@ func (t *tying) staysInStack(l loss, h Holding) bool {
 	return h.Kind == KindFrontend && slices.ContainsFunc(t.holders[h], func(to holder) bool { return to.stack == l.stack })
 }
 
-// tieNeighbors ties the names of a loss to the changed stacks on their networks, whose old versions may call them.
+// tieNeighbors keeps the names of a loss until the changed stacks on their networks are updated, because their old
+// versions may call them. If one side declares an approval or a window, the other side waits for that too.
 func (t *tying) tieNeighbors(l loss, stoppers []string) {
 	giver := l.stack.name
-	isAwaited := map[string]bool{} // by network
 	for _, h := range l.holdings {
 		if !isCalled(l.old.Spec, h) || t.staysInStack(l, h) {
 			continue
 		}
-		leavesNetwork := l.next != nil && !isAttached(l.next, h.Network)
-		t.lostNames[h] = true
-		t.isKeptOn[h.Network] = t.isKeptOn[h.Network] || !leavesNetwork
-		if l.next != nil && !leavesNetwork {
+		if l.next != nil && isAttached(l.next, h.Network) {
 			t.of(giver).Keeps = append(t.of(giver).Keeps, h.Value)
 		}
-		var enders []string // their deployments end the name, so only their rollback restores it
-		switch {
-		case len(t.holders[h]) > 0:
-		case leavesNetwork:
-			enders = []string{giver}
-		default:
-			enders = stoppers
-		}
-		callers := t.unreadableCallers(h)
-		if !isAwaited[h.Network] || len(enders) > 0 {
-			callers = append(callers, t.neighbors[h.Network]...)
-		}
-		for _, caller := range callers {
-			t.await(giver, caller)
-			for _, stack := range enders {
-				t.follow(stack, caller)
+		isEnding := len(t.holders[h]) == 0
+		isRenamed := isEnding && slices.ContainsFunc(t.newServices, func(to holder) bool { return to.stack == l.stack })
+		for _, neighbor := range t.neighbors[h.Network] {
+			t.await(giver, neighbor.name)
+			if isRenamed && l.stack.isGated() {
+				t.follow(neighbor.name, giver)
 			}
-		}
-		isAwaited[h.Network] = true
-	}
-}
-
-// unreadableCallers returns the stacks that mention a name without a successor, and do not render. Nothing shows whether
-// the revision changes them.
-func (t *tying) unreadableCallers(name Holding) (stacks []string) {
-	for _, p := range t.unreadable {
-		isCaller := func(service string) bool {
-			spec := t.View.ServiceSpec(p.stable.Services[service])
-			return isAttached(spec, name.Network) && Mention(spec, name, t.in.Files) != ""
-		}
-		if len(t.holders[name]) == 0 && slices.ContainsFunc(p.stable.Names(), isCaller) {
-			stacks = append(stacks, p.name)
-		}
-	}
-	return stacks
-}
-
-// tieCallers ties each new or changed service to the new names that it mentions, on the networks that another name leaves.
-func (t *tying) tieCallers() {
-	type offer struct {
-		name Holding
-		holder
-	}
-	offers := map[string][]offer{} // by network
-	for _, p := range t.pending {
-		for _, to := range p.services() {
-			for _, h := range Holdings(to.spec) {
-				if !isCalled(to.spec, h) || t.served[p][h] || !t.isRenamed(to, h.Network) {
-					continue
-				}
-				if t.lostNames[h] { // its callers notice nothing, unless they also name the stack
-					h.Value += "." + p.name
-				}
-				offers[h.Network] = append(offers[h.Network], offer{h, to})
-			}
-		}
-	}
-	for _, p := range t.pending {
-		for _, caller := range p.services() {
-			_, old := t.servedSpec(p, caller.spec.Name)
-			isUnchanged := old != nil && !changesSettings(old, caller.spec)
-			if len(offers) == 0 || caller.spec.Job() || isUnchanged {
-				continue
-			}
-			for _, at := range caller.spec.Networks {
-				for _, o := range offers[at.Network] {
-					isOldCall := o.spec == caller.spec || old != nil && Mention(old, o.name, nil) != ""
-					if isOldCall || Mention(caller.spec, o.name, t.in.Files) == "" {
-						continue
-					}
-					t.follow(p.name, o.stack.name)
-					if t.isKeptOn[at.Network] && t.isNew(o.holder) {
-						t.call(caller, o.holder)
-					}
-				}
+			isRefused := t.in.IsChanged(neighbor.name) && (neighbor.isUnreadable() || t.in.IsDenied(neighbor.name))
+			for i := 0; isEnding && (neighbor.isGated() || isRefused) && i < len(stoppers); i++ {
+				t.follow(stoppers[i], neighbor.name)
 			}
 		}
 	}
 }
 
-func (t *tying) isNew(h holder) bool { return h.stack.stable.Services[h.spec.Name] == "" }
+func (p *pendingStack) isGated() bool { return p.next != nil && p.next.Gated() }
 
-// isRenamed reports whether a new name of a service may replace an old one: a name leaves its network, or the service
-// comes from another network.
-func (t *tying) isRenamed(to holder, network string) bool {
-	if _, isLost := t.isKeptOn[network]; isLost {
-		return true
-	}
-	_, old := t.servedSpec(to.stack, to.spec.Name)
-	isLeft := func(at manifest.Attachment) bool { return !isAttached(to.spec, at.Network) }
-	return old != nil && slices.ContainsFunc(old.Networks, isLeft)
-}
-
-// call makes the update of a caller wait for a new service, unless that one waits for the caller.
-func (t *tying) call(caller, callee holder) {
-	if t.waitsFor(callee, caller) {
-		return
-	}
-	ties := t.of(caller.stack.name)
-	if ties.Calls == nil {
-		ties.Calls = map[string][]string{}
-	}
-	ties.Calls[caller.spec.Name] = append(ties.Calls[caller.spec.Name], callee.key())
-}
-
-// waitsFor reports whether one service waits for another, through any chain of dependencies and calls.
-func (t *tying) waitsFor(first, other holder) bool {
-	isSeen := map[string]bool{}
-	for queue := []string{first.key()}; len(queue) > 0; queue = queue[1:] {
-		name, service, _ := strings.Cut(queue[0], "/")
-		stack := t.Rendered(name)
-		if isSeen[queue[0]] || stack == nil || stack.Service(service) == nil {
-			continue
-		}
-		isSeen[queue[0]] = true
-		if slices.Contains(stack.DependsOn, other.stack.name) {
-			return true
-		}
-		for _, d := range stack.Service(service).DependsOn {
-			queue = append(queue, state.ServiceKey(name, d.Service))
-		}
-		if stack.Hooks != nil {
-			queue = append(queue, state.ServiceKey(name, stack.Hooks.PreDeploy))
-		}
-		if ties := t.ties[name]; ties != nil {
-			queue = append(queue, ties.Calls[service]...)
-		}
-	}
-	return isSeen[other.key()]
-}
-
-// changesSettings reports whether the variables, command or mounted files of a service change.
-func changesSettings(old, next *manifest.Service) bool {
-	return !slices.EqualFunc(old.Containers, next.Containers, func(a, b manifest.Container) bool {
-		hasSameContent := func(m, o manifest.Mount) bool { return m.Digest == o.Digest }
-		hasSameCommand := reflect.DeepEqual(a.Command, b.Command) && reflect.DeepEqual(a.Entrypoint, b.Entrypoint)
-		hasSameVariables := len(a.Env)+len(b.Env) == 0 || reflect.DeepEqual(a.Env, b.Env)
-		return hasSameCommand && hasSameVariables && slices.EqualFunc(a.Mounts, b.Mounts, hasSameContent)
-	})
-}
+// isUnreadable reports whether the revision has the files of a stack, but cannot render them.
+func (p *pendingStack) isUnreadable() bool { return p.next == nil && !p.isRemoved }

@@ -66,6 +66,7 @@ func Begin(s *state.Stack, to state.Applied, trigger state.Trigger, now time.Tim
 		ties := *s.Ties
 		ties.IsReady = false
 		ties.IsReleased = false
+		ties.Withdrawn = time.Time{}
 		s.Ties = &ties
 	}
 }

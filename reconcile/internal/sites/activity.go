@@ -18,11 +18,12 @@ import (
 
 // activity is that of some stacks.
 type activity struct {
-	opened    time.Time // the start of the oldest open deployment, or zero
-	changed   time.Time // the last start or end of a deployment's rollouts
-	deadline  time.Time // the last progress deadline of a new task
-	isBusy    bool      // tasks are being replaced, are starting, or were stopped during a deployment
-	hasOutage bool      // a service has lost its node during a deployment
+	opened     time.Time // the start of the oldest open deployment, or zero
+	changed    time.Time // the last start or end of a deployment's rollouts
+	deadline   time.Time // the last progress deadline of a new task
+	isBusy     bool      // tasks are being replaced, are starting, or were stopped during a deployment
+	hasRestart bool      // a node has just restarted during a deployment
+	hasOutage  bool      // a service has lost its node during a deployment
 }
 
 func later(a, b time.Time) time.Time {
@@ -48,10 +49,10 @@ func observe(v *state.View, now plan.Now, stacks []*state.Stack) (a activity) {
 		}
 	}
 	isRecent := func(at time.Time) bool { return a.isDuring(at) && now.Log.Before(at.Add(restartTime)) }
-	a.isBusy = isRecent(now.Led)
 	for _, node := range v.Nodes.All() {
-		a.isBusy = a.isBusy || isRecent(node.At)
+		a.hasRestart = a.hasRestart || isRecent(node.At)
 	}
+	a.isBusy = a.hasRestart || isRecent(now.Led)
 	for _, s := range stacks {
 		for key, e := range v.Services.Below(s.Name + "/") {
 			a.addService(v, now.Log, s, key, &e)

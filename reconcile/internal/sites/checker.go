@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -36,6 +37,7 @@ type watch struct {
 	state.Entry[state.Site]
 
 	sent       time.Time // the last request
+	isRetired  bool      // it has had no service since
 	isOpen     bool      // its answer has not been graded
 	isChanging bool      // a deployment had begun to change things by then
 	wasBusy    bool      // tasks were changing then
@@ -139,10 +141,14 @@ func (r *round) store(id string) {
 func (r *round) retire(id string) {
 	s := r.sites[id]
 	stacks := r.groups.StacksOf(s)
-	if s.IsTrial || s.Answer == state.AnswerErrors || !slices.ContainsFunc(stacks, deployment.IsOpen) {
+	mayReturn := func(stack *state.Stack) bool {
+		return deployment.IsOpen(stack) || change.IsKept(stack) && stack.Waits == nil
+	}
+	if s.IsTrial || s.Answer == state.AnswerErrors || !slices.ContainsFunc(stacks, mayReturn) {
 		delete(r.sites, id)
 		return
 	}
+	r.watches[id].isRetired = true
 	if s.Answer != state.AnswerIdle || !s.Asked.After(r.askAfter(s)) && r.isAfter(r.askAfter(s)) {
 		s.Answer = state.AnswerIdle
 		s.Asked = r.now.Log
@@ -171,6 +177,7 @@ func (r *round) check(id string, t *target) {
 	request, answer := r.prepare(t, s)
 	w.sent = r.now.Log
 	w.isOpen = true
+	w.isRetired = false
 	w.isChanging = r.isChanging(s)
 	w.wasBusy = r.activityOf(s).isBusy
 	w.answer = answer
@@ -227,6 +234,9 @@ func (r *round) canAnswer(t *target) bool {
 func (r *round) askAfter(s *state.Site) (at time.Time) {
 	for _, stack := range r.groups.StacksOf(s) {
 		at = later(at, stack.Settled)
+		if stack.Ties != nil {
+			at = later(at, stack.Ties.Withdrawn)
+		}
 		if isNew := s.Asked.IsZero() && s.AddedBy != ""; deployment.IsOpen(stack) && !isNew {
 			at = later(at, stack.Outcome.Started)
 		}
@@ -242,7 +252,7 @@ func (r *round) isDue(s *state.Site, w *watch) bool {
 	switch {
 	case !w.unknown.IsZero():
 		return r.isAfter(w.sent.Add(time.Second))
-	case s.Asked.IsZero() && !isBeingAdded:
+	case s.Asked.IsZero() && !isBeingAdded, w.isRetired:
 		return true
 	case !after.IsZero() && !s.Asked.After(after) && !s.IsTrial:
 		return r.isAfter(after)

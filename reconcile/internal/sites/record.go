@@ -117,6 +117,9 @@ func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
 	s.IsDown = s.IsDown || isConfirmed || s.Good != "" && failed.Sub(s.FailingSince) >= normalStart
 	isOlder := !w.isChanging && !w.wasBusy && t.kind != kindClients
 	s.IsUnrelated = s.IsUnrelated || isOlder || isConfirmed && (a.hasOutage || !w.isChanging)
+	if a.hasRestart && !a.hasOutage && !s.IsDown && a.isDuring(s.FailingSince) { // that explains the first failure
+		s.IsUnrelated = false
+	}
 }
 
 // hasNewImage reports whether a site's service tries an image that may take longer to start than the stable one.

@@ -4,9 +4,7 @@ package status
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -181,7 +179,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 		Source:   s.Source,
 		Revision: src.Value.Accepted,
 		Outcome:  latest,
-		Problems: withLostNames(s.Wanted.Problems, name, src.Value.LostNames),
+		Problems: s.Wanted.Problems,
 		Removing: s.Removing,
 		Sites:    sites.Of(v, name),
 	}
@@ -264,31 +262,6 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	st.Reasons = append(st.Reasons, own...)
 	st.Ready = st.Sync == Synced && st.Health == Healthy
 	return st, true
-}
-
-// withLostNames adds a warning for each name that a stack mentions although it has left Git or is out of reach.
-func withLostNames(problems []manifest.Problem, stack string, all []state.LostName) []manifest.Problem {
-	for _, lost := range all {
-		if lost.Stack != stack {
-			continue
-		}
-		rule := manifest.RuleNameLost
-		message := fmt.Sprintf("%s mentions %s in its %s, but a commit has removed that name from network %s; "+
-			"if it still calls that name, correct it or revert the removal", lost.Service, lost.Name, lost.Where, lost.Network)
-		if strings.Contains(lost.Name, ":") {
-			message = fmt.Sprintf("%s mentions %s in its %s, but a commit appears to have moved that service to another port; "+
-				"if it still calls that port, correct it or revert the move", lost.Service, lost.Name, lost.Where)
-		}
-		if lost.IsDenied {
-			rule = manifest.RuleCallerDenied
-			message = fmt.Sprintf("%s mentions %s in its %s, but a commit has made a network policy deny that connection; "+
-				"if it calls that name, correct the policy or the labels that it selects", lost.Service, lost.Name, lost.Where)
-		}
-		problems = append(slices.Clip(problems), manifest.Problem{
-			Severity: manifest.Warn, Rule: rule, Stack: stack, Service: lost.Service, Message: message,
-		})
-	}
-	return problems
 }
 
 // unlistedServices returns the services that exist but are not in the release. They do not affect

@@ -5,78 +5,101 @@ import (
 
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file finds the services that the update of a caller or a job waits for.
+// This file orders a commit: on each network, new services start first, and jobs wait for the updates.
 
-// AwaitedCallee returns the key of a new service that a caller's update waits for, or "", and whether it has failed.
-// The wait serves no purpose once the callee's predecessor has stopped.
-func (c *Checker) AwaitedCallee(s *state.Stack, caller string) (key string, hasFailed bool) {
-	if s.Ties == nil || s.Pinned != nil {
-		return "", false
-	}
-	for _, key := range s.Ties.Calls[caller] {
-		e, isKnown := c.View.Services.Get(key)
-		stack := c.stack(stackOf(key))
-		isUp := isKnown && e.Value.Step == state.StepDone && !e.Value.Removing && !change.WasHandedOver(&e.Value)
-		if !isUp && change.MayBeWanted(c.View, stack, key) && c.standingOf(stack.Name) != landed && !c.hasStoppedPredecessor(stack) {
-			return key, e.Value.Step == state.StepPaused
-		}
-	}
-	return "", false
-}
-
-// listenWait is how long a caller waits for a new service to listen. It may have no port, and be mentioned by chance.
+// listenWait is how long an update waits for a new service to listen. It may have no port.
 const listenWait = 45 * time.Second
 
-// OpeningCallee returns the key of a new service that a caller needs and that listens on no port yet, or "". Its own
-// rollout does not wait for that, because it has no earlier version to compare with.
-func (c *Checker) OpeningCallee(s *state.Stack, caller string, now time.Time) string {
-	if s.Ties == nil || s.Pinned != nil {
+// AwaitedNewcomer returns the key of a new service that is starting on a network of an updated one, or "".
+func (c *Checker) AwaitedNewcomer(s *state.Stack, updated *manifest.Service, now time.Time) string {
+	if c.newcomers == nil {
+		c.newcomers = []data.User{}
+		for name := range c.View.Stacks.All() {
+			c.addNewcomers(c.stack(name), now)
+		}
+	}
+	if slices.ContainsFunc(c.newcomers, func(n data.User) bool { return c.mayNeed(n, s, updated) }) {
 		return ""
 	}
-	for _, key := range s.Ties.Calls[caller] {
-		for id, t := range c.View.TasksOf(key) {
-			r, _ := c.View.Reports.Get(id)
-			isClosed := r.Value.Running() && r.Value.Sockets != nil && len(r.Value.Sockets.Open) == 0
-			isNew := now.Before(t.Value.Done.Add(listenWait))
-			if isClosed && isNew && !c.hasStoppedPredecessor(c.stack(stackOf(key))) {
-				return key
-			}
+	for _, n := range c.newcomers {
+		other := c.stack(n.Stack)
+		isOfCommit := other.Source == s.Source && !other.Outcome.Started.After(s.Outcome.Started.Add(time.Second))
+		if isOfCommit && change.SharesNetwork(n.Spec, updated) {
+			return state.ServiceKey(n.Stack, n.Spec.Name)
 		}
 	}
 	return ""
 }
 
-// CalleesUp returns since when the new callees of a service have been ready, given that the old ones have stopped. It is
-// zero otherwise, and while a job runs whose result the service may need.
-func (c *Checker) CalleesUp(s *state.Stack, caller string) (up time.Time) {
-	if s.Ties == nil || s.Pinned != nil {
-		return up
+// mayNeed reports whether a new service waits for an update: it depends on it, takes something from it, or comes after
+// a job that waits for it.
+func (c *Checker) mayNeed(n data.User, s *state.Stack, updated *manifest.Service) bool {
+	own := c.stack(n.Stack)
+	release := c.releaseUnderWay(own)
+	needs := []string{n.Spec.Name}
+	if hooks := n.Declarations.Hooks; hooks != nil {
+		needs = append(needs, hooks.PreDeploy)
 	}
-	isTakenOver := false
-	for _, key := range s.Ties.Calls[caller] {
-		e := c.View.Services.Ref(key)
-		if e == nil || e.Value.Step != state.StepDone {
-			return time.Time{}
-		}
-		isTakenOver = isTakenOver || c.hasStoppedPredecessor(c.stack(stackOf(key)))
-		for _, t := range c.View.TasksOf(key) {
-			if t.Value.Done.After(up) {
-				up = t.Value.Done
+	for i := 0; i < len(needs); i++ {
+		spec := c.View.FindSpec(release.Services[needs[i]])
+		for k := 0; spec != nil && k < len(spec.DependsOn); k++ {
+			if !slices.Contains(needs, spec.DependsOn[k].Service) {
+				needs = append(needs, spec.DependsOn[k].Service)
 			}
 		}
+		if i > 0 && RunsOnce(spec) && change.SharesNetwork(spec, updated) && c.isChanging(own, release, spec.Name) {
+			return true
+		}
 	}
-	isOfSource := func(job string) bool { return c.stack(stackOf(job)).Source == s.Source }
-	if !isTakenOver || slices.ContainsFunc(c.runningJobs(), isOfSource) {
-		return time.Time{}
+	isDeclared := slices.Contains(n.Declarations.DependsOn, s.Name) || n.Stack == s.Name && slices.Contains(needs, updated.Name)
+	return isDeclared || change.MayHandOver(c.View, s, updated, n)
+}
+
+// addNewcomers adds the new services of a stack that are on their way. Waiting serves no purpose once a predecessor has
+// stopped.
+func (c *Checker) addNewcomers(s *state.Stack, now time.Time) {
+	release := c.releaseUnderWay(s)
+	if release == nil || c.hasStoppedPredecessor(s) || c.Check(s, false).Culprit != "" {
+		return
 	}
-	return up
+	for _, name := range change.Added(c.View, s, release) {
+		spec := c.View.FindSpec(release.Services[name])
+		if spec != nil && !spec.Job() && c.isStarting(s, release, spec, now) {
+			c.newcomers = append(c.newcomers, data.User{Stack: s.Name, Declarations: &release.Stack, Spec: spec})
+		}
+	}
+}
+
+// isStarting reports whether a new service does not listen yet, and has met no obstacle, which an update may remove.
+func (c *Checker) isStarting(s *state.Stack, release *state.Release, spec *manifest.Service, now time.Time) bool {
+	key := state.ServiceKey(s.Name, spec.Name)
+	e, isKnown := c.View.Services.Get(key)
+	if !isKnown || e.Value.Target != release.Services[spec.Name] {
+		return !RunsOnce(spec)
+	}
+	return e.Value.Step != state.StepPaused && slices.ContainsFunc(deployment.TasksOf(c.View, key), func(t rollout.Task) bool {
+		r := &t.Report
+		if t.Spec != e.Value.Target || r.HasEnded() || r.Failures > 0 || r.Retry {
+			return false
+		}
+		if !r.Running() {
+			return true
+		}
+		if r.Sockets == nil || len(r.Sockets.Open) > 0 {
+			return !r.Ready() && now.Before(t.Since.Add(listenWait))
+		}
+		mayListen := len(r.Exposed) > 0 || e.Value.Baseline != nil || s.Ties != nil || e.Value.Step != state.StepDone
+		return mayListen && now.Before(t.Since.Add(listenWait))
+	})
 }
 
 func (c *Checker) hasStoppedPredecessor(s *state.Stack) bool {
@@ -160,7 +183,7 @@ func (c *Checker) runningJobs() []string {
 	return c.jobs
 }
 
-// changingServers lists the services that are being updated and wait for no job, no callee and no operator, and those
+// changingServers lists the services that are being updated and wait for no job and no operator, and those
 // that an operation on their volumes has interrupted.
 func (c *Checker) changingServers() []data.User {
 	if c.changing != nil {
@@ -202,7 +225,7 @@ func (c *Checker) interruptedServers(s *state.Stack) (all []data.User) {
 func (c *Checker) releaseUnderWay(s *state.Stack) *state.Release {
 	switch wanted := c.View.Releases.Ref(s.Wanted.Release); {
 	case s.Removing:
-	case wanted != nil && (c.MayResume(s) || deployment.HasChangedSinceRevert(s)):
+	case wanted != nil && (c.MayResume(s) || builds.IsBuilding(s) || deployment.HasChangedSinceRevert(s)):
 		return &wanted.Value
 	case s.Outcome.Kind == "":
 		return c.View.AppliedRelease(s)
@@ -219,7 +242,7 @@ func (c *Checker) isChanging(s *state.Stack, applied *state.Release, service str
 	return (hasNotBegun || deployment.IsRollingOut(svc.Step)) && !c.awaitsOperator(s, svc)
 }
 
-// waits reports whether the update of a service comes after a job or a callee. known has the results so far.
+// waits reports whether the update of a service comes after a job. known has the results so far.
 func (c *Checker) waits(s *state.Stack, applied *state.Release, spec *manifest.Service, known map[string]bool) bool {
 	if result, isKnown := known[spec.Name]; isKnown {
 		return result
@@ -229,9 +252,9 @@ func (c *Checker) waits(s *state.Stack, applied *state.Release, spec *manifest.S
 		isDone := e.Value.Target == applied.Services[name] && e.Value.Step == state.StepDone
 		return RunsOnce(c.View.FindSpec(applied.Services[name])) && !isDone
 	}
-	result := s.Ties != nil && len(s.Ties.Calls[spec.Name]) > 0
+	result := false
 	if hooks := applied.Stack.Hooks; hooks != nil && hooks.PreDeploy != "" {
-		result = result || isPendingJob(hooks.PreDeploy)
+		result = isPendingJob(hooks.PreDeploy)
 	}
 	known[spec.Name] = result
 	for _, d := range spec.DependsOn {

@@ -1,8 +1,8 @@
 // Package ties says what follows for a deployment from the state of the stacks that it is tied to; see [state.Ties].
 //
 // Tied stacks roll out at the same time, and each then reports that it is ready. What a stack gives up goes once all
-// are ready. If one fails, those that follow it roll back, and the others keep what they would have given up. Both
-// continue by themselves when that stack is deployed again.
+// are ready. If one side of a handover fails, the other side rolls back or keeps what it has. Both continue by
+// themselves when that stack is deployed again. Any other failure holds a removal only if a site turns out to need it.
 package ties
 
 import (
@@ -39,6 +39,7 @@ type Verdict struct {
 	IsHeld     bool // no service may begin its update
 	MustReturn bool // a stack that it follows has failed
 	MayRelease bool // it may give up what it keeps
+	IsDoubtful bool // but a stack that has failed may still call it
 	MayEnd     bool // it may be Deployed
 	// IsSuccessorGone is set if what was to replace its leaving services has failed.
 	IsSuccessorGone bool
@@ -52,6 +53,7 @@ type Checker struct {
 	View      *state.View
 	standings map[string]standing
 	changing  []data.User // see changingServers
+	newcomers []data.User // see AwaitedNewcomer
 	jobs      []string    // see runningJobs
 }
 
@@ -63,8 +65,9 @@ func (c *Checker) Check(s *state.Stack, isLettingGo bool) Verdict {
 	var v Verdict
 	others := s.Ties.Follows
 	if !isLettingGo && !s.Ties.IsReleased {
-		others = partnersOf(s)
+		others = c.partnersOf(s)
 	}
+	v.IsDoubtful = !isLettingGo && slices.ContainsFunc(s.Ties.Awaits, func(name string) bool { return c.isTolerated(s, name) })
 	for _, name := range others {
 		c.add(&v, s, name)
 	}
@@ -94,7 +97,9 @@ func (c *Checker) add(v *Verdict, s *state.Stack, name string) {
 	}
 	other := c.stack(name)
 	culprit := ""
-	if standing >= stopped {
+	isEnding := standing == failed && other.Outcome.Kind == "" && !slices.Contains(s.Ties.Follows, name)
+	mayBeTolerated := isEnding && s.Ties.IsTentative && !takesFrom(other, s)
+	if standing >= stopped && !mayBeTolerated {
 		culprit = c.culpritOf([]string{name}, s.Name)
 	}
 	switch {
@@ -127,11 +132,25 @@ func (c *Checker) followsUnavailable(s *state.Stack) bool {
 	return false
 }
 
-func partnersOf(s *state.Stack) []string {
+// partnersOf returns the stacks that can hold one.
+func (c *Checker) partnersOf(s *state.Stack) []string {
 	if s.Ties == nil {
 		return nil
 	}
-	return slices.Concat(s.Ties.Follows, s.Ties.Awaits)
+	awaited := slices.DeleteFunc(slices.Clone(s.Ties.Awaits), func(name string) bool { return c.isTolerated(s, name) })
+	return append(awaited, s.Ties.Follows...)
+}
+
+// isTolerated reports whether an awaited stack has failed, and only shares a network with s.
+func (c *Checker) isTolerated(s *state.Stack, name string) bool {
+	other := c.stack(name)
+	isUnreadable := other.Wanted.Decision == state.DecisionFailed
+	hasEnded := c.standingOf(name) > held && other.Outcome.Kind != ""
+	return s.Ties.IsTentative && !takesFrom(other, s) && (hasEnded || isUnreadable)
+}
+
+func takesFrom(s, giver *state.Stack) bool {
+	return s.Ties != nil && slices.Contains(s.Ties.Takes, giver.Name)
 }
 
 // stack returns a stack, which is zero if it does not exist.
@@ -160,7 +179,7 @@ func (c *Checker) find(names []string, matches func(standing) bool, throughReady
 			return name
 		}
 		if throughReady && standing == ready || !throughReady && standing == stopped {
-			queue = append(queue, partnersOf(c.stack(name))...)
+			queue = append(queue, c.partnersOf(c.stack(name))...)
 		}
 	}
 	return ""
@@ -189,7 +208,7 @@ func (c *Checker) isSuccessorGone(s *state.Stack, culprit string) bool {
 	hasSuccessor := false
 	for _, name := range s.Ties.Awaits {
 		other := c.stack(name)
-		if other.Ties == nil || !slices.Contains(other.Ties.Takes, s.Name) {
+		if !takesFrom(other, s) {
 			continue
 		}
 		hasSuccessor = true
@@ -250,7 +269,7 @@ func (c *Checker) classifyDeployment(s *state.Stack) standing {
 		return stuck
 	case o.Kind != "", c.hasRolledBack(s):
 		return failed
-	case isReady:
+	case isReady, !s.Settled.IsZero() && s.Delay.ID == plan.ReasonWaiting:
 		return ready
 	case c.hasService(s, func(svc *state.Service) bool { return c.awaitsOperator(s, svc) }):
 		return stuck
@@ -305,7 +324,7 @@ func (c *Checker) Culprit(s *state.Stack) string {
 	if !isStopped(s) {
 		return ""
 	}
-	return c.culpritOf(partnersOf(s), s.Name)
+	return c.culpritOf(c.partnersOf(s), s.Name)
 }
 
 // MayResume reports whether a stack has stalled or rolled back because of another one, and that is over.
@@ -338,7 +357,11 @@ func (c *Checker) Explain(culprit string, kept []string) state.Reason {
 	if len(kept) > 0 {
 		why.Message += ", so " + state.ListSome(kept) + " " + pluralVerb(kept, "is", "are") + " kept"
 	}
-	return why.Advise("see `gitopsctl status %s`, and fix or revert that change: this one then continues by itself", culprit)
+	why = why.Advise("see `gitopsctl status %s`, and fix or revert that change: this one then continues by itself", culprit)
+	if len(kept) > 0 && c.View.Stacks.Has(stackOf(kept[0])) {
+		why = why.Advise("if the removal is right without it, run `gitopsctl stop %s`", kept[0])
+	}
+	return why
 }
 
 // ExplainWait says what a deployment that is still in progress waits for.
