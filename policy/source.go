@@ -320,6 +320,11 @@ func syntaxError(file string, data []byte, err error) error {
 	if strings.HasPrefix(strings.TrimLeft(lines[line-1], " "), "\t") {
 		return fmt.Errorf("%s:%d: indent with spaces, not with tabs", file, line)
 	}
+	for at := line; at >= max(line-1, 1); at-- { // the parser may stop a line later
+		if strings.ContainsRune(lines[at-1], '\u00a0') {
+			return fmt.Errorf("%s:%d: invalid YAML: the line has a no-break space; replace it with a plain space", file, at)
+		}
+	}
 	return fmt.Errorf("%s:%d: invalid YAML: %s", file, line, m[2])
 }
 
