@@ -21,7 +21,6 @@ type starter func(v *state.View, op api.Operation) []policy.Item
 // starters has the operations whose request shows what they start.
 var starters = map[api.OperationKind]starter{
 	api.OpJobRun:             startsService,
-	api.OpRun:                startsService,
 	api.Start.Kind:           startsStopped,
 	api.CallDocker.Kind:      startsThroughDocker,
 	api.RehearseRestore.Kind: startsRehearsal,
@@ -29,8 +28,10 @@ var starters = map[api.OperationKind]starter{
 
 // The other operations, by the reason for which they need no starter. Every declared kind must be in one list.
 var (
-	// gatedByHandler call [Node.permit] themselves, because only their result shows what starts.
-	gatedByHandler = []api.OperationKind{api.OpRestart, api.OpRefresh, api.OpRetry, api.OpRollback, api.OpSourceRemove}
+	// gatedByHandler evaluate policy themselves, because only their result shows what starts.
+	gatedByHandler = []api.OperationKind{
+		api.OpRestart, api.OpRefresh, api.OpRetry, api.OpRollback, api.OpSourceRemove, api.OpRun, api.OpExec,
+	}
 	// gatedAsRevision start something only through a release, whose verdict holds every rollout.
 	gatedAsRevision = []api.OperationKind{
 		api.OpSync, api.OpSourceAdd, api.OpApprove, api.OpResume, api.OpUnpin, api.OpPromote, api.OpAbort,
@@ -47,7 +48,7 @@ var (
 		api.ResetVolume.Kind, api.FailOver.Kind,
 	}
 	startNothing = []api.OperationKind{
-		api.OpSuspend, api.OpPause, api.OpExec, api.OpRunEnd, api.OpSecretRemove, api.OpRegistryLogin, api.OpRegistryLogout,
+		api.OpSuspend, api.OpPause, api.OpRunEnd, api.OpSecretRemove, api.OpRegistryLogin, api.OpRegistryLogout,
 		api.OpVolumeRemove, api.OpNodePause, api.OpTokenCreate, api.OpTokenRemove, api.OpRotate, api.OpAccessCreate,
 		api.OpAccessRemove, api.OpNetworkEnable, api.OpNetworkDisable, api.Stop.Kind, api.RecordAccess.Kind,
 		api.RecordRefusal.Kind, api.NotifyAdd.Kind, api.NotifyRemove.Kind, api.NotifyTest.Kind, api.Adopt.Kind,

@@ -43,9 +43,9 @@ var handlers = map[api.OperationKind]handler{
 	api.OpRestart:  (*Node).restart,
 	api.OpRefresh:  (*Node).refreshImages,
 	api.OpJobRun:   inLoop((*leader).runJob),
-	api.OpRun:      inLoop((*leader).beginOneOff),
+	api.OpRun:      (*Node).beginOneOff,
 	api.OpRunEnd:   (*Node).endOneOff,
-	api.OpExec:     inLoop((*leader).auditExec),
+	api.OpExec:     (*Node).admitExec,
 
 	api.OpPromote: inLoop((*leader).controlRollout),
 	api.OpPause:   inLoop((*leader).controlRollout),

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,44 +9,82 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/oneoff"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file creates and ends the one-off tasks of `gitopsctl run`. The client begins one, opens an exec session in it,
-// and ends it. If the client or an agent goes away, the task exits and the leader deletes it.
+// This file creates and ends the one-off tasks of `gitopsctl run`. The client begins one, and its session brings
+// the command to the node. The leader deletes the task when that command has exited.
 
 const (
-	oneOffFormat = 9 // nodes that read it know one-off tasks
+	oneOffFormat = 10 // nodes that read it make the command the task's first process
 	// oneOffInterval is the least time between two searches for one-off tasks that are over.
 	oneOffInterval = 200 * time.Millisecond
 	// oneOffRemoval is how long the end of a task waits for its removal.
 	oneOffRemoval = 5 * time.Second
 )
 
-func (l *leader) beginOneOff(ctx context.Context, op api.Operation) (api.Result, error) {
-	v := l.View()
-	st, ok := v.Stacks.Get(op.Stack)
+// beginOneOff chooses a version and evaluates policy for it outside the decision loop, and then creates the task.
+func (n *Node) beginOneOff(ctx context.Context, op api.Operation) (api.Result, error) {
+	v := n.View()
+	e, ok := v.Stacks.Get(op.Stack)
 	if !ok {
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
+	stack := &e.Value
 	key := state.ServiceKey(op.Stack, op.Service)
-	if host := converge.FindHost(v, op.Stack, op.Service); host != nil {
+	switch host := converge.FindHost(v, op.Stack, op.Service); {
+	case host != nil:
 		return api.Result{}, api.Conflictf("%s has no network without %s; use `gitopsctl exec %[1]s -- COMMAND`", key, host.Name)
-	}
-	if known := serviceNames(v, &st.Value); !slices.Contains(known, op.Service) {
-		return api.Result{}, api.NotFoundf("service", op.Service, known)
-	}
-	if v.Readable(l.cfg.ID) < oneOffFormat {
+	case stack.Applied == nil:
+		return api.Result{}, api.Conflictf("%s is not deployed; see `gitopsctl status %s`", key, op.Stack)
+	case v.Format < oneOffFormat:
 		return api.Result{}, api.Conflictf("an older gitopsd in the cluster does not support run; upgrade all nodes")
 	}
-	item, err := reconcile.BeginOneOff(v, op.Stack, op.Service, originalID(op), l.Now())
+	version, err := oneoff.Choose(v, stack, n.reviewer.LatestStack(stack), op)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if version.Spec == "" {
+		return n.beginDisabledService(ctx, stack, op)
+	}
+	if err := n.reviewer.CheckOneOff(ctx, stack, version); err != nil {
+		return api.Result{}, err
+	}
+	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
+		return l.createOneOff(ctx, l.View(), op, nil, version)
+	})
+}
+
+// createOneOff commits a one-off task together with stored, the changes that v has and the log lacks.
+func (l *leader) createOneOff(
+	ctx context.Context, v *state.View, op api.Operation, stored state.Item, version reconcile.OneOffVersion,
+) (api.Result, error) {
+	item, err := reconcile.BeginOneOffAt(v, op.Stack, op.Service, originalID(op), version, l.Now())
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
 	op.Task = reconcile.OneOffID(op.Stack, originalID(op))
-	return l.commit(ctx, op, "created for a command of "+key, item)
+	message := "created for a command of " + state.ServiceKey(op.Stack, op.Service)
+	res, err := l.commitRevision(ctx, op, version.Revision, message, slices.Concat(stored, item))
+	res.MissingDependencies = oneoff.MissingDependencies(v, op.Stack, v.ServiceSpec(version.Spec))
+	return res, err
+}
+
+// admitExec evaluates policy for the overrides of a session, and records it.
+func (n *Node) admitExec(ctx context.Context, op api.Operation) (api.Result, error) {
+	if op.Overrides != nil {
+		task, exists := n.View().Tasks.Get(op.Task)
+		if !exists {
+			return api.Result{}, api.Conflictf("task %s has ended", op.Task)
+		}
+		if err := n.reviewer.CheckOverrides(ctx, &task.Value, op.Overrides); err != nil {
+			return api.Result{}, err
+		}
+	}
+	return n.operateInLoop(ctx, op, (*leader).auditExec)
 }
 
 // endOneOff stops a one-off task, and waits a moment for its removal, so that the next command finds the data free.
@@ -58,7 +95,7 @@ func (n *Node) endOneOff(ctx context.Context, op api.Operation) (api.Result, err
 			return api.Result{}, api.Invalidf("%s is not a one-off task of %s", op.Task, op.Stack)
 		}
 		items, _ := reconcile.EndOneOffs(v, op.Task, l.Now().Log)
-		return l.commit(ctx, op, "the command has ended", items...)
+		return l.commit(ctx, op, "ended "+op.Task, items...)
 	})
 	ctx, cancel := context.WithTimeout(ctx, oneOffRemoval)
 	defer cancel()
@@ -94,20 +131,17 @@ func runOneOffCleanup(ctx context.Context, leader control.Leader) error {
 	}
 }
 
-// awaitOneOff waits until a one-off task runs. It returns the first failure, because a user is waiting.
+// awaitOneOff waits until the node of a one-off task knows it.
 func (n *Node) awaitOneOff(ctx context.Context, id string) error {
 	for {
 		v := n.View()
-		t, exists := v.Tasks.Get(id)
-		e, _ := v.Reports.Get(id)
-		r := &e.Value
-		switch {
-		case exists && !converge.IsOneOff(&t.Value):
+		switch t, exists := v.Tasks.Get(id); {
+		case !exists:
+			return api.Conflictf("task %s was removed", id)
+		case !converge.IsOneOff(&t.Value):
 			return api.Invalidf("%s is not a one-off task", id)
-		case r.Running():
+		case t.Value.Node == n.cfg.ID || v.Reports.Has(id):
 			return nil
-		case !exists || t.Value.Desired == state.DesiredStop || r.HasEnded() || r.Retry || converge.Gated(r.Reason):
-			return api.Conflictf("the task did not start: %s", cmp.Or(r.Reason.Message, r.Ended.Message, "it was removed"))
 		}
 		select {
 		case <-n.Changed(v.Index):

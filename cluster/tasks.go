@@ -72,17 +72,53 @@ func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecSt
 	} else if remote != nil {
 		return remote.Exec(ctx, req, api.ClientStreams(streams))
 	}
-	c, err := n.findContainer(ctx, req.Task, req.Container)
+	if req.Signal != "" {
+		return 0, n.worker.SignalSession(req.LogID(), req.Signal)
+	}
+	code, err := n.execLocally(ctx, req, streams)
+	if errors.Is(err, worker.ErrNotStarted) || errors.Is(err, worker.ErrPermanent) {
+		return code, api.Invalidf("%v", err)
+	}
+	return code, err
+}
+
+func (n *Node) execLocally(ctx context.Context, req api.ExecRequest, streams api.ExecStreams) (int, error) {
+	overrides, err := req.Overrides()
 	if err != nil {
 		return 0, err
 	}
-	if c.Phase != worker.Running && req.Container != "" {
-		return 0, api.Conflictf("container %s of task %s is not running now", req.Container, req.Task)
-	} else if c.Phase != worker.Running {
-		return 0, api.Conflictf("task %s is not running (%s)", req.Task, c.Phase)
-	}
-	sctx, stop := context.WithCancel(ctx)
+	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	session := worker.Session{
+		ExecRequest: worker.ExecRequest{
+			Command: req.Command, Env: req.Env, User: req.User, WorkingDir: req.WorkingDir, TTY: req.TTY, ByOperator: true,
+			Stdin: streams.Stdin, Stdout: streams.Stdout, Stderr: streams.Stderr, Resize: terminalSizes(ctx, req, streams),
+		},
+		ID: req.LogID(), Task: req.Task, Size: [2]uint16{req.Size.Columns, req.Size.Rows},
+		Entrypoint: overrides.Entrypoint, Force: req.Force, Outlives: req.Session != "", Detach: req.Detach,
+	}
+	if req.Run {
+		return n.worker.RunSession(ctx, session)
+	}
+	c, err := n.findContainer(ctx, req.Task, req.Container)
+	switch {
+	case err != nil:
+		return 0, err
+	case c.Phase != worker.Running && req.Container != "":
+		return 0, api.Conflictf("container %s of task %s is not running now", req.Container, req.Task)
+	case c.Phase != worker.Running:
+		return 0, api.Conflictf("task %s is not running (%s)", req.Task, c.Phase)
+	case session.Outlives:
+		session.Container = c.ID
+		if code, err := n.worker.RunSession(ctx, session); req.Detach || !errors.Is(err, worker.ErrNoSessions) {
+			return code, err
+		}
+	}
+	return n.worker.Exec(ctx, c.ID, session.ExecRequest)
+}
+
+// terminalSizes delivers the first and all later sizes of a session's terminal until ctx ends.
+func terminalSizes(ctx context.Context, req api.ExecRequest, streams api.ExecStreams) <-chan [2]uint16 {
 	out := make(chan [2]uint16, 1)
 	if req.Size.Columns > 0 {
 		out <- [2]uint16{req.Size.Columns, req.Size.Rows}
@@ -90,7 +126,7 @@ func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecSt
 	go func() {
 		for {
 			select {
-			case <-sctx.Done():
+			case <-ctx.Done():
 				return
 			case s, ok := <-streams.Resize:
 				if !ok {
@@ -98,26 +134,13 @@ func (n *Node) Exec(ctx context.Context, req api.ExecRequest, streams api.ExecSt
 				}
 				select {
 				case out <- [2]uint16{s.Columns, s.Rows}:
-				case <-sctx.Done():
+				case <-ctx.Done():
 					return
 				}
 			}
 		}
 	}()
-	command := worker.ExecRequest{
-		Command: req.Command, Env: req.Env, User: req.User, WorkingDir: req.WorkingDir, TTY: req.TTY,
-		Stdin: streams.Stdin, Stdout: streams.Stdout, Stderr: streams.Stderr, Resize: out, ByOperator: true,
-	}
-	var code int
-	if req.Run {
-		code, err = n.worker.ExecOneOff(ctx, c, req.Entrypoint, command)
-	} else {
-		code, err = n.worker.Exec(ctx, c.ID, command)
-	}
-	if errors.Is(err, worker.ErrPermanent) {
-		return code, api.Invalidf("%v", err)
-	}
-	return code, err
+	return out
 }
 
 func (n *Node) findContainer(ctx context.Context, task, name string) (worker.Container, error) {

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/operate"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -18,8 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file places the one-off task of `gitopsctl run`. Its container only idles, and the command is an exec session in
-// it. Package operate has its other rules.
+// This file places the one-off task of `gitopsctl run`. Package operate has its other rules.
 
 // oneOffGen is above the generation of any other task.
 const oneOffGen = 1<<31 - 1
@@ -35,40 +35,81 @@ func EndOneOffs(v *state.View, ended string, now time.Time) (items []state.Item,
 	return operate.EndOneOffs(v, ended, now)
 }
 
-// CheckOneOffCommand refuses a command that would be a second copy of the service on its data. own is the command of
-// the service.
-func CheckOneOffCommand(v *state.View, t *state.Task, own, command []string) error {
-	return operate.CheckOneOffCommand(v, t, own, command)
+// Overrides are what the command line of `gitopsctl run` or `exec` changes in a container.
+type Overrides = operate.Overrides
+
+// OneOffImage is what a node knows about the image of a one-off task.
+type OneOffImage = operate.OneOffImage
+
+// CheckOneOffProcess refuses a command line, with its entrypoint, that would be a second copy of a service on its data.
+func CheckOneOffProcess(v *state.View, t *state.Task, image OneOffImage, line []string) error {
+	return operate.CheckOneOffProcess(v, t, image, line)
 }
 
-// BeginOneOff returns the change that creates a one-off task beside the first slot of a service. It allocates
-// addresses, so it must be committed in the decision loop.
+// CheckOneOffCommand is [CheckOneOffProcess] for an entrypoint that runs its arguments. own is the service's command.
+func CheckOneOffCommand(v *state.View, t *state.Task, own, command []string) error {
+	report, _ := v.Reports.Get(t.ID)
+	entrypoint := []string{"entrypoint"}
+	return CheckOneOffProcess(v, t, OneOffImage{
+		ProcessOf: func(*manifest.Container) (_, _ []string) { return entrypoint, own },
+		Volumes:   report.Value.Volumes[t.Service],
+	}, slices.Concat(entrypoint, command))
+}
+
+// OneOffVersion is the version of a service that a one-off task runs.
+type OneOffVersion struct {
+	state.Applied
+	Spec   string
+	Digest string // of the image; empty for the one that is pinned for Spec
+}
+
+// DigestIn returns the digest that a stack has pinned for the version's image, or "".
+func (o OneOffVersion) DigestIn(v *state.View, stack string) string {
+	spec := v.FindSpec(o.Spec)
+	if spec == nil || spec.Main().IsBuilt() {
+		return ""
+	}
+	return images.PinOf(v, stack, o.Spec, spec.Name)
+}
+
+// BeginOneOff is [BeginOneOffAt] for the current target of a service.
 func BeginOneOff(v *state.View, stack, service, request string, now Now) (state.Item, error) {
+	var version OneOffVersion
 	e, _ := v.Stacks.Get(stack)
-	release := v.AppliedRelease(&e.Value)
+	if release := v.AppliedRelease(&e.Value); release != nil {
+		svc, _ := v.Services.Get(state.ServiceKey(stack, service))
+		version = OneOffVersion{Applied: *e.Value.Applied, Spec: cmp.Or(svc.Value.Target, release.Services[service])}
+	}
+	return BeginOneOffAt(v, stack, service, request, version, now)
+}
+
+// BeginOneOffAt returns the change that creates a one-off task beside the first slot of a service. It allocates
+// addresses, so it must be committed in the decision loop.
+func BeginOneOffAt(v *state.View, stack, service, request string, version OneOffVersion, now Now) (state.Item, error) {
+	e, _ := v.Stacks.Get(stack)
 	key := state.ServiceKey(stack, service)
-	if release == nil || e.Value.Removing {
+	stored := v.Releases.Ref(version.Release)
+	target := v.FindSpec(version.Spec)
+	if stored == nil || target == nil || e.Value.Applied == nil || e.Value.Removing {
 		return nil, fmt.Errorf("%s is not deployed", key)
 	}
-	svc, _ := v.Services.Get(key)
-	hash := cmp.Or(svc.Value.Target, release.Services[service]) // it may still wait for its turn
-	target := v.FindSpec(hash)
-	if target == nil {
-		return nil, fmt.Errorf("%s is not deployed", key)
-	}
+	release := &stored.Value
 	d := NewIndex(v).decision(now)
 	s := (&stackRun{decision: d, name: stack, entry: e, next: e.Value, release: *release}).newServiceRun(service)
-	s.declarations = &release.Stack // as on the node, which finds no release with the derived spec
+	s.declarations = &release.Stack
 	spec := operate.OneOffSpec(target)
 	t := state.Task{
 		ID: OneOffID(stack, request), Stack: stack, Service: service, Spec: manifest.Hash(spec),
-		Revision: e.Value.Applied.Revision, Desired: state.DesiredRun, Images: s.pinnedDigests(hash, spec), Made: now.Log,
+		Revision: version.Revision, Release: version.Release, Desired: state.DesiredRun, Made: now.Log,
 		Why: plan.Reasonf(converge.ReasonOneOff, "runs a command for %s", key),
 		// As the newest task, whose spec shares data, it never delays a task of the service. No revision supersedes a
 		// task that is done.
 		Gen: oneOffGen, Done: now.Log,
 	}
-	why := s.placeOneOff(&t, target, spec, s.ix.platforms(hash))
+	if digest := cmp.Or(version.Digest, version.DigestIn(v, stack)); digest != "" {
+		t.Images = map[string]string{service: digest}
+	}
+	why := s.placeOneOff(&t, target, spec, s.ix.platforms(version.Spec))
 	if why.ID == "" {
 		t.Addrs, why = s.addresses(t.Node, spec, rollout.Move{Slot: t.Slot})
 	}

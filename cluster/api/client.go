@@ -268,7 +268,8 @@ type ClientStreams struct {
 // Exec runs a command in a task and returns its exit code.
 func (c *Client) Exec(ctx context.Context, req ExecRequest, s ClientStreams) (int, error) {
 	req.Stdin = s.Stdin != nil
-	resp, err := c.do(ctx, "POST", "/v1/exec", params("actor", req.Actor), req, http.Header{"Connection": {"Upgrade"}, "Upgrade": {execProtocol}})
+	query := params("actor", req.Actor, "session", req.Session)
+	resp, err := c.do(ctx, "POST", "/v1/exec", query, req, http.Header{"Connection": {"Upgrade"}, "Upgrade": {execProtocol}})
 	if err != nil {
 		return 0, err
 	}

@@ -285,16 +285,19 @@ func (s *Server) exec(w http.ResponseWriter, r *http.Request) error {
 	if !ok {
 		return c.noTask(v, req.Task)
 	}
-	if len(req.Command) == 0 && !req.Run {
-		return Invalidf("exec needs a command")
+	req.Session = r.URL.Query().Get("session")
+	if err := req.check(c); err != nil {
+		return err
 	}
 	ctx, cancel := s.untilClosing(r)
 	defer cancel()
 	op := Operation{Kind: OpExec, ID: NewRequestID(), Stack: t.Value.Stack, Service: t.Value.Service, Task: req.Task} // without the command, which may hold secrets
 	op.Actor, op.From = c.attribution(r.URL.Query().Get("actor"), "")
 	s.cfg.Log.Info("exec session started", "task", req.Task, "actor", op.Actor, "from", op.From)
-	if c.Node == "" { // otherwise the forwarding node has recorded it
-		s.auditSession(ctx, v, op)
+	if c.Node == "" && req.Signal == "" { // a forwarding node has admitted it
+		if err := s.admitSession(ctx, v, op, req); err != nil {
+			return err
+		}
 	}
 	return upgradeToSession(ctx, cancel, w, r, req, s.cfg.Live)
 }
@@ -341,7 +344,7 @@ func (s *Server) auditSession(ctx context.Context, v *state.View, op Operation) 
 const sessionKeepalive = time.Second
 
 // session carries frames between a connection and a command, until the command exits or the client disconnects. After a
-// disconnect, the command is killed before its input is closed. Otherwise it would treat partial input as complete, and
+// disconnect, the input does not report io.EOF. Otherwise the command would treat partial input as complete, and
 // might commit half an import.
 func session(ctx context.Context, cancel func(), conn io.WriteCloser, in io.Reader, req ExecRequest, live Live) error {
 	var mu sync.Mutex

@@ -41,7 +41,7 @@ var operations = []operation{
 	{OpRefresh, RoleOperator, stackScope, validators{requireStack}},
 	{OpJobRun, RoleOperator, stackScope, validators{requireService}},
 	{OpExec, RoleOperator, stackScope, validators{requireTask}},
-	{OpRun, RoleOperator, stackScope, validators{requireService}},
+	{OpRun, RoleOperator, stackScope, validators{requireService, validateRun}},
 	{OpRunEnd, RoleOperator, stackScope, validators{requireTask}},
 	{OpSourceAdd, RoleAdmin, clusterScope, validators{validateSourceAdd}},
 	{OpSourceRemove, RoleAdmin, clusterScope, validators{requireSource}},
@@ -101,10 +101,13 @@ func (k OperationKind) authorize(c Caller, stack string) error {
 }
 
 // authorize is [OperationKind.authorize], except that a caller may also sync its own source, and that a forced rollback
-// is an approval.
+// or run is an approval.
 func (op Operation) authorize(c Caller) error {
 	if op.Kind == OpRollback && op.Force {
 		return c.authorize("rollback --force", RoleOperator, clusterScope)
+	}
+	if op.Kind == OpRun && op.Force {
+		return c.authorize("run --force", RoleAdmin, clusterScope)
 	}
 	if op.Kind == OpSync && op.Source != "" && c.ownsSource(op.Source) {
 		c.Stacks = nil

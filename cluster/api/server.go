@@ -420,11 +420,12 @@ func (s *Server) authorizeAndOperate(ctx context.Context, op *Operation) (any, e
 		if !ok && op.Kind != OpSync { // the sync may add it
 			return nil, c.noStack(v, op.Stack)
 		}
-		if host := converge.FindHost(v, op.Stack, op.Service); host != nil {
+		isCommand := op.Kind == OpRun || op.Kind == OpRunEnd || op.Kind == OpExec // its service may be behind a profile
+		if host := converge.FindHost(v, op.Stack, op.Service); host != nil && !isCommand {
 			if op.Kind != OpRestart { // other operations on a joined service apply to its whole task
 				op.Service = host.Name
 			}
-		} else if op.Service != "" {
+		} else if op.Service != "" && !isCommand {
 			if _, ok := v.Services.Get(op.Stack + "/" + op.Service); !ok {
 				return nil, c.noService(v, op.Stack+"/"+op.Service)
 			}

@@ -104,6 +104,10 @@ type Operation struct {
 	Rescope bool       `json:"rescope,omitempty"`
 	// DropCopy is the ID of the standby whose copy may be given up with Volume, although it is the last reachable one.
 	DropCopy string `json:"dropCopy,omitempty"`
+	// Version selects [VersionGit] or [VersionRunning] for run. If a choice is needed, the error has both as its Names.
+	Version string `json:"version,omitempty"`
+	// Overrides are those of an exec session, for policy. They are not stored.
+	Overrides *reconcile.Overrides `json:"overrides,omitempty"`
 	// Payload holds the parameters of an [Action].
 	Payload Payload `json:"payload,omitzero"`
 }
@@ -162,6 +166,8 @@ type Result struct {
 	Secret   Word              `json:"secret,omitempty"`  // token.create: what the new machine shows; told this once
 	Address  string            `json:"address,omitempty"` // token.create: where it joins, host:port
 	Overlay  string            `json:"overlay,omitempty"` // token.create: as in "vxlan on port 7442"
+	// MissingDependencies are the services that a one-off task depends on, and that do not run.
+	MissingDependencies []string `json:"missingDependencies,omitempty"`
 }
 
 // Word is a secret that a person is told once. Only JSON has it in clear.
@@ -437,10 +443,19 @@ type ExecRequest struct {
 	Stdin      bool     `json:"stdin,omitempty"`
 	TTY        bool     `json:"tty,omitempty"`
 	Size       Size     `json:"size,omitzero"` // of the terminal at the start
-	// Run waits for a one-off task, runs Command after the entrypoint, and ends the task. Command may then be empty.
+	// Run starts a one-off task, with Command as its first process. Command may then be empty.
 	Run bool `json:"run,omitempty"`
 	// Entrypoint replaces that of the service, with Run.
 	Entrypoint *string `json:"entrypoint,omitempty"`
+	// Force lets an admin Run what may be a second copy of the service on its data.
+	Force bool `json:"force,omitempty"`
+	// Session is a random name that lets the command outlive its client. It is a query parameter, which older daemons
+	// ignore.
+	Session string `json:"-"`
+	// Detach returns once the command of the Session has started.
+	Detach bool `json:"detach,omitempty"`
+	// Signal starts nothing, but signals the command of the Session, which is killed after its grace period.
+	Signal string `json:"signal,omitempty"`
 }
 
 // Size is a terminal's.

@@ -59,6 +59,7 @@ func (r *Runtime) Create(ctx context.Context, spec worker.ContainerSpec) error {
 	if err != nil {
 		return fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
+	oci.Process.ConsoleSize = consoleSize(spec.Pipes)
 	if shim != "" {
 		oci.Annotations = map[string]string{shimGroupAnnotation: shim}
 	}
@@ -129,7 +130,8 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 	taskCtx, done := uninterruptible(ctx)
 	defer done()
 	made, err := r.client.TaskService().Create(taskCtx, &tasks.CreateTaskRequest{
-		ContainerID: spec.ID, Rootfs: mount.ToProto(rootfs), Terminal: spec.Spec.TTY, Stdout: output.Stdout, Stderr: output.Stderr,
+		ContainerID: spec.ID, Rootfs: mount.ToProto(rootfs), Terminal: spec.Spec.TTY,
+		Stdin: spec.Pipes.Stdin, Stdout: output.Stdout, Stderr: output.Stderr,
 	})
 	joined(err == nil)
 	if err != nil {
@@ -158,6 +160,9 @@ func shorten(s string, n int) string {
 // output returns the container's output pipes, which the keeper reads. A terminal needs a reader even if logging is
 // off.
 func (r *Runtime) output(ctx context.Context, spec *worker.ContainerSpec) (*tasklog.Output, error) {
+	if spec.Pipes.Stdout != "" {
+		return &tasklog.Output{Stdout: spec.Pipes.Stdout, Stderr: spec.Pipes.Stderr}, nil
+	}
 	dir, l := spec.LogDir, spec.Spec.Logging
 	if l.Off {
 		dir = ""

@@ -74,6 +74,13 @@ func Create(dir string, o Options) (*Writer, error) {
 	return w, nil
 }
 
+// Append continues or creates a log that has a single attempt.
+func Append(dir string) *Writer {
+	w := resume(dir, 1, Options{})
+	_ = w.append(nil) // creates the first segment; otherwise the next write does
+	return w
+}
+
 // resume goes on with an attempt that Create began. It does not fail: until the disk takes the log, lines are dropped and counted, as in Flush.
 func resume(dir string, attempt int, o Options) *Writer {
 	w := &Writer{dir: dir, o: o.withDefaults(), now: segment{attempt: attempt}}

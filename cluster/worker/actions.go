@@ -70,7 +70,7 @@ func (w *Worker) startAction(
 		if st, ok := view.Stacks.Get(a.Stack); ok {
 			j.source, j.policy = st.Value.Source, st.Value.Wanted.Verdict.Policy
 			if st.Value.Applied != nil {
-				j.stack = view.ReleaseOf(&st.Value, a.Service, a.Task.Spec).Stack
+				j.stack = view.ReleaseOfTask(&st.Value, &a.Task).Stack
 			}
 		}
 		e, _ := view.Nodes.Get(w.cfg.Node)

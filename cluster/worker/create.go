@@ -71,7 +71,11 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 			return out
 		}
 		addNomadEnv(&own) // after the templates, whose output an upgrade must not change
-		j.idleIfOneOff(&own)
+		pipes, err := j.applySession(ctx, &own, img)
+		if err != nil {
+			out.err = err
+			return out
+		}
 		mounts, err := j.resolveMounts(ctx, c, img)
 		if err == nil {
 			err = createAllocDirs(c, mounts)
@@ -93,7 +97,7 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 			ID: id, Image: c.Image, Digest: img.Digest, Spec: own, Mounts: mounts, NetNS: ns, Hostname: j.hostname(),
 			Domain:  t.Spec.Domainname,
 			PIDMode: t.Spec.PID, IPCMode: t.Spec.IPC, UserNS: t.Spec.UserNS, Sysctls: t.Spec.Sysctls,
-			Seccomp: profile, Cgroup: j.cgroup(id), LogDir: j.logDir(t.ID, c.Name),
+			Seccomp: profile, Cgroup: j.cgroup(id), LogDir: j.logDir(t.ID, c.Name), Pipes: pipes,
 			Labels: map[string]string{
 				labelCluster: j.cfg.Cluster, labelNode: j.cfg.Node, labelTask: t.ID, labelContainer: c.Name,
 				labelSpec:    t.Task.Spec,
@@ -229,7 +233,7 @@ func (j *job) start(ctx context.Context) error {
 		if !slices.Contains(j.action.Containers, id) {
 			continue
 		}
-		if err := j.cfg.Runtime.Start(ctx, id); err != nil {
+		if err := j.startContainer(ctx, id); err != nil {
 			return fmt.Errorf("start container %s: %w", c.Name, err)
 		}
 		if err := j.postStart(ctx, c, id); err != nil {

@@ -1,102 +1,126 @@
 package worker
 
 import (
+	"cmp"
 	"context"
-	"fmt"
-	"path"
+	"errors"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/console"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file runs the command of a one-off task. The container's own process only idles, and exits when its heartbeat
-// stops, which ends the command even if the agent is gone for good.
+// This file makes the command of a session the first process of a one-off task. The command may hold secrets, so it is
+// not in the Raft log, and the task's actions wait for the session. The command therefore never runs twice.
 
-// oneOffHeartbeat is a sixth of the time after which the idle process exits.
-const oneOffHeartbeat = 10 * time.Second
+const (
+	sessionTimeout = 30 * time.Second // how long a one-off task waits for its client
+	sessionPoll    = 20 * time.Millisecond
+)
 
-// idleIfOneOff replaces the program of a one-off task with the idle process of the init that is mounted into it.
-func (j *job) idleIfOneOff(c *manifest.Container) {
-	if converge.IsOneOff(&j.task.Task) {
-		c.Entrypoint = &[]string{"/sbin/gitops-init", "idle", "60s"}
-		c.Command = nil
-	}
-}
+var errNoSession = &maskedError{"the client of this one-off task has disconnected", ErrPermanent}
 
-// ExecOneOff runs a command in the container of a one-off task, and then ends that task. As in Docker, the command
-// follows the entrypoint, which a non-nil argument replaces. Without a command, the service's own runs.
+// ExecOneOff runs a command in a running container, after the entrypoint if that is not nil.
+//
+// Deprecated: the command is now the first process of its one-off task. Use [Worker.RunSession].
 func (w *Worker) ExecOneOff(ctx context.Context, c Container, entrypoint *string, req ExecRequest) (code int, err error) {
-	defer func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), oneOffHeartbeat)
-		defer cancel()
-		_ = w.Signal(ctx, c.ID, "SIGTERM") // otherwise it ends for lack of a heartbeat
-	}()
-	if req.Command, err = w.oneOffCommand(ctx, c, entrypoint, req.Command); err != nil {
-		return 0, err
+	if entrypoint != nil {
+		req.Command = append(strings.Fields(*entrypoint), req.Command...)
 	}
-	var heartbeat sync.WaitGroup
-	defer heartbeat.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	heartbeat.Go(func() {
-		for ctxtime.Sleep(ctx, oneOffHeartbeat) {
-			_ = w.Signal(ctx, c.ID, "SIGCONT") // the next one may succeed
-		}
-	})
 	return w.Exec(ctx, c.ID, req)
 }
 
-// oneOffCommand returns the whole command line, unless it would start a second copy of the service.
-func (w *Worker) oneOffCommand(ctx context.Context, c Container, override *string, command []string) ([]string, error) {
-	view := w.cfg.Log.View()
-	task, _ := view.Tasks.Get(c.Labels[labelTask])
-	spec := view.FindSpec(task.Value.Spec)
-	if spec == nil {
-		return nil, fmt.Errorf("the task has ended: %w", ErrNotFound)
+// awaitOneOffStart waits until the task of a session has started. It returns the first failure, because a user is waiting.
+func (w *Worker) awaitOneOffStart(ctx context.Context, s *session) error {
+	for {
+		view := w.cfg.Log.View()
+		task, exists := view.Tasks.Get(s.Task)
+		entry, _ := view.Reports.Get(s.Task)
+		report := &entry.Value
+		isRemoved := !exists || task.Value.Desired == state.DesiredStop
+		if isRemoved || report.HasEnded() || report.Retry || converge.Gated(report.Reason) {
+			return errors.New(cmp.Or(report.Reason.Message, report.Ended.Message, "its task was removed"))
+		}
+		select {
+		case <-w.cfg.Log.Changed(view.Index):
+		case s.offers <- struct{}{}:
+		case result := <-s.starts:
+			return <-result
+		case signal := <-s.signals:
+			return errors.New("it received " + signal)
+		case <-s.gone:
+			return errNoSession
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
-	node, _ := view.Nodes.Get(w.cfg.Node)
-	j := job{Worker: w, view: view, node: node.Value, task: converge.Assignment{Task: task.Value, Spec: *spec}}
-	container := *spec.Main()
-	if err := j.reveal(&container); err != nil {
-		return nil, err
-	}
-	ref, _, _ := strings.Cut(container.Image, "@")
-	img, err := w.cfg.Images.Local(ctx, ref+"@"+c.Digest, container.Platform)
-	if err != nil {
-		return nil, fmt.Errorf("read the entrypoint of %s: %w", container.Image, err)
-	}
-	entrypoint, own := img.Config.ProcessOf(&container)
-	program := own
-	if len(program) == 0 {
-		program = entrypoint
-	}
-	wrapper := entrypoint
-	if override != nil {
-		entrypoint = nil
-		command = slices.Concat(strings.Fields(*override), command)
-	}
-	if err := reconcile.CheckOneOffCommand(view, &task.Value, program, withoutEntrypoint(command, wrapper)); err != nil {
-		return nil, err
-	}
-	if len(command) == 0 {
-		command = own
-	}
-	return slices.Concat(entrypoint, command), nil
 }
 
-// withoutEntrypoint returns the arguments of a command that calls the entrypoint by name, and any other command whole.
-func withoutEntrypoint(command, entrypoint []string) []string {
-	if len(command) == 0 || len(entrypoint) == 0 || path.Base(command[0]) != path.Base(entrypoint[0]) {
-		return command
+// awaitSession returns the session that waits for the job's task.
+func (j *job) awaitSession(ctx context.Context) (*session, error) {
+	ctx, cancel := context.WithTimeout(ctx, sessionTimeout)
+	defer cancel()
+	for j.action.Attempt == 1 && ctx.Err() == nil {
+		s := cmp.Or(j.findSession(j.task.ID), &session{})
+		select {
+		case <-s.offers:
+			return s, nil
+		case <-time.After(sessionPoll):
+		}
 	}
-	if len(command) < len(entrypoint) || !slices.Equal(command[1:len(entrypoint)], entrypoint[1:]) {
-		return command
+	return nil, errNoSession
+}
+
+// applySession gives the container of a one-off task its command, and returns its pipes. Other tasks have none.
+func (j *job) applySession(ctx context.Context, c *manifest.Container, img Image) (console.Pipes, error) {
+	if !converge.IsOneOff(&j.task.Task) {
+		return console.Pipes{}, nil
 	}
-	return command[len(entrypoint):]
+	s, err := j.awaitSession(ctx)
+	if err != nil {
+		return console.Pipes{}, err
+	}
+	overrides := reconcile.Overrides{
+		Entrypoint: s.Entrypoint, Command: s.Command, Env: s.Env, User: s.User, WorkingDir: s.WorkingDir,
+	}
+	overrides.Apply(c, j.task.Spec.IsPod())
+	c.TTY = s.TTY
+	err = checkNonRoot(c, img)
+	if err == nil && !s.Force {
+		stored := *j.task.Spec.Main() // with placeholders, like the specs that it is compared with
+		overrides.Apply(&stored, j.task.Spec.IsPod())
+		image := reconcile.OneOffImage{ProcessOf: img.Config.ProcessOf, Volumes: img.Config.Volumes}
+		err = reconcile.CheckOneOffProcess(j.cfg.Log.View(), &j.task.Task, image, slices.Concat(image.ProcessOf(&stored)))
+	}
+	if err != nil {
+		return console.Pipes{}, &maskedError{err.Error(), ErrPermanent}
+	}
+	return s.pipes, nil
+}
+
+// startContainer starts a container. That of a one-off task starts only while its client waits.
+func (j *job) startContainer(ctx context.Context, id string) error {
+	if !converge.IsOneOff(&j.task.Task) {
+		return j.cfg.Runtime.Start(ctx, id)
+	}
+	s := j.findSession(j.task.ID)
+	if s == nil {
+		return errNoSession
+	}
+	result := make(chan error, 1)
+	select {
+	case s.starts <- result:
+	case <-s.gone:
+		return errNoSession
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	err := j.cfg.Runtime.Start(ctx, id)
+	result <- j.maskError(&j.task, err)
+	return err
 }

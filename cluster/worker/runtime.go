@@ -5,6 +5,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/console"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -153,6 +154,8 @@ type ContainerSpec struct {
 	Layer string
 
 	LogDir string // where the keeper writes the container's log files
+	// Pipes, if set, are the streams of the first process, whose output is then not logged.
+	Pipes console.Pipes
 
 	// Containers of one Stack that start together may share the runtime's helper process, so that they start sooner and
 	// use less memory. Two containers of one Service never do, so that one failure cannot stop both. A container

@@ -39,6 +39,9 @@ type Worker struct {
 	layerLock  sync.Mutex
 	workCopies workcopy.Store
 
+	sessions    sync.Map // of *session, by ID
+	newSessions chan *session
+
 	// The loop owns the remaining fields.
 	containers     []converge.Container
 	containersByID map[string]Container    // as last observed
@@ -73,7 +76,8 @@ func New(cfg Config) *Worker {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	return &Worker{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.Node), events: make(chan func(), 256),
+		newSessions: make(chan *session),
+		cfg:         cfg, log: cfg.Logger.With("node", cfg.Node), events: make(chan func(), 256),
 		containersByID: map[string]Container{}, memory: map[string]*taskMemory{},
 		lastReports: map[string]state.Report{}, networks: map[string]network.Network{}, dirty: true,
 		workCopies: workcopy.Store{Dir: workcopy.Dir(cfg.DataRoot)},
@@ -114,6 +118,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	firewall := make(chan struct{}, 1)
 	group.Go(func() { w.watchFirewall(ctx, firewall) })
 	group.Go(func() { w.watchPeers(ctx) })
+	group.Go(func() { w.runSessionLoop(ctx) })
 	relist := time.NewTicker(w.cfg.Relist)
 	defer relist.Stop()
 	wake := time.NewTimer(0)

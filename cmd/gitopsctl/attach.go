@@ -1,13 +1,19 @@
 package main
 
 import (
+	"context"
+	"io"
+	"time"
+
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/await"
 )
 
 func (c *cli) attachCmd() *cobra.Command {
 	var container string
+	var linger time.Duration
 	cmd := &cobra.Command{
 		Use:   "attach TASK",
 		Short: "Attach to the console of a task",
@@ -35,10 +41,26 @@ Exit codes: 0 detached or the program exited, 2 error.`,
 				c.note("attached to %s; press Ctrl-D to detach", task.ID)
 			}
 			access := api.TaskAccess{Task: task.ID, Container: name, Actor: c.actor()}
-			return api.Attach.Run(ctx, c.daemon(), access, c.in, direct{c})
+			err = api.Attach.Run(ctx, c.daemon(), access, io.MultiReader(c.in, delayedEnd{ctx, linger}), direct{c})
+			if cmd.Context().Err() != nil { // Ctrl-C detaches
+				return nil
+			}
+			return err
 		},
 	}
 	cmd.Flags().StringVarP(&container, "container", "c", "",
 		"attach to the container with this `name` (default: the main container)")
+	cmd.Flags().DurationVar(&linger, "linger", 0, "after the end of the input, wait this `duration` longer for a slow reply")
 	return cmd
+}
+
+// delayedEnd is an empty input that ends after a delay.
+type delayedEnd struct {
+	ctx   context.Context
+	delay time.Duration
+}
+
+func (d delayedEnd) Read([]byte) (int, error) {
+	await.Sleep(d.ctx, d.delay)
+	return 0, io.EOF
 }

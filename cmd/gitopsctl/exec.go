@@ -3,9 +3,12 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
-	"strings"
+	"path"
+	"slices"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,10 +21,16 @@ import (
 // exitExec says that a command could not be run, as apart from one that failed.
 const exitExec = 125
 
+const sessionHelp = `Ctrl-C and SIGTERM are forwarded, and the command is killed after the service's grace period. If the
+connection is lost, the command continues unless it has received part of its input, and events
+shows its exit code and the name of its log.`
+
 type execOptions struct {
-	task  string
-	stdin bool
-	req   api.ExecRequest
+	task         string
+	stdin        bool
+	noTTY        bool
+	ignoresInput bool // the input is not forwarded, and the user may not know
+	req          api.ExecRequest
 }
 
 func (c *cli) execCmd() *cobra.Command {
@@ -32,6 +41,10 @@ func (c *cli) execCmd() *cobra.Command {
 		Long: `Run a command in a task's container. The audit trail records the user and the task, but not the
 command.
 
+Standard input is forwarded only with -i, -t or -T.
+
+` + sessionHelp + `
+
 ` + taskHelp + `
 
 Exit codes: that of the command, or 125 if it could not be run.`,
@@ -40,7 +53,7 @@ Exit codes: that of the command, or 125 if it could not be run.`,
 		Args:              cobra.MinimumNArgs(2),
 		ValidArgsFunction: c.complete(oneOf(taskNames)),
 	}
-	o.bind(cmd, func(ctx context.Context) (int, error) {
+	c.bindExec(cmd, &o, func(ctx context.Context) (int, error) {
 		if len(o.req.Command) == 0 {
 			return 0, errors.New("exec needs a command")
 		}
@@ -51,10 +64,10 @@ Exit codes: that of the command, or 125 if it could not be run.`,
 	return cmd
 }
 
-// bind gives a command the arguments, flags and exit codes that exec and run share.
-func (o *execOptions) bind(cmd *cobra.Command, run func(context.Context) (int, error)) {
+// bindExec gives a command the arguments, flags and exit codes that exec and run share.
+func (c *cli) bindExec(cmd *cobra.Command, o *execOptions, run func(context.Context) (int, error)) {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 1 && strings.HasPrefix(args[1], "-") && args[1] != "--" { // flags after the target
+		if c.beginsWithOwnFlags(args[1:], o.req.Run) {
 			if err := cmd.Flags().Parse(args[1:]); err != nil {
 				return exitCode{exitExec, err}
 			}
@@ -64,26 +77,24 @@ func (o *execOptions) bind(cmd *cobra.Command, run func(context.Context) (int, e
 		if len(o.req.Command) > 0 && o.req.Command[0] == "--" { // flags end at the target, so the separator is left
 			o.req.Command = o.req.Command[1:]
 		}
+		if err := c.resolveExecFlags(cmd, o); err != nil {
+			return exitCode{exitExec, err}
+		}
 		code, err := run(cmd.Context())
 		if err != nil && cmd.Context().Err() == nil {
 			return exitCode{exitExec, err}
 		}
 		return errors.Join(err, exit(code))
 	}
-	f := cmd.Flags()
-	f.SetInterspersed(false)
-	f.BoolVarP(&o.stdin, "interactive", "i", false, "forward standard input (implied by -t)")
-	f.BoolVarP(&o.req.TTY, "tty", "t", false, "allocate a terminal")
-	f.StringVarP(&o.req.User, "user", "u", "", "run as this `user` or UID (default: the container's user)")
-	f.StringVar(&o.req.WorkingDir, "workdir", "", "run in this `directory`")
-	f.StringArrayVarP(&o.req.Env, "env", "e", nil, "set an environment variable, as `KEY=VALUE` (repeatable)")
+	o.addFlags(cmd)
 }
 
 var errNoTerminal = errors.New("standard input is not a terminal: omit -t")
 
 func (c *cli) exec(ctx context.Context, o execOptions) (int, error) {
-	if o.req.TTY && !c.inTTY {
-		return 0, errNoTerminal
+	isShell := len(o.req.Command) == 1 && slices.Contains([]string{"sh", "ash", "bash"}, path.Base(o.req.Command[0]))
+	if isShell && c.inTTY && o.ignoresInput && !o.req.TTY {
+		c.note("warning: a shell without input exits at once; add -it")
 	}
 	limited, cancel := c.limit(ctx, readLimit)
 	task, container, err := c.findContainer(limited, o.task, o.req.Container)
@@ -98,10 +109,59 @@ func (c *cli) exec(ctx context.Context, o execOptions) (int, error) {
 // runSession connects the standard streams to a command, and returns its exit code.
 func (c *cli) runSession(ctx context.Context, o execOptions) (int, error) {
 	o.req.Actor = c.actor()
+	o.req.Session = api.NewRequestID()
+	if o.ignoresInput && !c.warnOfInput(o) {
+		defer c.warnOfInput(o) // its producer may be slow
+	}
+	code, err := c.openSession(ctx, o)
+	switch {
+	case err == nil && o.req.Detach:
+		fmt.Fprintln(c.out, o.req.LogID())
+	case err != nil && ctx.Err() == nil && mayStillRun(err):
+		c.note("the command may still be running; see `gitopsctl logs %s`", o.req.LogID())
+	}
+	return code, err
+}
+
+// mayStillRun reports whether the error of a session is neither a refusal nor the result of --timeout.
+func mayStillRun(err error) bool {
+	if refusal, ok := errors.AsType[*api.Error](err); ok {
+		reasons := []string{api.Invalidf("").Reason, api.Conflictf("").Reason}
+		return refusal.Kind == api.Internal && !slices.Contains(reasons, refusal.Reason)
+	}
+	return !errors.Is(err, context.DeadlineExceeded)
+}
+
+// warnOfInput warns if input is waiting, and reports whether it did.
+func (c *cli) warnOfInput(o execOptions) bool {
+	if !c.hasWaitingInput() {
+		return false
+	}
+	advice := "add -i to forward it"
+	if o.req.Detach {
+		advice = "omit -d"
+	}
+	c.note("warning: the command does not get the waiting input; %s, or add -i=false to hide this warning", advice)
+	return true
+}
+
+// openSession runs a session. When ctx ends, the command gets a signal, and the session lasts until it has exited.
+func (c *cli) openSession(ctx context.Context, o execOptions) (int, error) {
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
+	daemon := c.daemon()
+	session, disconnect := context.WithCancel(context.WithoutCancel(ctx))
+	defer disconnect()
+	defer context.AfterFunc(ctx, func() {
+		if forwardSignal(session, daemon, o.req, context.Cause(ctx)) != nil {
+			// The command may have just exited, or be about to start.
+			if await.Sleep(session, time.Second) && forwardSignal(session, daemon, o.req, context.Cause(ctx)) != nil {
+				disconnect()
+			}
+		}
+	})()
 	streams := api.ClientStreams{Stdout: direct{c}, Stderr: c.err}
-	if o.stdin || o.req.TTY { // a raw terminal that passes nothing on could not even be left by Ctrl-C
+	if o.stdin && !c.isInputNull() || o.req.TTY { // a raw terminal that passes nothing on could not even be left by Ctrl-C
 		streams.Stdin = wholeInput{ctx, c.in}
 	}
 	if o.req.TTY {
@@ -112,7 +172,23 @@ func (c *cli) runSession(ctx context.Context, o execOptions) (int, error) {
 		defer restore()
 		streams.Resize = resize
 	}
-	return c.daemon().Exec(ctx, o.req, streams)
+	code, err := daemon.Exec(session, o.req, streams)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return 0, fmt.Errorf("the command did not end within --timeout: %w", ctx.Err())
+	}
+	return code, err
+}
+
+// forwardSignal uses a second connection, because unread input may block the first.
+func forwardSignal(ctx context.Context, daemon *api.Client, of api.ExecRequest, cause error) error {
+	ctx, cancel := context.WithTimeout(ctx, readLimit)
+	defer cancel()
+	req := api.ExecRequest{Actor: of.Actor, Task: of.Task, Run: of.Run, Session: of.Session, Signal: "SIGTERM"}
+	if errors.Is(cause, signaled{syscall.SIGINT}) {
+		req.Signal = "SIGINT"
+	}
+	_, err := daemon.Exec(ctx, req, api.ClientStreams{Stdout: io.Discard, Stderr: io.Discard})
+	return err
 }
 
 // wholeInput is an input whose end counts only where the command was not interrupted: the Ctrl-C that ends gitopsctl ends whoever feeds it, too, and half an import would look like

@@ -18,10 +18,13 @@ func (c *cli) stopCmd() *cobra.Command {
 	op := api.Operation{Kind: api.Stop.Kind}
 	cmd := c.stackOperation(&op, "stop STACK[/SERVICE]", "Stop a stack or service until it is started again",
 		`Stop the tasks and wait until they have exited. Volumes are kept. Commits, schedules and reboots
-do not start them again; only start does.`,
+do not start them again; only start does. It also takes the name of a task from run -d.`,
 		"  gitopsctl stop shop/worker --reason 'database maintenance'")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		op.Stack, op.Service, _ = strings.Cut(args[0], "/")
+		if oneOffName.MatchString(op.Service) {
+			return c.stopOneOff(cmd.Context(), op.Stack, args[0])
+		}
 		return c.stop(cmd.Context(), op)
 	}
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the status and the audit trail")

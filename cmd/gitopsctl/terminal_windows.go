@@ -14,6 +14,9 @@ func watchResize() (changed <-chan time.Time, stop func()) {
 	return ticker.C, ticker.Stop
 }
 
+// hasPipedData assumes that a pipe has data.
+func hasPipedData(*os.File) bool { return true }
+
 // supportsEscapes enables ANSI escape sequences on a console and reports whether that worked.
 func supportsEscapes(f *os.File) bool {
 	console := windows.Handle(f.Fd())

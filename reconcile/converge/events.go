@@ -20,6 +20,9 @@ const (
 
 // Events returns the events between two consecutive reports of a task.
 func Events(t state.Task, old, now state.Report) []state.Event {
+	if IsOneOff(&t) && now.Ended.ID != ReasonLost { // its client or console reports the result
+		return nil
+	}
 	var out []state.Event
 	record := func(kind string, why state.Reason) {
 		out = append(out, state.Event{

@@ -52,6 +52,16 @@ type Task struct {
 	MayStartEmpty bool `json:"mayStartEmpty,omitempty" since:"8"`
 	// Hostname is the slot's entry in [Hostnames]. That of the spec takes precedence.
 	Hostname string `json:"hostname,omitempty" since:"9"`
+	// Release has the declarations of a one-off task, whose derived spec is in no release.
+	Release string `json:"release,omitempty" since:"10"`
+}
+
+// ReleaseOfTask is [View.ReleaseOf] for a task of the stack, which may name its own release.
+func (v *View) ReleaseOfTask(st *Stack, t *Task) *Release {
+	if r := v.Releases.Ref(t.Release); r != nil {
+		return &r.Value
+	}
+	return v.ReleaseOf(st, t.Service, t.Spec)
 }
 
 // TaskID derives the id of a task.

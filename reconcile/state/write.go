@@ -35,7 +35,7 @@ func (w writer) task(t *Task) writer {
 	w = w.timeIfSet("tick", t.Tick).textIfSet("request", t.Request).reasonIfSet("end", t.End).
 		timeIfSet("ended", t.Ended).valueIfSet("credentials", t.Credentials != 0, t.Credentials)
 	w = w.valueIfSet("awaitsImage", t.AwaitsImage, true).
-		valueIfSet("mayStartEmpty", t.MayStartEmpty, true).textIfSet("hostname", t.Hostname)
+		valueIfSet("mayStartEmpty", t.MayStartEmpty, true).textIfSet("hostname", t.Hostname).textIfSet("release", t.Release)
 	return append(w, '}')
 }
 

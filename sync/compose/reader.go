@@ -93,6 +93,9 @@ func (c *stackReader) convert(project *types.Project, vars *variables.Set) {
 			"the stack has %d services, more than the limit of %d; split it", n, limit)
 		return
 	}
+	if name, isOwn := strings.CutPrefix(c.in.EnabledService(), c.result.Found.Name+"/"); isOwn {
+		enableService(project, name)
+	}
 	setDefaultPlatform(project, c.platform)
 	converter := newConverter(c, project, vars)
 	if converter.convertStack() {

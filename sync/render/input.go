@@ -80,6 +80,9 @@ func (in *Input) Variables(stored map[string]string) map[string]string {
 	return all
 }
 
+// EnabledService returns [Options.EnabledService].
+func (in *Input) EnabledService() string { return in.loader.opts.EnabledService }
+
 // Profiles returns the profiles that gitops.yaml and [Options.Profiles] enable, sorted.
 func (in *Input) Profiles() []string { return in.Settings.Profiles(in.loader.opts.Profiles) }
 

@@ -24,6 +24,8 @@ type Options struct {
 	Cluster  string            // selects the overrides under clusters: in gitops.yaml
 	Vars     map[string]string // override .env and gitops.yaml
 	Profiles []string          // enabled in addition to those of gitops.yaml
+	// EnabledService, as STACK/SERVICE, is enabled whatever its profiles are. Cache must be nil if it is set.
+	EnabledService string
 
 	// URLs are those of the repository, and Branch is the one that the source follows. Both may be empty.
 	URLs   []string

@@ -24,6 +24,8 @@ type Source struct {
 	state.Source
 	Credentials Credentials
 	Values      *manifest.Values // set only for Load
+	// EnabledService, as STACK/SERVICE, makes Load include a service whose profile is not enabled.
+	EnabledService string
 }
 
 // Credentials authenticate access to a source.

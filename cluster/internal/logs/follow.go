@@ -54,7 +54,7 @@ func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api
 			})
 		}
 		for _, f := range local {
-			if _, ok := v.Tasks.Get(f.task); ok {
+			if v.Tasks.Has(f.task) || isOfExec(f.task) {
 				continue
 			}
 			if f.gone.IsZero() {

@@ -4,6 +4,7 @@ package logs
 import (
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -49,7 +50,7 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 			return err
 		}
 	}
-	canGrow := !q.Previous && (exists || q.Task == "")
+	canGrow := !q.Previous && (exists || q.Task == "" || isOfExec(q.Task) && len(rd.logDirs(v, q)) > 0)
 	if q.Follow && canGrow {
 		return rd.followTasks(ctx, q, line)
 	}
@@ -68,6 +69,7 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 	case len(dirs)+len(others) > 0:
 		err = rd.readMerged(ctx, dirs, others, q, line)
 	case q.Task != "":
+		q.Follow = waits && isOfExec(q.Task)
 		err = rd.readRemovedTask(ctx, v, q, line)
 	default:
 		none := api.NotFoundf("log", q.Service, nil)
@@ -83,6 +85,9 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 	}
 	return err
 }
+
+// isOfExec reports whether a name is from [api.ExecRequest.LogID]. Such a log grows without a task.
+var isOfExec = regexp.MustCompile(`/exec-[0-9a-f]{8}\.1\.1$`).MatchString
 
 // checkTarget returns a NotFound error if the stack or service of a query does not exist.
 func checkTarget(v *state.View, q api.LogQuery) error {

@@ -28,8 +28,6 @@ func init() {
 		os.Exit(beInit(os.Args[2:]))
 	case "exec":
 		os.Exit(become(os.Args[2:]))
-	case "idle":
-		os.Exit(idle(os.Args[2]))
 	case "checks":
 		os.Exit(serveCheck())
 	}

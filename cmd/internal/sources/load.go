@@ -75,6 +75,10 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		})
 	}
 	links := co.UnresolvedLinks()
+	var cache *render.Cache
+	if src.EnabledService == "" {
+		cache = s.cache(src.Name)
+	}
 	b, err := render.Load(ctx, render.Options{
 		Readers:     formats.Readers,
 		Root:        co.Dir,
@@ -87,11 +91,13 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		HostCluster: s.config.hostCluster,
 		Hash:        co.Hash,
 		Values:      src.Values,
-		Cache:       s.cache(src.Name),
+		Cache:       cache,
 		Fetcher:     s.config.Downloads,
 		Omitted:     omitted,
 		Links:       links,
 		Limits:      render.Limits{MountedFileSize: s.config.MaxFileSize},
+
+		EnabledService: src.EnabledService,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("render %s@%s: %w", src.Name, co.Ref, err)

@@ -173,7 +173,7 @@ func SharedMount(data, others []Mount, sameNode bool) (Mount, bool) {
 // StackOfTask returns the stack-level declarations of the release that a task belongs to.
 func StackOfTask(v *state.View, t *state.Task) *manifest.Stack {
 	if e := v.Stacks.Ref(t.Stack); e != nil && e.Value.Applied != nil {
-		return &v.ReleaseOf(&e.Value, t.Service, t.Spec).Stack
+		return &v.ReleaseOfTask(&e.Value, t).Stack
 	}
 	return &manifest.Stack{Name: t.Stack}
 }

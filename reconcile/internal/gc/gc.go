@@ -51,6 +51,7 @@ func Collect(v *state.View) plan.Plan {
 	busy := map[place]bool{}
 	for _, t := range v.Tasks.All() {
 		specs[t.Value.Spec] = true
+		keep(t.Value.Release)
 		for _, n := range state.Keys(t.Value.Addrs) {
 			busy[place{t.Value.Node, n}] = true
 		}

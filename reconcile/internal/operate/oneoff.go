@@ -1,15 +1,12 @@
 package operate
 
 import (
-	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -19,7 +16,7 @@ import (
 
 // This file has the rules for the one-off task of `gitopsctl run`.
 
-// oneOffStartLimit is how long a one-off task may take to start. Once it runs, it exits by itself without a session.
+// oneOffStartLimit is how long a one-off task may take to start.
 const oneOffStartLimit = 10 * time.Minute
 
 // OneOffSpec returns a service's main container with its variables, networks and data, but without anything that
@@ -30,10 +27,10 @@ func OneOffSpec(of *manifest.Service) *manifest.Service {
 	c.Probe, c.Readiness, c.Startup = nil, nil, nil
 	c.PostStart, c.PreStop, c.DependsOn = nil, nil, nil
 	c.PIDFrom, c.IPCFrom, c.SharesIPC = manifest.ContainerRef{}, manifest.ContainerRef{}, false
-	c.ReloadSignal, c.StopSignal, c.StopDelay = "", "SIGKILL", 0
+	c.ReloadSignal, c.StopDelay = "", 0
 	c.ContainerName, c.Labels, c.Restart = "", nil, nil
-	c.Logging = manifest.Logging{Off: true}
-	c.Init, c.TTY, c.StdinOpen = true, false, false
+	c.Logging = manifest.Logging{}
+	c.TTY, c.StdinOpen = false, false
 	spec := &manifest.Service{
 		Name: of.Name, Replicas: 1, Kind: of.Kind, Containers: []manifest.Container{c},
 		NetworkMode: of.NetworkMode, Allow: of.Allow, Hostname: of.Hostname, Domainname: of.Domainname, DNS: of.DNS,
@@ -80,7 +77,7 @@ func EndOneOffs(v *state.View, ended string, now time.Time) (items []state.Item,
 		report, _ := v.Reports.Get(id)
 		node, isMember := v.Nodes.Get(t.Node)
 		stack, isDeployed := v.Stacks.Get(t.Stack)
-		isOverdue := !report.Value.Running() && now.After(t.Made.Add(oneOffStartLimit))
+		isOverdue := !converge.HasBegun(report.Value) && now.After(t.Made.Add(oneOffStartLimit))
 		isOver := id == ended || report.Value.HasFinished() || isOverdue || !isDeployed || stack.Value.Removing
 		switch {
 		case report.Value.Phase == state.PhaseGone || !isMember || node.Value.Gone != nil:
@@ -98,60 +95,4 @@ func EndOneOffs(v *state.View, ended string, now time.Time) (items []state.Item,
 		}
 	}
 	return items, exists
-}
-
-// CheckOneOffCommand refuses a command that would be a second copy of the service on its data. own is the command of
-// the service.
-func CheckOneOffCommand(v *state.View, t *state.Task, own, command []string) error {
-	svc, _ := v.Services.Get(t.Key())
-	target := v.ServiceSpec(svc.Value.Target)
-	report, _ := v.Reports.Get(t.ID)
-	stored := data.Stored(v, data.StackOfTask(v, t), v.ServiceSpec(t.Spec), report.Value.Volumes)
-	_, isStopped := state.Holds.Get(v, holdNameOf(t))
-	isIdleJob := target.Job() && !hasLiveTask(v, t.Key())
-	if len(stored) == 0 || target.ShareData || isStopped || isIdleJob || !isSameProgram(own, command) {
-		return nil
-	}
-	return fmt.Errorf("this command would start a second copy of %s on its data in %s; run `gitopsctl stop %[1]s` first",
-		t.Key(), stored[0].Target)
-}
-
-// isSameProgram reports whether a command starts the same program as own, possibly with other options. Entrypoints
-// take a command that begins with an option as one for their own program.
-func isSameProgram(own, command []string) bool {
-	a, b := programOf(own), programOf(command)
-	if len(b) == 0 {
-		return true
-	}
-	if len(command) == 2 && (command[1] == "--version" || command[1] == "--help") {
-		return false
-	}
-	common := min(len(a), len(b))
-	return common > 0 && slices.Equal(a[:common], b[:common])
-}
-
-var interpreter = regexp.MustCompile(`^(python[\d.]*|node|ruby|perl)$`)
-
-// programOf returns the words of a command before its first option. For a shell, they are those of its script. For
-// an interpreter, they include the module or the code that it runs.
-func programOf(command []string) []string {
-	isShell := len(command) > 0 && slices.Contains([]string{"sh", "ash", "bash", "dash"}, path.Base(command[0]))
-	if isShell && len(command) > 2 && strings.HasPrefix(command[1], "-") && strings.HasSuffix(command[1], "c") {
-		command = strings.Fields(strings.TrimPrefix(command[2], "exec "))
-	}
-	if len(command) > 2 && interpreter.MatchString(path.Base(command[0])) {
-		arguments := slices.DeleteFunc(slices.Clone(command[1:]), func(word string) bool { return word == "-u" })
-		if len(arguments) > 1 && slices.Contains([]string{"-c", "-e", "-m"}, arguments[0]) {
-			arguments = arguments[1:]
-		}
-		command = append(command[:1:1], arguments...)
-	}
-	var words []string
-	for _, word := range command {
-		if strings.HasPrefix(word, "-") {
-			break
-		}
-		words = append(words, strings.TrimSuffix(path.Base(word), ".py"))
-	}
-	return words
 }

@@ -66,7 +66,7 @@ type Claim struct {
 // String names the operation and the command that shows it.
 func (c *Claim) String() string {
 	if c.Action == VolumeRun {
-		return "the command in " + c.ID + " is using the data; wait until it ends"
+		return "the command in " + c.ID + " is using the data; wait until it ends, or run `gitopsctl stop " + c.ID + "`"
 	}
 	if c.Action == VolumeFailover {
 		return "failover " + c.ID + " is in progress; see `gitopsctl standby ls`"

@@ -1,0 +1,149 @@
+package cluster
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
+	"github.com/gitopsd/gitopsd/cluster/internal/oneoff"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file runs a service whose Compose profile is not enabled. Its task gets a release of its own.
+
+const scaleZeroAdvice = "replace its profiles: with scale: 0"
+
+func (n *Node) beginDisabledService(ctx context.Context, s *state.Stack, op api.Operation) (api.Result, error) {
+	rendered, err := n.renderDisabledService(ctx, s, op)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if err := n.checkDisabledService(s, rendered.Stack, op); err != nil {
+		return api.Result{}, err
+	}
+	spec := onlyService(*rendered.Stack, op.Service)
+	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
+		if err := l.sealOwnSecrets(ctx, spec); err != nil {
+			return api.Result{}, err
+		}
+		v := l.View()
+		release, stored, err := reconcile.StoreRelease(v, &spec, rendered.Platforms)
+		if err != nil {
+			return api.Result{}, api.Conflictf("cannot run %s/%s: %v; %s", op.Stack, op.Service, err, scaleZeroAdvice)
+		}
+		if len(stored) > 0 {
+			fork := state.Fork(v)
+			if _, err := fork.Try(v.At, []state.Item{stored}); err != nil {
+				return api.Result{}, err
+			}
+			v = fork.View()
+		}
+		return l.createOneOff(ctx, v, op, stored, reconcile.OneOffVersion{
+			Applied: state.Applied{Revision: rendered.Revision, Release: release}, Spec: manifest.Hash(&spec.Services[0]),
+			Digest: oneoff.DigestInUse(v, op.Stack, spec.Services[0].Main()),
+		})
+	})
+}
+
+// renderDisabledService renders the selected version. A commit that changes only such a service deploys nothing, and so
+// passes no gate. Behind a gate, the service must therefore be as it was at the last deployment.
+func (n *Node) renderDisabledService(ctx context.Context, s *state.Stack, op api.Operation) (*admission.EarlierStack, error) {
+	render := func(rev manifest.Revision) (*admission.EarlierStack, error) {
+		return n.reviewer.RenderWithService(ctx, s, rev, op.Service)
+	}
+	if op.Version == api.VersionRunning {
+		if s.Stable != nil {
+			return render(s.Stable.Revision)
+		}
+		return render(s.Applied.Revision)
+	}
+	source, _ := n.View().Sources.Get(s.Source)
+	git, err := render(source.Value.Accepted)
+	if err != nil {
+		return nil, err
+	}
+	if isGitAhead := s.Stable != nil && s.Stable.Release != s.Wanted.Release; isGitAhead && op.Version == "" {
+		if stable, err := render(s.Stable.Revision); err == nil { // the service may be new
+			inUse, inGit := stable.Stack.Service(op.Service).Main(), git.Stack.Service(op.Service).Main()
+			if inUse.Image != inGit.Image {
+				return nil, oneoff.AskToChoose(state.ServiceKey(op.Stack, op.Service), inUse, inGit, stable.Revision, git.Revision)
+			}
+		}
+	}
+	isFrozen := s.Suspended != nil || s.Pinned != nil && !reconcile.WentBack(*s)
+	hasGate := isFrozen || git.Stack.Gated()
+	if !hasGate || op.Force || git.Revision == s.Applied.Revision {
+		return git, nil
+	}
+	deployed, err := render(s.Applied.Revision)
+	if err != nil || manifest.Hash(deployed.Stack.Service(op.Service)) != manifest.Hash(git.Stack.Service(op.Service)) {
+		return nil, api.Conflictf("%s/%s has changed since the deployment of %s, and changes of this stack must wait; "+
+			"add --revision running, or approve it with --force", op.Stack, op.Service, s.Applied.Revision)
+	}
+	return git, nil
+}
+
+// checkDisabledService refuses a service whose writes the stack would not see, or that needs approval in a commit.
+func (n *Node) checkDisabledService(s *state.Stack, rendered *manifest.Stack, op api.Operation) error {
+	v := n.View()
+	service := rendered.Service(op.Service)
+	spec := admission.AppliedSpec(v, *s)
+	for _, m := range service.Main().Mounts {
+		if m.Checkout && !m.ReadOnly && hasPlainMount(&spec, m.Source) {
+			return api.Conflictf("other services would not see what %s/%s writes to %s; add :ro to that mount, or %s",
+				op.Stack, op.Service, m.Target, scaleZeroAdvice)
+		}
+	}
+	if op.Force || spec.Service(op.Service) != nil {
+		return nil
+	}
+	spec.Services = append(spec.Services, *service)
+	open := filediff.Opener(func(digest string) (io.ReadCloser, error) { return n.cfg.Blobs.Open(digest) })
+	if holds := reconcile.RollbackHolds(v, &spec, open.ChangedFiles); len(holds) > 0 {
+		return api.Conflictf("%s/%s needs approval: %s [%s]; if this is intended, add --force",
+			op.Stack, op.Service, holds[0].Message, holds[0].ID)
+	}
+	return nil
+}
+
+// hasPlainMount reports whether a stack mounts a repository path as Git has it, without the node's work copy.
+func hasPlainMount(spec *manifest.Stack, source string) bool {
+	isPlain := func(m manifest.Mount) bool {
+		return m.Kind == manifest.MountContent && m.Source == source && !m.Checkout
+	}
+	for i := range spec.Services {
+		for _, c := range spec.Services[i].StartOrder() {
+			if slices.ContainsFunc(c.Mounts, isPlain) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// onlyService reduces a stack to one service and its secrets.
+func onlyService(spec manifest.Stack, name string) manifest.Stack {
+	service := spec.Service(name)
+	spec.Services = []manifest.Service{*service}
+	spec.Secrets = slices.DeleteFunc(slices.Clone(spec.Secrets), func(s manifest.Secret) bool {
+		return !slices.ContainsFunc(service.Main().Secrets, func(use manifest.SecretUse) bool { return use.Secret == s.Name })
+	})
+	return spec
+}
+
+// sealOwnSecrets stores the secrets of spec that the deployed stack does not have. Admission owns the others.
+func (l *leader) sealOwnSecrets(ctx context.Context, spec manifest.Stack) error {
+	stack, _ := l.View().Stacks.Get(spec.Name)
+	deployed := admission.AppliedSpec(l.View(), stack.Value).Secrets
+	spec.Secrets = slices.DeleteFunc(slices.Clone(spec.Secrets), func(s manifest.Secret) bool {
+		return slices.ContainsFunc(deployed, func(other manifest.Secret) bool { return other.Name == s.Name })
+	})
+	bundle := &manifest.Bundle{Source: stack.Value.Source, Stacks: []manifest.Stack{spec}}
+	_, err := l.secrets.SealBundle(ctx, l, bundle.Source, bundle)
+	return err
+}
