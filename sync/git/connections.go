@@ -4,9 +4,9 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,27 +15,83 @@ import (
 
 // This file keeps connections open between sessions. Firewalls and fail2ban block a host that connects every two seconds.
 
-// keptTime is how long an unused connection stays open. It covers the default interval between polls.
-const keptTime = 40 * time.Second
+const (
+	// keptTime is how long an unused connection stays open. It covers the default interval between polls.
+	keptTime = 40 * time.Second
+	// maxPoolAge is how long connections are reused. Only a new one resolves the server's name and presents the key.
+	maxPoolAge = time.Minute
+	// reuseTimeout is how long a kept connection may take to answer before it counts as half-open.
+	reuseTimeout = 3 * time.Second
+)
 
-// maxKeptTransports bounds keptHTTP, whose keys change only with the settings of sources.
-const maxKeptTransports = 64
+// poolKey is equal for the sessions that may share connections.
+type poolKey struct {
+	address  string
+	settings string // the CA for HTTP; the user and keys for SSH
+	stall    time.Duration
+}
 
-var keptHTTP = struct {
+// pool holds connections to one server. Once it is retired, new sessions get another pool, and running ones finish.
+type pool struct {
+	key  poolKey
+	http *http.Transport
+	ssh  []*sshConnection // the unused ones, most recently used last
+}
+
+// pools has the pools that are not retired. Its lock also guards their fields.
+var pools = struct {
 	sync.Mutex
-	transports map[string]*http.Transport
-}{transports: map[string]*http.Transport{}}
+	current map[poolKey]*pool
+}{current: map[poolKey]*pool{}}
 
-// httpConnections returns the connections of all sources with the same trusted CA.
-func httpConnections(ca string, stall time.Duration) (*http.Transport, error) {
-	keptHTTP.Lock()
-	defer keptHTTP.Unlock()
-	key := fmt.Sprint(stall, " ", ca)
-	if t := keptHTTP.transports[key]; t != nil {
-		return t, nil
+func poolFor(key poolKey) *pool {
+	pools.Lock()
+	defer pools.Unlock()
+	p := pools.current[key]
+	if p == nil {
+		p = &pool{key: key}
+		pools.current[key] = p
+		time.AfterFunc(maxPoolAge, p.retire)
+	}
+	return p
+}
+
+func (p *pool) retire() { retirePools(func(other *pool) bool { return other == p }) }
+
+// reconnect makes the next session with the server of a source open a new connection.
+func reconnect(spec Spec) {
+	if loc, err := spec.location(); err == nil {
+		retirePools(func(p *pool) bool { return p.key.address == loc.address() })
+	}
+}
+
+func retirePools(matches func(*pool) bool) {
+	pools.Lock()
+	defer pools.Unlock()
+	for key, p := range pools.current {
+		if !matches(p) {
+			continue
+		}
+		delete(pools.current, key)
+		if p.http != nil {
+			go p.http.CloseIdleConnections() // closing TLS writes to the server, which may block
+		}
+		for _, c := range p.ssh {
+			c.expiry.Reset(0)
+		}
+		p.ssh = nil
+	}
+}
+
+// httpConnections returns the transport of a pool whose settings are a CA.
+func (p *pool) httpConnections() (*http.Transport, error) {
+	pools.Lock()
+	defer pools.Unlock()
+	if p.http != nil {
+		return p.http, nil
 	}
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
-	if ca != "" {
+	if ca := p.key.settings; ca != "" {
 		var err error
 		if conf.RootCAs, err = x509.SystemCertPool(); err != nil {
 			conf.RootCAs = x509.NewCertPool()
@@ -45,13 +101,10 @@ func httpConnections(ca string, stall time.Duration) (*http.Transport, error) {
 				"include the BEGIN and END CERTIFICATE lines")
 		}
 	}
-	if len(keptHTTP.transports) >= maxKeptTransports {
-		clear(keptHTTP.transports) // their connections end by themselves
-	}
-	keptHTTP.transports[key] = &http.Transport{
+	p.http = &http.Transport{
 		Proxy: http.ProxyFromEnvironment,
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-			conn, err := dialWatched(ctx, address, stall)
+			conn, err := dialWatched(ctx, address, p.key.stall)
 			if err != nil {
 				return nil, err
 			}
@@ -61,10 +114,12 @@ func httpConnections(ca string, stall time.Duration) (*http.Transport, error) {
 		TLSHandshakeTimeout:    15 * time.Second,
 		ForceAttemptHTTP2:      true,
 		MaxResponseHeaderBytes: 256 << 10,
-		IdleConnTimeout:        min(keptTime, stall*3/4),
+		IdleConnTimeout:        p.idleTime(),
 	}
-	return keptHTTP.transports[key], nil
+	return p.http, nil
 }
+
+func (p *pool) idleTime() time.Duration { return min(keptTime, p.key.stall*3/4) }
 
 // sshConnection is an authenticated connection. One session at a time uses it.
 type sshConnection struct {
@@ -73,24 +128,25 @@ type sshConnection struct {
 	expiry *time.Timer
 }
 
-// keptSSH holds the unused *sshConnection of each [sshSession.key].
-var keptSSH sync.Map
-
-func takeSSH(key string) *sshConnection {
-	stored, _ := keptSSH.LoadAndDelete(key)
-	if c, ok := stored.(*sshConnection); ok && c.expiry.Stop() {
-		return c
+func (p *pool) takeSSH() *sshConnection {
+	pools.Lock()
+	defer pools.Unlock()
+	for i, c := range slices.Backward(p.ssh) {
+		p.ssh = p.ssh[:i]
+		if c.expiry.Stop() {
+			return c
+		}
 	}
 	return nil
 }
 
-func keepSSH(key string, conn *watchedConn, client *ssh.Client) {
-	c := &sshConnection{conn: conn, client: client}
-	c.expiry = time.AfterFunc(min(keptTime, conn.timeout*3/4), func() {
-		keptSSH.CompareAndDelete(key, c)
+func (p *pool) keepSSH(conn *watchedConn, client *ssh.Client) {
+	pools.Lock()
+	defer pools.Unlock()
+	if pools.current[p.key] != p {
 		_ = client.Close()
-	})
-	if _, hasOther := keptSSH.LoadOrStore(key, c); hasOther {
-		c.expiry.Reset(0)
+		return
 	}
+	expiry := time.AfterFunc(p.idleTime(), func() { _ = client.Close() })
+	p.ssh = append(p.ssh, &sshConnection{conn, client, expiry})
 }

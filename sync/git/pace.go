@@ -61,9 +61,15 @@ func (w *Watcher) Notify(match func(Spec) bool) int {
 	})
 }
 
-// Resume lets the next request of the matching sources pass, although their server has asked for a pause.
+// Resume lets the next request of the matching sources pass, although their server has asked for a pause. That request
+// opens a new connection.
 func (w *Watcher) Resume(match func(Spec) bool) {
-	w.eachGroup(match, func(g *group) { holds.Delete(g.key) })
+	w.eachGroup(match, func(g *group) {
+		holds.Delete(g.key)
+		for _, s := range g.current() {
+			reconnect(s)
+		}
+	})
 }
 
 // NextPolls returns when each source is polled next, by its name.

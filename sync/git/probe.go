@@ -66,6 +66,7 @@ func testSource(ctx context.Context, spec Spec, limits Limits, tmp string) Repor
 		return failed("url", err)
 	}
 	ok("url", spec.Location())
+	reconnect(spec)
 	ctx, cancel := context.WithTimeout(ctx, limits.Time)
 	defer cancel()
 	r, err := openRemote(spec, loc, limits)

@@ -9,8 +9,10 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,6 +23,7 @@ type httpTransport struct {
 	user     string
 	password string
 	client   *http.Client
+	pool     *pool
 }
 
 func openHTTP(spec Spec, l location, limits Limits) (*httpTransport, error) {
@@ -36,12 +39,44 @@ func openHTTP(spec Spec, l location, limits Limits) (*httpTransport, error) {
 	if r.user == "" && r.password != "" {
 		r.user = "git"
 	}
-	connections, err := httpConnections(spec.Auth.CA, limits.Stall)
-	if err != nil {
+	r.client = &http.Client{CheckRedirect: r.checkRedirect}
+	if err := r.usePool(poolKey{l.address(), spec.Auth.CA, limits.Stall}); err != nil {
 		return nil, err
 	}
-	r.client = &http.Client{Transport: connections, CheckRedirect: r.checkRedirect}
 	return r, nil
+}
+
+func (r *httpTransport) usePool(key poolKey) (err error) {
+	r.pool = poolFor(key)
+	r.client.Transport, err = r.pool.httpConnections()
+	return err
+}
+
+// do sends a request. If the first one of a session gets no answer on a kept connection, it is repeated on a new one.
+func (r *httpTransport) do(req *http.Request) (*http.Response, error) {
+	if !strings.HasSuffix(req.URL.Path, "/info/refs") {
+		return r.client.Do(req)
+	}
+	var isReused atomic.Bool
+	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { isReused.Store(info.Reused) }}
+	ctx, cancel := context.WithCancel(httptrace.WithClientTrace(req.Context(), trace))
+	timeout := time.AfterFunc(reuseTimeout, func() { // otherwise ctx ends with the operation, after the body is read
+		if isReused.Load() {
+			cancel()
+		}
+	})
+	res, err := r.client.Do(req.WithContext(ctx))
+	if timeout.Stop() || !isReused.Load() {
+		return res, err
+	}
+	if err == nil {
+		_ = res.Body.Close()
+	}
+	r.pool.retire()
+	if err := r.usePool(r.pool.key); err != nil {
+		return nil, err
+	}
+	return r.client.Do(req)
 }
 
 func (r *httpTransport) hasCredentials() bool { return r.user != "" || r.password != "" }
@@ -87,7 +122,7 @@ func (r *httpTransport) send(req *http.Request) (*http.Response, error) {
 	if r.hasCredentials() {
 		r.authorize(req)
 	}
-	res, err := r.client.Do(req)
+	res, err := r.do(req)
 	if err != nil {
 		return nil, connectionError(err)
 	}

@@ -21,11 +21,12 @@ import (
 
 // sshSession is a session over SSH. It uses no ssh program, agent or ssh_config: the Spec has all settings.
 type sshSession struct {
-	key    string // equal for the sessions that may share a connection
+	key    poolKey
 	loc    location
 	config *ssh.ClientConfig
 	limits Limits
 
+	pool    *pool
 	conn    *watchedConn
 	client  *ssh.Client
 	session *ssh.Session
@@ -55,7 +56,7 @@ func openSSH(spec Spec, l location, limits Limits) (*sshSession, error) {
 	}
 	hosts.configure(config, l.address())
 	spec.URL = l.user + "@" + l.address()
-	key := fmt.Sprint(spec.pollKey(), limits.Stall)
+	key := poolKey{l.address(), spec.pollKey(), limits.Stall}
 	return &sshSession{key: key, loc: l, limits: limits, config: config, stderr: headBuffer{limit: 4096}}, nil
 }
 
@@ -93,14 +94,19 @@ func parseKey(a Auth) (ssh.Signer, error) {
 
 // openSession opens a channel on the connection that was kept, or else on a new one.
 func (r *sshSession) openSession(ctx context.Context) (*ssh.Session, error) {
-	if kept := takeSSH(r.key); kept != nil {
+	r.pool = poolFor(r.key)
+	if kept := r.pool.takeSSH(); kept != nil {
 		r.watch(ctx, kept.conn)
-		if session, err := kept.client.NewSession(); err == nil {
+		timeout := time.AfterFunc(reuseTimeout, func() { _ = kept.conn.Close() })
+		session, err := kept.client.NewSession()
+		if timeout.Stop() && err == nil {
 			r.client = kept.client
 			return session, nil
 		}
 		r.stop()
 		_ = kept.client.Close()
+		r.pool.retire() // its other connections are likely to fail too
+		r.pool = poolFor(r.key)
 	}
 	conn, err := dialWatched(ctx, r.loc.address(), r.limits.Stall)
 	if err != nil {
@@ -258,7 +264,7 @@ func (r *sshSession) close() {
 	switch {
 	case r.client == nil:
 	case isOpen && r.isServiceStarted && !r.hasFailed && !r.hasExited:
-		keepSSH(r.key, r.conn, r.client)
+		r.pool.keepSSH(r.conn, r.client)
 	default:
 		r.client.Close()
 	}

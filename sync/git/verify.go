@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -69,6 +70,22 @@ func verifyTip(objects *objectStore, spec Spec, tip Tip, c *commit) (signer stri
 	return who, err
 }
 
+// TrustsKey reports whether a key is among the signers. It is an SSH public key, an armored GPG key or a GPG key ID.
+func (v Verify) TrustsKey(key string) bool {
+	if v.Mode == VerifySSH {
+		allowed, _ := parseAllowedSigners(v.AllowedSigners) // an invalid list trusts nothing
+		public, _, _, _, err := ssh.ParseAuthorizedKey([]byte(key))
+		return err == nil && slices.ContainsFunc(allowed, func(a allowedSigner) bool {
+			return bytes.Equal(a.key.Marshal(), public.Marshal()) && a.refuses(time.Now()) == ""
+		})
+	}
+	if own, err := readKeyring(key); err == nil {
+		key = own[0].PrimaryKey.KeyIdString()
+	}
+	ring, _ := readKeyring(v.Keyring)
+	return slices.ContainsFunc(ring, func(e *openpgp.Entity) bool { return e.PrimaryKey.KeyIdString() == key })
+}
+
 // verifier verifies one armored signature of a payload.
 type verifier func(s signed, armored string) (signer string, err error)
 
@@ -91,7 +108,8 @@ func verifySigned(s signed, mode Mode, check verifier) (string, error) {
 	switch len(s.signatures) {
 	case 0:
 		return "", fail(Unsigned, s.what+" is not signed, and this source requires a signature ("+string(mode)+")",
-			"sign it (git commit --amend -S) and push, or use --verify none")
+			"review it, and push a signed commit on top (git commit --allow-empty -S); if a forge created it, "+
+				"merge by fast-forward from now on, or give the forge a signing key")
 	case 1:
 	default:
 		return "", fail(BadSignature, s.what+" has more than one signature", "sign it again with one key")

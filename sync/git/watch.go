@@ -213,8 +213,10 @@ func (g *group) setSpecs(specs []Spec) {
 		}
 	}
 	g.specs = specs
+	if len(g.updated) > 0 {
+		signal(g.changed)
+	}
 	g.mu.Unlock()
-	signal(g.changed)
 }
 
 func (g *group) current() []Spec {
