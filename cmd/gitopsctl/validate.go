@@ -45,6 +45,11 @@ func (c *cli) validate(ctx context.Context, o renderOptions) error {
 	if err != nil {
 		return err
 	}
+	for i, p := range b.Problems {
+		if p.Rule == manifest.RuleAutomationConflict { // a cluster only warns, so that an upgrade blocks no source
+			b.Problems[i].Severity = manifest.Error
+		}
+	}
 	if c.structured() {
 		err = c.printData(struct {
 			Problems []manifest.Problem `json:"problems"`

@@ -21,6 +21,10 @@ func recordPlainUses(n *stackvalues.Needs, u *unit, value *yaml.Node, keys []str
 	if n == nil {
 		return
 	}
+	namesVariable := len(keys) == 3 && keys[2] == "environment" && (keys[0] == "secrets" || keys[0] == "configs")
+	if _, isSet := u.vars.Lookup(value.Value); namesVariable && !isSet {
+		n.Require(value.Value)
+	}
 	if isSealable(keys) {
 		if len(keys) == 3 && (keys[2] == "command" || keys[2] == "entrypoint") {
 			recordCommandUses(n, u, value.Value, keys[2])

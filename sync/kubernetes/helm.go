@@ -84,6 +84,7 @@ func (l *loader) readValues(file string, data []byte) string {
 		return string(plain)
 	}
 	return variables.FillSet(string(plain), l.in.Variables(l.in.Values.Stored), func(name string) {
+		l.in.Values.Needs.Require(name)
 		l.report.Add(l.in.Values.UnsetLevel, "variable-unset", manifest.Pos{File: file}, "", "${%s} is not set and so "+
 			"stays as text; run `gitopsctl var set --stack %s %[1]s`, or write $${%[1]s}", name, l.name)
 	})
@@ -110,6 +111,7 @@ func (l *loader) inlineValues() string {
 	vars := l.in.Variables(l.in.Values.Stored)
 	substituteValues(&root, func(text string) string {
 		return variables.Fill(text, vars, func(name string) {
+			l.in.Values.Needs.Require(name)
 			l.report.Errorf("variable-required", l.entryPos(), "values use the variable %s, which is not set; "+
 				"run `gitopsctl var set --stack %s %[1]s`, or write $${%[1]s} for the text itself", name, l.name)
 		})

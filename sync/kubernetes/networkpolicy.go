@@ -83,7 +83,7 @@ func (c *converter) describePods() *podpolicy.Stack {
 
 func readPolicyRule(n node, peersKey string) (rule podpolicy.Rule) {
 	for _, item := range n.get("ports").items() {
-		port := podpolicy.Port{PortRange: manifest.PortRange{First: 1, Last: 1<<16 - 1, Protocol: item.get("protocol").protocol()}}
+		port := manifest.PodPort{PortRange: manifest.PortRange{First: 1, Last: 1<<16 - 1, Protocol: item.get("protocol").protocol()}}
 		text, last := item.get("port").str(), item.get("endPort").port()
 		if _, err := strconv.Atoi(text); err == nil {
 			port.First = item.get("port").port()
@@ -114,15 +114,13 @@ func readPolicyRule(n node, peersKey string) (rule podpolicy.Rule) {
 
 // readPeer converts a peer that selects pods. A namespace has only the label with its name.
 func readPeer(n node) (peer podpolicy.Peer) {
-	const nameLabel = "kubernetes.io/metadata.name"
+	const nameLabel = manifest.NamespaceLabel
 	pods, namespaces := n.get("podSelector").selector(), n.get("namespaceSelector")
 	inNamespace := namespaces.selector()
 	if !namespaces.exists() {
 		inNamespace = equalLabels(map[string]string{nameLabel: n.obj.namespace})
 	}
-	peer.Selects = func(p *podpolicy.Pod) bool {
-		return inNamespace.matches(map[string]string{nameLabel: p.Namespace}) && pods.matches(p.Labels)
-	}
+	peer.Selector = &manifest.PodSelector{Namespaces: manifest.LabelSelector(inNamespace), Pods: manifest.LabelSelector(pods)}
 	if name := namespaces.get("matchLabels").key(nameLabel).str(); len(pods) == 0 && name != "kube-system" {
 		peer.Stack = name
 	}

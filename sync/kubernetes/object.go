@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"fmt"
+	"maps"
 	"math/big"
 	"slices"
 	"strconv"
@@ -300,15 +301,15 @@ func (n node) notice(format string, args ...any) {
 }
 
 // selector is a label selector.
-type selector []func(labels map[string]string) bool
+type selector manifest.LabelSelector
 
 func (s selector) matches(labels map[string]string) bool {
-	return !slices.ContainsFunc(s, func(holds func(map[string]string) bool) bool { return !holds(labels) })
+	return manifest.LabelSelector(s).Matches(labels)
 }
 
 func equalLabels(want map[string]string) (out selector) {
-	for name, value := range want {
-		out = append(out, func(labels map[string]string) bool { has, ok := labels[name]; return ok && has == value })
+	for _, name := range slices.Sorted(maps.Keys(want)) {
+		out = append(out, manifest.LabelRequirement{Key: name, Operator: "In", Values: []string{want[name]}})
 	}
 	return out
 }
@@ -318,13 +319,7 @@ func (n node) selector() selector {
 	for _, e := range n.get("matchExpressions").items() {
 		name, values := e.get("key").str(), e.get("values").strings()
 		operator := e.get("operator").oneOf("In", "NotIn", "Exists", "DoesNotExist")
-		out = append(out, func(labels map[string]string) bool {
-			value, has := labels[name]
-			if operator == "In" || operator == "NotIn" {
-				has = has && slices.Contains(values, value)
-			}
-			return has == (operator == "In" || operator == "Exists")
-		})
+		out = append(out, manifest.LabelRequirement{Key: name, Operator: operator, Values: values})
 	}
 	return out
 }

@@ -8,6 +8,10 @@ type Automation struct {
 	EnvFiles map[string][]string
 }
 
+// RuleAutomationConflict is the rule of an image update or promotion that bypasses staging, or that no single cluster
+// would run. It is a warning for a cluster, which skips or assigns the rule, and an error for validation.
+const RuleAutomationConflict = "automation-conflict"
+
 // The values of [ImageUpdate.Mode].
 const (
 	UpdateNotify      = "notify"

@@ -16,6 +16,10 @@ type Bundle struct {
 	Automation Automation `json:"-"`
 	// StoreReads lists the references to secret stores, including those of broken stacks.
 	StoreReads []StoreRead `json:"-"`
+	// Encrypted lists, by stack, the files that are or must again be encrypted with SOPS.
+	Encrypted map[string][]string `json:"-"`
+	// Pods describes the services that were made from Kubernetes objects, by STACK/SERVICE.
+	Pods map[string]Pod `json:"-"`
 	// Incomplete is set if a stack failed for a reason that may pass, such as a download.
 	Incomplete bool `json:"-"`
 	// Blobs locates each file that the stacks mount, by digest. It is not part of any hash.

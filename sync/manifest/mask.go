@@ -14,9 +14,15 @@ const stars = "***"
 const Masked = `"` + stars + `"`
 
 // Mask hides both values of a change to a variable, label or option that is named like a secret.
-// In all other changes it hides what [MaskValue] finds.
+// In all other changes it hides what [MaskValue] finds, and a value that is sealed on the other side.
 func (c Change) Mask() Change {
 	if !Sensitive(c.Path) {
+		switch was, is := len(Placeholders(c.Old)), len(Placeholders(c.New)); {
+		case was > is && c.New != "":
+			c.New = Masked
+		case was < is && c.Old != "":
+			c.Old = Masked
+		}
 		c.Old, c.New = maskJSON(c.Path, c.Old), maskJSON(c.Path, c.New)
 		return c
 	}

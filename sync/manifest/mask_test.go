@@ -37,3 +37,13 @@ func TestMaskTextInURLsAndOptions(t *testing.T) {
 		}
 	}
 }
+
+func TestValueThatIsSealedOnOneSideIsMasked(t *testing.T) {
+	sealed, plain := `"`+manifest.Placeholder("app.env", "STRIPE")+`"`, `"value"`
+	for _, c := range []manifest.Change{{Old: sealed, New: plain}, {Old: plain, New: sealed}} {
+		c.Path = "containers[web].env.STRIPE"
+		if got := c.Mask(); got.Old == plain || got.New == plain {
+			t.Errorf("got %+v", got)
+		}
+	}
+}

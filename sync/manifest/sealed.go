@@ -67,6 +67,8 @@ type Values struct {
 	Login func(registry string) (user, password string)
 	// Unpullable lists the images that are built if they stand beside a build section, besides [DeployedStack.Built].
 	Unpullable []string
+	// Encrypted is [Bundle.Encrypted] of the accepted revision. A stack fails if one of its files is now in clear text.
+	Encrypted map[string][]string
 	// OmitEncrypted treats the encrypted values of env files as unset, and encrypted secrets as external.
 	OmitEncrypted bool
 }

@@ -18,6 +18,10 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 	kept, partNotices := WithoutParts(rendered)
 	kept = l.dropUnselected(kept, plans, rendered)
 	problems := append(l.sourceProblems(plans, rendered), partNotices...)
+	kept = slices.Clone(kept)
+	for i, r := range kept {
+		kept[i] = l.failDecrypted(b, r)
+	}
 	duplicates := findDuplicateNames(kept)
 	slices.SortStableFunc(kept, func(a, b *Rendering) int {
 		return cmp.Or(strings.Compare(a.Found.Name, b.Found.Name), strings.Compare(a.Found.Dir, b.Found.Dir))
@@ -46,7 +50,9 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 	problems = append(problems, checkTemplateServices(b)...)
 	orderWaves(b, plans, rendered)
 	problems = append(problems, checkDependencies(b)...)
-	problems = append(problems, l.settings.AddAutomation(b)...)
+	problems = append(problems, l.settings.AddAutomation(b, l.hostCluster(), func(file string) ([]byte, error) {
+		return l.tree.Fork().Read(file)
+	})...)
 	problems = l.filterProblems(b, problems)
 	manifest.SortProblems(problems)
 	b.Problems = slices.Compact(problems)

@@ -57,8 +57,9 @@ type Loader struct {
 
 	sets     map[string][]manifest.VariableSet // stored variables by stack; "" for the source
 	deployed func() []manifest.DeployedStack
-	needs    *stackvalues.Needs // nil unless this is a survey
-	disguise string             // see withMarkers
+	needs    *stackvalues.Needs  // nil unless this is a survey
+	disguise string              // see withMarkers
+	assumed  map[assumption]bool // see withAssumptions
 
 	generated  func() (*manifest.GeneratedStore, error)
 	memories   map[string]*manifest.GeneratedMemory // of the stacks that this load has rendered; see renderUsers

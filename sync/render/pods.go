@@ -15,14 +15,12 @@ import (
 // render, those are unknown, so the other services also keep the rules that they have. So do the peers that are leaving.
 func (l *Loader) linkPods(b *manifest.Bundle, rendered []*Rendering) {
 	var all []*podpolicy.Stack
-	hasPolicies := false
 	for _, r := range rendered {
 		if r.Stack != nil && r.Pods != nil {
 			all = append(all, r.Pods)
-			hasPolicies = hasPolicies || len(r.Pods.Policies) > 0
 		}
 	}
-	if len(all) == 0 || !hasPolicies && len(b.Found) == len(b.Stacks) {
+	if len(all) == 0 {
 		return
 	}
 	deployed := map[string]manifest.DeployedStack{}
@@ -42,10 +40,14 @@ func (l *Loader) linkPods(b *manifest.Bundle, rendered []*Rendering) {
 		isInGit := stacks[stack] != nil && stacks[stack].Service(service) != nil
 		return !isInGit && slices.Contains(deployed[stack].StableServices, service)
 	}
+	b.Pods = map[string]manifest.Pod{}
 	for _, own := range all {
 		for i := 0; stacks[own.Name] != nil && i < len(own.Pods); i++ {
 			pod := &own.Pods[i]
 			s := stacks[own.Name].Service(pod.Service)
+			described := podpolicy.Describe(pod, all)
+			described.IsPartial = isUnknown
+			b.Pods[own.Name+"/"+pod.Service] = described
 			if pod.IsExempt {
 				continue
 			}

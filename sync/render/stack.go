@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
@@ -17,6 +18,7 @@ type Rendering struct {
 	Survey   *StackSurvey // nil unless this is a survey
 
 	storeReads   []manifest.StoreRead
+	encrypted    []string // the SOPS files that it uses
 	buildable    []manifest.Buildable
 	isIncomplete bool                 // see [manifest.Bundle.Incomplete]
 	isDeclared   bool                 // see Plan
@@ -30,7 +32,11 @@ func (r *Rendering) addCondition(holds func(*Loader) bool) {
 
 // render reads one stack through a tree of its own. It fails only if ctx ends, because the result may be incomplete.
 func (l *Loader) render(ctx context.Context, p Plan, tree *Tree) (*Rendering, error) {
-	r, in, err := l.read(ctx, p, tree)
+	assuming, err := l.withAssumptions(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	r, in, err := assuming.read(ctx, p, tree)
 	if err == nil && r.Stack != nil && in.Values.Sealed.Disclosed() != nil {
 		err = l.withMarkers(ctx, p, r, in.Values.Sealed.Disclosed())
 	}
@@ -83,6 +89,7 @@ func (r *Rendering) finish(in *Input) {
 		r.Stack.Format = in.Plan.format
 	}
 	r.Problems, r.storeReads = in.Report.Problems, in.storeReads(r.Found.Name)
+	r.encrypted = slices.AppendSeq(in.Values.Encrypted, maps.Keys(in.Tree.Encrypted))
 	if in.Plan.Problem != nil {
 		problem := *in.Plan.Problem
 		problem.Severity = manifest.Error // the stack was not read

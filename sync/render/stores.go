@@ -1,6 +1,7 @@
 package render
 
 import (
+	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -42,9 +43,13 @@ func (in *Input) applyStores(stack string, sets []manifest.VariableSet) []manife
 			}
 			set.Variables, in.storeKeys[read.Origin()] = in.selectKeys(e, read, keys), keys
 		} else {
+			names, needed := in.unreadNames(e, set.File), ""
+			if len(names) > 0 && len(e.Vars) == 0 {
+				needed = fmt.Sprintf("; it is assumed to have %.300s", strings.Join(names, ", "))
+			}
 			in.Report.AddAbout(read.Origin(), manifest.Notice, manifest.RuleStoreUnread, read.Pos,
-				"%s is read only when the cluster deploys this revision, so its values are not checked", read.Origin())
-			for _, name := range slices.Sorted(maps.Keys(e.Vars)) {
+				"%s is read only when the cluster deploys this revision, so its values are not checked%s", read.Origin(), needed)
+			for _, name := range names {
 				set.Variables = append(set.Variables, manifest.Variable{Name: name})
 			}
 		}

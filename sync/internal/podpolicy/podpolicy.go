@@ -36,47 +36,49 @@ type Policy struct {
 // Rule admits its peers to its ports, or to all if it has none.
 type Rule struct {
 	Peers []Peer
-	Ports []Port
+	Ports []manifest.PodPort
 }
 
 // Peer is a network, or a selection of pods.
 type Peer struct {
-	CIDR    string
-	Selects func(*Pod) bool
+	CIDR     string
+	Selector *manifest.PodSelector
 	// Stack is admitted as a whole if the source has no such pod. It is the name of a namespace, which may stand for a
 	// stack of another format or source.
 	Stack string
 }
 
-// Port is a range, or the port with a name in the destination pod.
-type Port struct {
-	manifest.PortRange
-	Name string
-}
-
 // allow returns the rule with the ports that it has for some destinations, or nothing if they have none of them.
 func (r Rule) allow(out manifest.AllowRule, destinations []Pod) []manifest.AllowRule {
-	add := func(p manifest.PortRange) {
-		if !slices.Contains(out.Ports, p) {
-			out.Ports = append(out.Ports, p)
-		}
+	var ports [][]manifest.FrontendPort
+	for _, pod := range destinations {
+		ports = append(ports, pod.Ports)
 	}
-	for _, port := range r.Ports {
-		if port.Name == "" {
-			add(port.PortRange)
-			continue
-		}
-		for _, pod := range destinations {
-			isNamed := func(p manifest.FrontendPort) bool { return p.Name == port.Name && p.Protocol == port.Protocol }
-			if at := slices.IndexFunc(pod.Ports, isNamed); at >= 0 {
-				add(manifest.PortRange{First: pod.Ports[at].Target, Last: pod.Ports[at].Target, Protocol: port.Protocol})
+	return out.WithPorts(r.Ports, ports...)
+}
+
+// Describe returns a pod with the selectors of all policies that apply to it.
+func Describe(pod *Pod, all []*Stack) manifest.Pod {
+	out := manifest.Pod{Namespace: pod.Namespace, Labels: pod.Labels, Ports: pod.Ports}
+	for _, from := range all {
+		for _, p := range from.Policies {
+			if !pod.IsExempt && p.Selects(pod) {
+				out.Peers = append(out.Peers, p.podPeers()...)
 			}
 		}
 	}
-	if len(r.Ports) > 0 && len(out.Ports) == 0 {
-		return nil
+	return out
+}
+
+func (p Policy) podPeers() (out []manifest.PodPeer) {
+	for _, r := range p.Rules {
+		for _, peer := range r.Peers {
+			if peer.Selector != nil {
+				out = append(out, manifest.PodPeer{IsEgress: p.IsEgress, Selector: *peer.Selector, Ports: r.Ports})
+			}
+		}
 	}
-	return []manifest.AllowRule{out}
+	return out
 }
 
 // Within returns the rules for a pod that admit networks, and the pods of its own stack.
@@ -97,7 +99,7 @@ func (p Policy) rules(target *Pod, pods []Pod, prefix string) (out []manifest.Al
 			}
 			isMatched := false
 			for i := range pods {
-				if peer.Selects != nil && peer.Selects(&pods[i]) {
+				if peer.Selector != nil && peer.Selector.Matches(pods[i].Namespace, pods[i].Labels) {
 					isMatched = true
 					out = append(out, r.allow(manifest.AllowRule{Service: prefix + pods[i].Service}, destinations)...)
 				}

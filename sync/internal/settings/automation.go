@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/Masterminds/semver/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
 	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
@@ -29,6 +30,7 @@ type imageUpdateEntry struct {
 	MinAge   string          `yaml:"minAge" doc:"How long the cluster must have seen an image, such as 48h. Default 0s."`
 	Interval string          `yaml:"interval" doc:"Time between registry checks. Default 15m, or 6h with all."`
 	Mode     string          `yaml:"mode" enum:"notify pull-request commit" doc:"Action for a new image. Default pull-request."`
+	Cluster  string          `yaml:"cluster" doc:"Cluster that runs the rule. Default: the only one that runs the stack without a promotion's file."`
 
 	All       bool     `yaml:"all" doc:"Cover every image of the source, or of stack, that no other rule covers."`
 	Exclude   []string `yaml:"exclude" doc:"With all: services to leave out, as STACK or STACK/SERVICE patterns."`
@@ -44,6 +46,8 @@ type promotionEntry struct {
 	To    string `yaml:"to" doc:"Stack that receives them."`
 	File  string `yaml:"file" doc:"Compose file that receives them instead, relative to gitops.yaml."`
 	After string `yaml:"after" doc:"How long the stack must have been healthy, such as 1h."`
+
+	Cluster string `yaml:"cluster" doc:"Cluster that runs the rule. Default: the only one that runs from without file."`
 }
 
 func ruleDuration(key, text string, least time.Duration) (manifest.Duration, error) {
@@ -117,32 +121,34 @@ func (s *File) checkAutomation() (faults []*diag.Fault) {
 	}
 	for i, e := range s.ImageUpdates {
 		_, err := e.parse()
-		add([4]string{"imageUpdates", e.Stack, e.Service}, i, err)
+		add([4]string{"imageUpdates", e.Stack, e.Service, e.Cluster}, i, cmp.Or(err, s.checkRuleCluster(e.Cluster)))
 	}
 	for i, e := range s.Promotions {
 		_, err := e.parse(path.Dir(s.Path))
-		add([4]string{"promotions", e.From, e.To, e.File}, i, err)
+		add([4]string{"promotions", e.From, e.To, e.File}, i, cmp.Or(err, s.checkRuleCluster(e.Cluster)))
 	}
 	return faults
 }
 
-// AddAutomation adds the validated rules to a bundle and warns about those that match nothing.
-func (s *File) AddAutomation(b *manifest.Bundle) (warnings []manifest.Problem) {
+// AddAutomation adds the rules that a cluster runs to a bundle, and warns about those that cannot work. read returns a
+// file of the repository.
+func (s *File) AddAutomation(b *manifest.Bundle, cluster string, read func(string) ([]byte, error)) []manifest.Problem {
+	a := &assignment{File: s, bundle: b, cluster: cluster, read: read, documents: map[string]*yaml.Node{}}
 	warn := func(key string, index int, name string) {
-		warnings = append(warnings, manifest.Problem{
-			Severity: manifest.Warn, Rule: "settings", File: s.Path, Line: s.Line(key, index),
-			Message: fmt.Sprintf("%s[%d] has no effect: %s is missing or does not render", key, index, name),
-		})
+		a.warnAboutRule("settings", key, index, "has no effect: %s is missing or does not render", name)
 	}
 	for i, e := range s.ImageUpdates {
 		if e.All {
 			isTarget := func(s manifest.FoundStack) bool { return s.Name == e.Stack }
-			if e.Stack != "" && !slices.ContainsFunc(b.Found, isTarget) {
+			if e.Stack != "" && a.runsStack(cluster, e.Stack) && !slices.ContainsFunc(b.Found, isTarget) {
 				warn("imageUpdates", i, "stack "+e.Stack)
 			}
 			continue
 		}
 		rule, _ := e.parse()
+		if !a.runsUpdate(i, rule) {
+			continue
+		}
 		if _, _, c := FindContainer(b, e.Stack, e.Service); c != nil {
 			rule.Image = c.Image
 		} else {
@@ -150,18 +156,20 @@ func (s *File) AddAutomation(b *manifest.Bundle) (warnings []manifest.Problem) {
 		}
 		b.Automation.ImageUpdates = append(b.Automation.ImageUpdates, rule)
 	}
-	s.coverAllImages(b)
-	warnings = append(warnings, s.warnAboutWatchtowerRule()...)
+	a.coverAllImages()
 	for i, e := range s.Promotions {
+		rule, _ := e.parse(path.Dir(s.Path))
+		if !a.runsPromotion(i, rule) {
+			continue
+		}
 		for _, name := range []string{e.From, e.To} {
-			if name != "" && !slices.ContainsFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == name }) {
+			if name != "" && a.stack(name) == nil {
 				warn("promotions", i, "stack "+name)
 			}
 		}
-		rule, _ := e.parse(path.Dir(s.Path))
 		b.Automation.Promotions = append(b.Automation.Promotions, rule)
 	}
-	return warnings
+	return append(a.warnings, s.warnAboutWatchtowerRule()...)
 }
 
 // FindContainer returns the container that has a name in a stack, with its service, or nils.

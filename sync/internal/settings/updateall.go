@@ -78,25 +78,31 @@ func (s *File) warnAboutWatchtowerRule() []manifest.Problem {
 }
 
 // coverAllImages adds rules for the services that have none of their own. A stack's rule wins over the source's.
-func (s *File) coverAllImages(b *manifest.Bundle) {
-	general, hasRule := map[string]imageUpdateEntry{}, map[[2]string]bool{}
-	for _, e := range s.ImageUpdates {
+func (a *assignment) coverAllImages() {
+	general, hasRule := map[string]int{}, map[[2]string]bool{}
+	for i, e := range a.ImageUpdates {
 		hasRule[[2]string{e.Stack, e.Service}] = true
-		if e.All {
-			general[e.Stack] = e
+		if _, hasOther := general[e.Stack]; e.All && (!hasOther || e.Cluster == a.cluster) {
+			general[e.Stack] = i
 		}
 	}
-	for i := 0; len(general) > 0 && i < len(b.Stacks); i++ {
+	b := a.bundle
+	for i := range b.Stacks {
 		stack := &b.Stacks[i]
-		e, exists := general[stack.Name]
+		index, exists := general[stack.Name]
 		if !exists {
-			e = general[""]
+			index, exists = general[""]
 		}
+		if !exists {
+			continue
+		}
+		e := a.ImageUpdates[index]
 		template, _ := e.parse()
-		for j := 0; e.All && j < len(stack.Services); j++ {
+		for j := range stack.Services {
 			for _, c := range stack.Services[j].StartOrder() {
-				if !hasRule[[2]string{stack.Name, c.Name}] && e.covers(stack.Name, c) {
-					b.Automation.ImageUpdates = append(b.Automation.ImageUpdates, e.ruleFor(template, stack.Name, c))
+				isCovered := !hasRule[[2]string{stack.Name, c.Name}] && e.covers(stack.Name, c)
+				if rule := e.ruleFor(template, stack.Name, c); isCovered && a.runsUpdate(index, rule) {
+					b.Automation.ImageUpdates = append(b.Automation.ImageUpdates, rule)
 				}
 			}
 		}

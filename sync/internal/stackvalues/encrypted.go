@@ -28,6 +28,7 @@ func (r *Resolver) openSOPS(name string, data []byte, decrypt bool) (*sops.File,
 	if !r.Charge(diag.Weight{Bytes: len(data)}, pos) {
 		return nil, nil
 	}
+	r.Encrypted = append(r.Encrypted, name)
 	var plain []byte
 	f, err := sops.Parse(name, data)
 	if err == nil && r.SkipDecryption {

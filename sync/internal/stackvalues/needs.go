@@ -13,6 +13,7 @@ type Needs struct {
 	Fields       map[string]string   // by variable, a field that cannot be sealed and uses it
 	derived      map[string][]string // by variable of a project's env file, those that it refers to
 	Missing      map[string]variables.Reference
+	Required     map[string]bool            // further variables that are needed by name, and are not set
 	Keys         map[[2]string]manifest.Pos // absent keys of Secrets and ConfigMaps, by env file and name
 	Files        map[string]bool            // absent env files, and whether they are required
 	ProjectFiles map[string]bool            // env files used for interpolation
@@ -25,7 +26,7 @@ type Needs struct {
 func NewNeeds() *Needs {
 	return &Needs{
 		Fields: map[string]string{}, derived: map[string][]string{}, Missing: map[string]variables.Reference{},
-		Files: map[string]bool{}, ProjectFiles: map[string]bool{},
+		Files: map[string]bool{}, Required: map[string]bool{}, ProjectFiles: map[string]bool{},
 		Seeds: map[string]bool{}, SecretFiles: map[string]string{}, Keys: map[[2]string]manifest.Pos{},
 	}
 }
@@ -51,6 +52,13 @@ func (n *Needs) AddProjectFile(file string, list []envfile.Assignment) {
 	n.ProjectFiles[file] = true
 	for _, a := range list {
 		n.derived[a.Name] = a.Uses
+	}
+}
+
+// Require adds a variable to Required. It accepts a nil receiver.
+func (n *Needs) Require(name string) {
+	if n != nil {
+		n.Required[name] = true
 	}
 }
 

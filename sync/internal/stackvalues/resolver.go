@@ -36,7 +36,8 @@ type Resolver struct {
 	EnvUser     string                       // service whose env_file is being read
 	Booleans    map[string]string            // the former spelling of that file's unencrypted SOPS booleans
 	UnsetLevel  manifest.Severity
-	Needs       *Needs // nil unless the stack is surveyed
+	Encrypted   []string // the SOPS files that were read
+	Needs       *Needs   // nil unless the stack is surveyed
 }
 
 // NewResolver returns a resolver for the stack in a directory.
@@ -148,6 +149,9 @@ func (r *Resolver) LoadEnv(
 		}
 	}
 	if f != nil {
+		for name := range missed {
+			r.Needs.Require(name)
+		}
 		r.Errorf(f.Rule, manifest.Pos{File: file, Line: f.Line}, "%s", f.Message)
 		return nil, false
 	}
