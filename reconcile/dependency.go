@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"cmp"
+
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
@@ -73,5 +75,5 @@ func (s *stackRun) holdReason(svc *state.Service, target *manifest.Service) stat
 		View: s.v, Stack: &s.next, Decided: s.services,
 		Wanted: s.release.Services, Blocked: s.dataBlockers, AwaitsSnapshot: s.awaitsSnapshot,
 	}
-	return stack.HoldReason(svc, target)
+	return cmp.Or(s.expiredCredentials(svc, target), stack.HoldReason(svc, target))
 }

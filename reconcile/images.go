@@ -113,3 +113,8 @@ func (s *serviceRun) holdForImageData(svc *state.Service, moves []rollout.Move) 
 		Advise("to start without that data, run `gitopsctl approve %s`", s.name))
 	return slices.DeleteFunc(moves, isHandover)
 }
+
+// DigestOf returns the digest that a container of a stored spec has run in a stack, or "" if none is known.
+func DigestOf(v *state.View, stack, spec, container string) string {
+	return images.PinOf(v, stack, spec, container)
+}

@@ -247,7 +247,7 @@ func (s *stackRun) rollbackObstacle(d change.Deployment) string {
 			return name + " has failure_action: " + string(spec.Update.FailureAction)
 		}
 	}
-	return ""
+	return s.expiredLease()
 }
 
 // canTakeBack reports whether a removed service was stopped for a successor that has all its data, and has run no new

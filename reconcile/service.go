@@ -227,6 +227,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 		s.prepareJob(svc)
 	}
 	s.restartAfterDependencies(svc, target)
+	s.restartAfterExpiry(svc, target)
 	withSuccessors, inPlace := s.gatherSlots(*svc, target)
 	slots := rollout.HideSuccessors(withSuccessors)
 	if svc.Step == state.StepDone && hasSkippedSlot(slots) {

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -84,6 +85,7 @@ type Concern struct {
 	isDependent bool     // it only waits for a dependency
 	awaitsStack bool     // that dependency is another stack
 	blamedTask  string   // the task whose failure it waits for
+	users       []string // see [Notice.Users]
 	follows     string   // the subject of its direct cause
 }
 
@@ -174,6 +176,7 @@ func Concerns(e Evidence) []Concern {
 	}
 	sortConcerns(all)
 	traceCauses(all, e.Stacks)
+	traceExpiries(all)
 	hintAtOtherStacks(all, e.Stacks)
 	hintAtOwnChange(all, e.Stacks)
 	attributeCauses(all)
@@ -192,8 +195,7 @@ func lowerPreviews(all []Concern) {
 
 func sortConcerns(all []Concern) {
 	slices.SortStableFunc(all, func(a, b Concern) int {
-		return cmp.Or(b.Severity.rank()-a.Severity.rank(),
-			slices.Index(concernKinds, a.Kind)-slices.Index(concernKinds, b.Kind))
+		return cmp.Or(b.Severity.rank()-a.Severity.rank(), a.kindRank()-b.kindRank())
 	})
 }
 
@@ -216,12 +218,17 @@ type Notice struct {
 	Severity Severity  // empty means SeverityWarning
 	Action   string    // the next step, such as "run `gitopsctl ...`"
 	Since    time.Time // wall time; optional
+	// Users has the keys of the services that depend on expired credentials, separated by spaces.
+	Users string
 }
 
 func (n Notice) concern() Concern {
 	c := newConcern(ConcernFeature, cmp.Or(n.Stack, "cluster"), cmp.Or(n.Severity, SeverityWarning), n.Reason)
 	c.Stack, c.Task, c.Action, c.Since = n.Stack, n.Task(n.Stack), n.Action, n.Since
 	c.Volume = n.Volume
+	if n.Users != "" {
+		c.users = strings.Fields(n.Users)
+	}
 	switch {
 	case n.Service != "":
 		c.Subject = state.ServiceKey(n.Stack, n.Service)

@@ -40,7 +40,8 @@ func (c Concern) takesTasksDown() bool { return c.Kind == ConcernNode && c.is(st
 
 // canCause reports whether other concerns can follow from this one.
 func (c Concern) canCause() bool {
-	return c.takesTasksDown() || c.Severity.AtLeast(SeverityWarning) && (c.Kind == ConcernService || c.Kind == ConcernDeployment)
+	isOfStack := c.Kind == ConcernService || c.Kind == ConcernDeployment
+	return c.takesTasksDown() || c.isExpiry() || c.Severity.AtLeast(SeverityWarning) && isOfStack
 }
 
 // traceCauses records what each concern directly follows from.

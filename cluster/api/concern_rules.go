@@ -352,6 +352,9 @@ func serviceConcern(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (C
 		c.awaitsStack, c.blamedTask = c.isDependent && converge.OfStack(why), why.Task(stack.Name)
 	case svc.Reason.Is(state.ClassStep):
 		c.Kind = ConcernDeployment
+		if c.Reason == rollout.ReasonFailing {
+			c.Severity = SeverityError
+		}
 	case svc.Drifted > 0:
 		c.Kind, c.Action = ConcernDrift, "see `gitopsctl diff "+stack.Name+"`"
 	case svc.Reason.ID == reconcile.ReasonUnmeasured:

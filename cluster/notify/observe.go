@@ -35,6 +35,8 @@ type signal struct {
 	change  string
 	// remark is the text of a recovery that happens now.
 	remark string
+	// remarkAt is the wall time of what remark is about. It is left out for a problem that began later.
+	remarkAt time.Time
 }
 
 // problem is reported when it appears and when its fingerprint changes.
@@ -70,6 +72,7 @@ func observe(v *state.View, e api.Evidence) observation {
 		health.isFailing = health.isFailing || slices.ContainsFunc(concerns, isDown) // also with its node
 		if verdicts[i].End == api.EndRolledBack && verdicts[i].StillNew == "" {
 			health.remark = "It runs the previous version."
+			health.remarkAt = status.Outcome.Ended
 		}
 		o["health/"+status.Name], o[effectPrefix+status.Name] = health, health
 		o["blocked/"+status.Name] = signal{}

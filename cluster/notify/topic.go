@@ -172,6 +172,9 @@ func (t *topic) trackProblem(d destination, subject string, s signal, now reconc
 			n := t.Open.notification
 			n.Kind, n.Severity = kindRecovered, api.NotifySeverityInfo
 			n.Title, n.Message = t.Open.Recovery, s.remark
+			if n.Time.After(s.remarkAt.Add(errorMemory)) {
+				n.Message = ""
+			}
 			if !n.Time.IsZero() { // older versions did not store it
 				n.Title += " after " + formatSpan(now.Wall.Sub(n.Time))
 			}

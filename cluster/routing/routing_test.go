@@ -197,10 +197,10 @@ func TestTrafficAnalysis(t *testing.T) {
 		canary, errors, stable uint64
 		want                   rollout.Finding
 	}{
-		{"few canary requests", successRate, 99, 0, 1000, rollout.Inconclusive},
-		{"few stable requests", successRate, 1000, 0, 99, rollout.Inconclusive},
+		{"few canary requests", successRate, 99, 0, 1000, rollout.Collecting},
+		{"few stable requests", successRate, 1000, 0, 99, rollout.Collecting},
 		{"healthy", successRate, 9000, 0, 9000, rollout.Succeeded},
-		{"no new requests", successRate, 9000, 0, 9000, rollout.Inconclusive},
+		{"no new requests", successRate, 9000, 0, 9000, rollout.Collecting},
 		{"recent errors", successRate, 9100, 5, 9100, rollout.Failed},
 		{"restarted proxy", successRate, 200, 0, 200, rollout.Succeeded},
 		{"twice as slow", latency, 200, 0, 200, rollout.Failed},

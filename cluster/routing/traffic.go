@@ -121,16 +121,39 @@ func (r *router) evaluate(ctx context.Context, v *state.View, service string, me
 	for _, s := range []*ingress.Sample{&canary, &stable} {
 		s.Requests, s.Errors = s.Requests+s.Unanswered, s.Errors+s.Unanswered
 	}
-	const tooFew = "too little traffic: the %s version answered %d of the required %d requests"
+	const tooFew = "still collecting: the %s version answered %d of the required %d requests"
 	switch least := uint64(m.MinRequests); {
 	case canary.Requests < least:
-		return rollout.Inconclusive, fmt.Sprintf(tooFew, "new", canary.Requests, least)
+		return keepCollecting(m, &canary, &stable, fmt.Sprintf(tooFew, "new", canary.Requests, least))
 	case stable.Requests < least && m.Relative():
-		return rollout.Inconclusive, fmt.Sprintf(tooFew, "stable", stable.Requests, least)
+		return keepCollecting(m, &canary, &stable, fmt.Sprintf(tooFew, "stable", stable.Requests, least))
 	}
 	r.windows[key] = now
 	found, detail := analysis.Judge(m, valueOf(&canary, m.Traffic), valueOf(&stable, m.Traffic))
 	return found, fmt.Sprintf("%s over %d requests", detail, canary.Requests)
+}
+
+// keepCollecting returns the finding for a sample that is too small to decide the rollout, with its failures.
+func keepCollecting(m *manifest.Metric, canary, stable *ingress.Sample, detail string) (rollout.Finding, string) {
+	if canary.Errors == 0 {
+		return rollout.Collecting, detail
+	}
+	detail += fmt.Sprintf("; the new version failed %d of %d, the stable one %d of %d",
+		canary.Errors, canary.Requests, stable.Errors, stable.Requests)
+	rate := valueOf(canary, manifest.TrafficSuccessRate)
+	stableRate := 1.0
+	if stable.Requests > 0 {
+		stableRate = valueOf(stable, manifest.TrafficSuccessRate)
+	}
+	isFailing := rate < stableRate
+	if m.Traffic == manifest.TrafficSuccessRate {
+		found, _ := analysis.Judge(m, rate, stableRate)
+		isFailing = found != rollout.Succeeded
+	}
+	if isFailing {
+		return rollout.CollectingFailures, detail
+	}
+	return rollout.Collecting, detail
 }
 
 func valueOf(s *ingress.Sample, traffic string) float64 {

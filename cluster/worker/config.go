@@ -36,7 +36,8 @@ type Config struct {
 	Behind func(s *manifest.Stack, written, real string, readOnly bool) error
 	// CheckMount evaluates every host path, as [policy.Engine.CheckMount] does. If it is nil, all are allowed.
 	CheckMount func(policy.NodeMount) error
-	gate       ImageGate // nil unless UseImageGate was called
+	gate       ImageGate              // nil unless UseImageGate was called
+	killedFor  func(Container) string // nil unless ExplainKills was called
 
 	DataRoot     string // contains volumes and data paths
 	RunDir       string // files of running tasks; lost at a reboot

@@ -76,7 +76,7 @@ func (w *Worker) observe(ctx context.Context) error {
 	specs := map[string]string{}
 	for _, c := range w.containersByID {
 		if w.ownsContainer(c) {
-			w.containers = append(w.containers, toObserved(c))
+			w.containers = append(w.containers, w.withKillCause(c))
 			specs[c.Labels[labelTask]] = c.Labels[labelSpec]
 		}
 	}
@@ -112,4 +112,16 @@ func (w *Worker) assignments(view *state.View) []converge.Assignment {
 		out = append(out, a)
 	}
 	return out
+}
+
+// ExplainKills sets the function that returns the program for which a runtime rule has killed a container, or "". Call it
+// before Run.
+func (w *Worker) ExplainKills(killedFor func(Container) string) { w.cfg.killedFor = killedFor }
+
+func (w *Worker) withKillCause(c Container) converge.Container {
+	observed := toObserved(c)
+	if w.cfg.killedFor != nil && observed.Phase == converge.Exited {
+		observed.KilledFor = w.cfg.killedFor(c)
+	}
+	return observed
 }

@@ -10,6 +10,7 @@ import (
 // summaries describe failures by reason ID. The reasons of images are those of package worker.
 var summaries = map[string]string{
 	ReasonOOM:       "out of memory",
+	ReasonKilled:    "killed by a runtime rule",
 	ReasonUnhealthy: "health check",
 	"image.missing": "no such image or tag",
 	"image.denied":  "denied access",

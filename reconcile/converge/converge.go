@@ -51,22 +51,23 @@ type Assignment struct {
 
 // Container is one container of a task as the runtime sees it, with its labels read.
 type Container struct {
-	ID       string
-	Task     string
-	Name     string // of the container in its spec
-	Attempt  int
-	Streak   int // restarts in a row before this attempt
-	Failures int // failed attempts before this one
-	Digest   string
-	Phase    ContainerPhase
-	ExitCode int
-	OOM      bool
-	Started  time.Time
-	Exited   time.Time
-	Limits   manifest.Resources
-	Asked    string // the limits that were set last, as [manifest.Resources.Live] has them; "" = unknown
-	Fenced   bool   // killed by the keeper because the task's lease expired
-	Init     bool   // must finish before the other containers start
+	ID        string
+	Task      string
+	Name      string // of the container in its spec
+	Attempt   int
+	Streak    int // restarts in a row before this attempt
+	Failures  int // failed attempts before this one
+	Digest    string
+	Phase     ContainerPhase
+	ExitCode  int
+	OOM       bool
+	Started   time.Time
+	Exited    time.Time
+	Limits    manifest.Resources
+	Asked     string // the limits that were set last, as [manifest.Resources.Live] has them; "" = unknown
+	Fenced    bool   // killed by the keeper because the task's lease expired
+	KilledFor string // the program for which a runtime rule killed it
+	Init      bool   // must finish before the other containers start
 	// Renewals counts the consecutive times that a joined service was recreated alone within the attempt.
 	Renewals int
 	Request  uint64 // [JoinedRequest.Restart] when it was created
@@ -196,6 +197,7 @@ type Output struct {
 const (
 	ReasonExit      = "task.exited"
 	ReasonOOM       = "task.oom"
+	ReasonKilled    = "process.killed"
 	ReasonUnhealthy = "task.unhealthy"
 	ReasonStarting  = "task.starting"
 	ReasonUnready   = "task.unready"

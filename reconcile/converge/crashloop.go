@@ -3,6 +3,7 @@ package converge
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -93,7 +94,8 @@ func (p *taskPlanner) describeRenewals(rep *state.Report, c *Container) string {
 // reportCrashLoop adds a reason to the report of a ready task that is likely to crash again.
 func (p *taskPlanner) reportCrashLoop(rep *state.Report) {
 	main := p.container(p.a.Spec.Main().Name)
-	crashed := rep.Ended.ID == ReasonOOM || rep.Ended.ID == ReasonUnhealthy || rep.Ended.ID == ReasonExit && rep.ExitCode != 0
+	wasKilled := slices.Contains([]string{ReasonOOM, ReasonUnhealthy, ReasonKilled}, rep.Ended.ID)
+	crashed := wasKilled || rep.Ended.ID == ReasonExit && rep.ExitCode != 0
 	if !crashed || !rep.Ready() || main == nil || p.a.Spec.Job() || p.isInFuture(main.Started) ||
 		min(main.Streak, rep.Failures) < CrashLoopFailures {
 		return

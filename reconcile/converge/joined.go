@@ -258,6 +258,8 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 	isFailure, problem := c.ExitCode != 0 || c.OOM, fmt.Sprintf("%s exited with code %d", c.Name, c.ExitCode)
 	if c.OOM {
 		problem = c.Name + " ran out of memory"
+	} else if c.KilledFor != "" {
+		problem = c.Name + " was killed by a runtime rule for running " + c.KilledFor
 	}
 	if c.Name == p.a.Spec.Main().Name {
 		rep.ExitCode = c.ExitCode

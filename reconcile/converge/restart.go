@@ -166,6 +166,8 @@ func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 		which = " in its container " + c.Name
 	}
 	switch {
+	case c.KilledFor != "":
+		return reasonf(ReasonKilled, "was killed by a runtime rule for running %s%s", c.KilledFor, which)
 	case c.OOM:
 		for i := range p.a.Spec.Containers {
 			if spec := &p.a.Spec.Containers[i]; spec.Name == c.Name && spec.Resources.Memory > 0 {

@@ -97,12 +97,12 @@ func Services(v *state.View, o Observer) []Service {
 func Find(v *state.View, o Observer, key string) Service {
 	s := Service{Key: key, IsIsolated: IsIsolated(v, key)}
 	if e := v.Services.Ref(key); e != nil {
-		s.Service, s.Manifest = &e.Value, specOf(v, e.Value.Target)
+		s.Service, s.Manifest = &e.Value, enforcedSpec(v, key, e.Value.Target)
 	} else {
 		s.Service = &state.Service{}
 	}
 	for id, e := range v.TasksOf(key) {
-		spec := specOf(v, e.Value.Spec)
+		spec := enforcedSpec(v, key, e.Value.Spec)
 		if spec == nil {
 			continue
 		}

@@ -23,6 +23,10 @@ const (
 	Failed       Finding = "failed"
 	Inconclusive Finding = "inconclusive"
 	Unmeasured   Finding = "" // the measurement could not be taken
+
+	// These do not count as measurements: there are too few requests so far.
+	Collecting         Finding = "collecting"
+	CollectingFailures Finding = "collecting-failures"
 )
 
 const (
@@ -72,6 +76,8 @@ func Measured(svc *state.Service, target *manifest.Service, metric int, found Fi
 	m := &list[metric]
 	m.At, m.Last = now, last
 	switch found {
+	case Collecting, CollectingFailures:
+		m.Sparse++
 	case Succeeded:
 		m.Succeeded++
 	case Failed:
@@ -84,6 +90,10 @@ func Measured(svc *state.Service, target *manifest.Service, metric int, found Fi
 		return
 	}
 	m.Errors = 0
+	m.IsFailing = found == CollectingFailures
+	if found != Collecting && !m.IsFailing {
+		m.Sparse = 0
+	}
 	svc.Metrics = list
 }
 
@@ -150,8 +160,11 @@ func Analysis(svc state.Service, target *manifest.Service) (told string, waits b
 		}
 		if m.Errors > 0 {
 			told += ", measurement error: " + m.Last
+		} else if m.Sparse > 0 {
+			told += ", " + m.Last
 		}
-		waits = waits || m.Errors > errorLimit
+		isQuiet := m.Sparse > step[i].InconclusiveLimit || m.Sparse >= step[i].Count
+		waits = waits || m.Errors > errorLimit || isQuiet || m.IsFailing
 	}
 	return told, waits
 }

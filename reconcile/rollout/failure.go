@@ -52,6 +52,10 @@ func (m *machine) evaluateFailures() {
 		return
 	case m.awaitsMigration():
 		svc.Reason = explainMigration(svc.Reason, m.in.Migrating())
+	case m.in.Hold.ID == state.ReasonExpired: // the failure says nothing about the new version
+		svc.Reason = m.in.Hold
+		svc.Failed = nil
+		svc.Metrics = nil
 	case action == manifest.ActionRollback:
 		m.out.Rollback = true
 		return

@@ -149,6 +149,7 @@ const (
 	ReasonLease      = "task.lease-awaited"
 	ReasonCanary     = "rollout.canary"
 	ReasonPromote    = "rollout.promote"
+	ReasonFailing    = "rollout.canary-failing"
 	ReasonAborted    = "rollout.aborted"
 	ReasonAnalysis   = "rollout.analysis"
 	ReasonHalted     = "rollout.halted"

@@ -173,6 +173,10 @@ type Metric struct {
 	Errors       int       `json:"errors,omitempty"` // consecutive measurement errors
 	Last         string    `json:"last,omitempty"`   // describes the last measurement
 	At           time.Time `json:"at,omitzero"`      // of the last one: log time
+	// Sparse counts the consecutive intervals that ended with too few requests, which are carried over.
+	Sparse int `json:"sparse,omitempty" since:"10"`
+	// IsFailing is set if the new version has failed too many of those requests.
+	IsFailing bool `json:"failing,omitempty" since:"10"`
 }
 
 // Retired prevents the reuse of task IDs when a deleted service is created again. Its key is

@@ -108,6 +108,7 @@ var reasonTraits = map[string]Traits{
 
 	// Rollouts.
 	"rollout.promote":          {NoFault, ByApproval, ClassStep, ""},
+	"rollout.canary-failing":   {FaultChange, ByOperator, ClassStep, ""},
 	"rollout.halted":           {NoFault, ByOperator, ClassStep, ""},
 	"rollout.aborted":          {NoFault, ByOperator, 0, ""},
 	"rollout.snapshot-awaited": {NoFault, ByItself, 0, ""},
@@ -152,7 +153,7 @@ var reasonTraits = map[string]Traits{
 	"image.pulling":    {NoFault, ByItself, ClassWaiting, ""},
 	"image.missing":    {FaultUnknown, ByCommit, 0, "check the name and tag"},
 	"image.registry":   {FaultOutside, ByItself, ClassResumes, ""},
-	"image.unsigned":   {FaultChange, ByOperator, ClassRefusal, ""},
+	"image.unsigned":   {FaultChange, ByOperator, ClassRefusal, "sign the image"},
 	"image.vulnerable": {FaultChange, ByOperator, ClassRefusal, ""},
 
 	// Tasks.
@@ -169,6 +170,10 @@ var reasonTraits = map[string]Traits{
 	"task.stopped":    {FaultChange, ByCommit, 0, ""},
 	"job.failed":      {FaultChange, ByCommit, 0, ""},
 	"job.deadline":    {FaultChange, ByCommit, 0, ""},
+
+	// Credentials and runtime rules.
+	"secret-store.expired": {FaultOutside, ByItself, ClassResumes, ""},
+	"process.killed":       {FaultChange, ByOperator, ClassCrash, "add the program to runtime.yaml if it is intended"},
 
 	// Ports and routes.
 	"port.closed":       {FaultChange, ByCommit, ClassNoAnswer, ""},

@@ -27,6 +27,7 @@ const (
 type agent struct {
 	feature.Host
 	cfg   Config
+	kills *kills
 	rules map[string]policy.ProgramRule
 	index uint64 // up to which changes of the rules were read
 
@@ -40,9 +41,9 @@ type agent struct {
 	storing  chan struct{} // held while a proposal is under way
 }
 
-func newAgent(host feature.Host, cfg Config) *agent {
+func newAgent(host feature.Host, cfg Config, killed *kills) *agent {
 	return &agent{
-		Host: host, cfg: cfg, containers: map[string]*container{}, reported: map[string]time.Time{},
+		Host: host, cfg: cfg, kills: killed, containers: map[string]*container{}, reported: map[string]time.Time{},
 		learned: map[string][]string{}, storing: make(chan struct{}, 1),
 	}
 }

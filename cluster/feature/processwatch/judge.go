@@ -174,8 +174,10 @@ func (a *agent) originOf(c *container, e execs.Event) worker.Origin {
 
 // report raises the event for a program that is not listed, after killing the container if stop is set.
 func (a *agent) report(ctx context.Context, c *container, e execs.Event, origin worker.Origin, stop bool) {
+	mask := func(text string) string { return printable(a.Worker.MaskCommand(c.spec, text)) }
 	outcome := ""
 	if stop && !c.isKilled {
+		a.kills.add(c.ID, fmt.Sprintf("%.*s", maxCommand, mask(e.Program))) // before the worker can see the exit
 		limited, cancel := context.WithTimeout(ctx, runtimeTimeout)
 		err := a.Worker.Signal(limited, c.ID, "SIGKILL")
 		cancel()
@@ -204,7 +206,6 @@ func (a *agent) report(ctx context.Context, c *container, e execs.Event, origin 
 	if origin == worker.OriginOperator {
 		reason.ID = ReasonExec
 	}
-	mask := func(text string) string { return printable(a.Worker.MaskCommand(c.spec, text)) }
 	reason.Message = fmt.Sprintf("%s ran %s as user %d in image %s (%.19s)%s: %.*s", origin, mask(e.Program), e.UID,
 		c.Image, c.Digest, outcome, maxCommand, mask(strings.Join(e.Arguments(), " ")))
 	a.Worker.RecordEvent(ctx, state.Event{

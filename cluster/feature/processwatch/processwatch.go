@@ -60,7 +60,9 @@ type Config struct {
 
 // New returns the feature.
 func New(host feature.Host, cfg Config) feature.Feature {
-	run := func(ctx context.Context, _ control.State) error { return newAgent(host, cfg).run(ctx) }
+	killed := &kills{}
+	host.Worker.ExplainKills(killed.programOf)
+	run := func(ctx context.Context, _ control.State) error { return newAgent(host, cfg, killed).run(ctx) }
 	list := func(_ context.Context, r api.Reader, q api.StackQuery) ([]api.LearnedPrograms, error) {
 		stacks, err := r.Stacks(q.Stack)
 		if err != nil {

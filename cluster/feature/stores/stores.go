@@ -250,7 +250,9 @@ func notices(v *state.View, now time.Time) (all []api.Notice) {
 			add(ReasonLease, l.Stack, api.SeverityWarning, "cannot revoke an unused lease of %s, which expires at %s: %s",
 				l.Origin(), at, l.Error)
 		case now.After(l.Expires):
-			add(ReasonLease, l.Stack, api.SeverityError, "the credentials from %s expired at %s", l.Origin(), at)
+			add(state.ReasonExpired, l.Stack, api.SeverityError, "the credentials from %s expired at %s%s",
+				l.Origin(), at, strings.TrimSuffix(": "+l.Error, ": "))
+			all[len(all)-1].Users = strings.Join(servicesUsing(v, l), " ")
 		case l.Error != "":
 			add(ReasonLease, l.Stack, api.SeverityWarning, "cannot renew the credentials from %s, which expire at %s: %s",
 				l.Origin(), at, l.Error)

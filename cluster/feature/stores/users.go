@@ -163,3 +163,13 @@ func addSpecs(v *state.View, specs map[string]bool, release string) {
 		specs[hash] = true
 	}
 }
+
+// servicesUsing returns the keys of the services that get the credentials of a lease's path.
+func servicesUsing(v *state.View, l lease) (keys []string) {
+	for key, e := range v.Services.Below(l.Stack + "/") {
+		if usesPath(v, map[string]bool{e.Value.Target: true, e.Value.Stable: true}, l.LeasedPath) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}

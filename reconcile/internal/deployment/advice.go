@@ -31,6 +31,8 @@ func NextStep(stack string, o state.Outcome) string {
 	case o.Reason.ID == plan.ReasonRouteErrors:
 		return traits.Next(stack) + ", and push a fix; if the commit is right, " + retry +
 			"; if the errors are intended, set `x-gitops: {rollout: {checkAnswers: false}}`"
+	case traits.Fault == state.FaultChange && traits.EndedBy == state.ByOperator && traits.Next(stack) != "":
+		return traits.Next(stack) + " and " + retry + ", or push a fix"
 	case traits.Fault == state.FaultUnknown:
 		return "push a fix, or " + retry + " if the commit is right"
 	case traits.Fault == state.FaultOutside, traits.Fault == state.FaultCluster:

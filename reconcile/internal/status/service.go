@@ -446,6 +446,9 @@ func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *mani
 	case target.BlueGreen != nil && rollout.Steps(target)[svc.Stage].Promote && slices.Contains(svc.Aside, svc.Target):
 		return plan.Reasonf(rollout.ReasonPromote, "new version %s is ready and receives no traffic", svc.Revision).
 			Advise("run `gitopsctl promote %s/%s` to switch, or abort to discard it", st.Stack, st.Name)
+	case waits && slices.ContainsFunc(svc.Metrics, func(m state.Metric) bool { return m.IsFailing }):
+		why.ID = rollout.ReasonFailing
+		why = why.Advise("run `gitopsctl abort %s/%s` to roll back, or wait for more requests", st.Stack, st.Name)
 	case rollout.Steps(target)[svc.Stage].Promote || waits:
 		why.ID = rollout.ReasonPromote
 		why = why.Advise("run `gitopsctl promote %s/%s` to continue, or abort to roll back", st.Stack, st.Name)
