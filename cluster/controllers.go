@@ -31,6 +31,7 @@ func (l *leader) leaderControllers() []control.Controller {
 		control.OnLeader("scheduler", l.runDecisionLoop),
 		control.OnLeader("admission", l.admission.Run),
 		control.OnLeader("file-retention", l.admission.RunFileRetention),
+		control.OnLeader("pod-rules", l.restore.After(l.admission.RunPodRules)),
 		control.OnLeader("late-images", l.restore.After(l.admission.RetryLateImages(l.Operate))),
 		control.OnLeader("one-off-tasks", l.restore.After(runOneOffCleanup)),
 		control.OnLeader("measurement", l.restore.After(l.meter.RunLeader)),

@@ -16,6 +16,13 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+var _ admission.SignatureChecker = nodeState{}
+
+// CheckSignature lets plans ask the gate that this node's tasks pass.
+func (s nodeState) CheckSignature(ctx context.Context, rules policy.NodeRules, image worker.GatedImage) *worker.Refusal {
+	return s.worker.CheckSignature(ctx, rules, image)
+}
+
 // resolveImages resolves tags again, and refuses a new digest that nodes would not start. Pinning it would keep the
 // service from healing.
 func (n *Node) resolveImages(

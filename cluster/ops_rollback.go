@@ -26,9 +26,41 @@ func (n *Node) rollBack(ctx context.Context, op api.Operation) (api.Result, erro
 	if err != nil {
 		return api.Result{}, err
 	}
+	if err := n.checkRollbackImages(ctx, v, &e.Value, op, rendered); err != nil {
+		return api.Result{}, err
+	}
 	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
 		return l.pinToEarlier(ctx, op, rendered)
 	})
+}
+
+func (n *Node) checkRollbackImages(
+	ctx context.Context, v *state.View, s *state.Stack, op api.Operation, rendered *admission.EarlierStack,
+) error {
+	to, item, err := findRollbackTarget(v, s, op.Revision, rendered)
+	if hasTarget := err == nil && !isRepeatedRollback(s, op); !hasTarget { // pinToEarlier reports that
+		return nil
+	}
+	if v, err = viewWith(v, item); err != nil {
+		return err
+	}
+	return n.reviewer.CheckRollbackImages(ctx, v, s, to)
+}
+
+// isRepeatedRollback keeps two operators who react to one incident from going back twice.
+func isRepeatedRollback(s *state.Stack, op api.Operation) bool {
+	isRolledBack := s.Pinned != nil && s.Pinned.ID == reconcile.ReasonPinned && s.Applied != nil
+	hasFailed := s.Outcome.Kind == state.Stalled || s.Outcome.Kind == state.RolledBack
+	return isRolledBack && !hasFailed && op.Revision == ""
+}
+
+func viewWith(v *state.View, item state.Item) (*state.View, error) {
+	if len(item) == 0 {
+		return v, nil
+	}
+	fork := state.Fork(v)
+	_, err := fork.Try(v.At, []state.Item{item})
+	return fork.View(), err
 }
 
 // pinToEarlier applies the rendered stack or, if that is nil, the release of the history that the operation selects.
@@ -42,9 +74,7 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
 	next := e.Value
-	isRolledBack := next.Pinned != nil && next.Pinned.ID == reconcile.ReasonPinned && next.Applied != nil
-	hasFailed := next.Outcome.Kind == state.Stalled || next.Outcome.Kind == state.RolledBack
-	if isRolledBack && !hasFailed && op.Revision == "" { // two operators who react to one incident must not go back twice
+	if isRepeatedRollback(&next, op) {
 		return api.Result{
 			Index: v.Index, Source: next.Source, Revision: next.Applied.Revision, Message: describePin(v, &next),
 		}, nil
@@ -53,12 +83,8 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	if err != nil {
 		return api.Result{}, err
 	}
-	if len(item) > 0 {
-		fork := state.Fork(v)
-		if _, err := fork.Try(v.At, []state.Item{item}); err != nil {
-			return api.Result{}, err
-		}
-		v = fork.View()
+	if v, err = viewWith(v, item); err != nil {
+		return api.Result{}, err
 	}
 	if err := l.checkRollback(ctx, v, &next, to); err != nil {
 		return api.Result{}, err

@@ -35,13 +35,17 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 	var res api.Result
 	var failed []error
 	pacer, isPaced := n.cfg.Sources.(admission.Pacer)
+	if isPaced && op.Reason != api.RelayedWebhook {
+		for _, name := range names { // before any is fetched, so that they share the new connections
+			pacer.Resume(name)
+		}
+	}
 	for _, name := range names {
 		switch {
 		case isPaced && op.Reason == api.RelayedWebhook:
 			pacer.Notify(name)
 			continue
 		case isPaced:
-			pacer.Resume(name)
 			pacer.Expect(name)
 		}
 		rev, err := n.syncSource(ctx, name, op.Force)
@@ -227,7 +231,20 @@ func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, err
 	if err != nil {
 		return api.Result{}, err
 	}
+	if pacer, isPaced := n.cfg.Sources.(admission.Pacer); isPaced {
+		pacer.Expect(src.Name)
+	}
+	if advisor, ok := n.cfg.Sources.(mergeAdvisor); ok {
+		if warning := advisor.MergeWarning(ctx, src); warning != "" {
+			message += "; warning: " + warning
+		}
+	}
 	return api.Result{Index: n.View().Index, Source: src.Name, Message: message}, nil
+}
+
+// mergeAdvisor is a [Sources] that can tell whether a source would refuse the commits that its forge creates.
+type mergeAdvisor interface {
+	MergeWarning(context.Context, Source) string
 }
 
 // describeForgeLoss returns a warning, as a message suffix, if new settings of a source turn off checks or previews.

@@ -28,6 +28,8 @@ const (
 	maxResponse    = 16 << 20 // bytes
 	maxCached      = 4 << 20  // bytes of responses that are kept for revalidation
 	maxPages       = 50
+	// reconnectInterval is how long connections are reused. Only a new one notices that the forge has moved.
+	reconnectInterval = time.Minute
 )
 
 // Error is a response that reports a failure.
@@ -66,6 +68,8 @@ type transport struct {
 	cached  int                 // bytes added since the cache was cleared
 	resume  time.Time           // end of the rate limit
 	backoff time.Duration       // last wait for a rate limit that named no end
+
+	reconnected time.Time
 }
 
 func newTransport(root, token, ca string) (*transport, error) {
@@ -129,7 +133,14 @@ func (t *transport) call(ctx context.Context, method, path string, in fields, ou
 func (t *transport) send(ctx context.Context, token, method, path string, in fields, out any) (http.Header, error) {
 	t.mu.Lock()
 	previous, resume := t.cache[method+path], t.resume
+	mustReconnect := time.Since(t.reconnected) > reconnectInterval
+	if mustReconnect {
+		t.reconnected = time.Now()
+	}
 	t.mu.Unlock()
+	if mustReconnect {
+		t.client.CloseIdleConnections()
+	}
 	if time.Now().Before(resume) {
 		return nil, rateLimitError(resume)
 	}
@@ -168,7 +179,9 @@ func (t *transport) send(ctx context.Context, token, method, path string, in fie
 	case method == http.MethodGet:
 		t.remember(method+path, current)
 	}
-	if out != nil && json.Unmarshal(current.body, out) != nil {
+	if text, isText := out.(*string); isText {
+		*text = string(current.body)
+	} else if out != nil && json.Unmarshal(current.body, out) != nil {
 		return nil, fmt.Errorf("%s %s: invalid or oversized response; check --forge and --forge-api", method, path)
 	}
 	return current.header, nil

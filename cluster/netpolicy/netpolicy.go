@@ -66,11 +66,17 @@ func isAllowed(checks []api.ConnectionCheck) bool {
 	return !slices.ContainsFunc(checks, func(c api.ConnectionCheck) bool { return !c.Allowed })
 }
 
-// bestPath returns the checks of the first path that allows the connection, or else of the first path.
+// bestPath returns the checks of the first path that allows the connection, or else of the first path. Tasks on one
+// network call each other by name, so for them any other path is only mentioned.
 func bestPath(v *state.View, from, to end, port manifest.PortRange) []api.ConnectionCheck {
 	paths := findPaths(v, from, to, port)
 	for i, p := range paths {
 		if checks := p.evaluate(port.Protocol); isAllowed(checks) {
+			if i > 0 && paths[0].isShared {
+				direct := paths[0].evaluate(port.Protocol)
+				direct[0].Message += "; it can connect only " + p.message
+				return direct
+			}
 			if i > 0 || slices.ContainsFunc(paths[1:], func(other path) bool {
 				return p.isPublished && other.isPublished && !isAllowed(other.evaluate(port.Protocol))
 			}) {

@@ -22,6 +22,7 @@ type path struct {
 
 	message                            string
 	isBlocked, isPublished, isFromNode bool
+	isShared                           bool // both ends are on one network
 }
 
 func directPath(from, to end, port uint16, format string, args ...any) path {
@@ -46,6 +47,7 @@ func findPaths(v *state.View, from, to end, port manifest.PortRange) (paths []pa
 		network := from.networks[i]
 		from.Party, to.Party = from.task.Party(network), to.task.Party(network)
 		paths = append(paths, directPath(from, to, port.First, "both are on network %s", network))
+		paths[0].isShared = true
 	}
 	unreachable := fmt.Sprintf("they share no network, and %s does not publish %s", to.name, port)
 	hasRoute, isReachable := from.useOuterAddress(v), to.useOuterAddress(v)

@@ -62,6 +62,7 @@ type record struct {
 	// Accepted is the first accepted commit with the merge. A later leader may not fetch that far back.
 	Accepted string `json:"accepted,omitempty"`
 	Settings bool   `json:"settings,omitempty"` // the merge changes settings of the source
+	Unknown  string `json:"unknown,omitempty"`  // the first thing that the plan could not check
 	Final    bool   `json:"final,omitempty"`    // the outcome of the merge is published and cannot change
 }
 
@@ -106,6 +107,12 @@ func CheckOf(v *state.View, source string, number int, head string) string {
 		return e.Value.Check
 	}
 	return forge.Pending
+}
+
+// UnknownOf returns something that the plan of a pull request could not check, or "".
+func UnknownOf(v *state.View, source string, number int) string {
+	e, _ := records.Get(v, api.PreviewSource(source, number))
+	return e.Value.Unknown
 }
 
 func notices(v *state.View) (out []api.Notice) {

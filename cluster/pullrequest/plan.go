@@ -26,6 +26,11 @@ const planLabel = "gitopsd-plan"
 // obsoleteNote follows a plan whose changes have reached the base.
 const obsoleteNote = "\nThis plan is from before the base branch got these changes.\n"
 
+// signatureChecker is an optional interface of [Repositories].
+type signatureChecker interface {
+	CheckMergeSignature(ctx context.Context, source, head string) ([]manifest.Problem, error)
+}
+
 func (r *reviewer) reviewOpen(ctx context.Context, v *state.View, p *pull) error {
 	if err := r.updateTrust(ctx, p); err != nil {
 		return err
@@ -73,6 +78,11 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	src, _ := v.Sources.Get(r.source)
 	base := src.Value.Seen.Commit
 	plan, stacks, err := r.planMerge(ctx, v, base, p.Head)
+	if checker, ok := r.repos.(signatureChecker); ok && err == nil {
+		var problems []manifest.Problem
+		problems, err = checker.CheckMergeSignature(ctx, r.source, p.Head)
+		plan.Problems = append(problems, plan.Problems...)
+	}
 	if why, ok := errors.AsType[CommitError](err); ok {
 		p.withoutPlan(forge.Failure, "The commit cannot be planned.", string(why))
 		p.planKey = r.baseKey(v)
@@ -99,6 +109,11 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	report.Markdown(&text, plan)
 	p.plan, p.planned, p.plannedBase = text.String(), p.Head, base
 	p.Stacks, p.Check, p.Summary = stacks, forge.Success, report.Headline(plan)
+	p.Unknown = ""
+	if unknown := plan.Unknowns(); len(unknown) > 0 {
+		p.Unknown = fmt.Sprintf("%.500s", unknown[0].Message)
+		p.expires = time.Now().Add(renewUnknown)
+	}
 	if plan.Denied() {
 		p.Check = forge.Failure
 		p.expires = time.Now().Add(renewDenial)

@@ -146,12 +146,12 @@ func (p *pull) writeMissingValues(
 		if slices.Contains(variableRules, problem.Rule) {
 			what, _ := api.SplitAdvice(problem.Message) // the advice is for production
 			command := fmt.Sprintf("gitopsctl var set --source %s --stack %s --preview NAME", p.Source, original)
-			fmt.Fprintf(out, "- %s: %s. Run %s\n", report.Code(problem.File), report.Escape(what), report.Code(command))
+			fmt.Fprintf(out, "- %s: %s. An admin sets it with %s\n", report.Code(problem.File), report.Escape(what), report.Code(command))
 		}
 	}
 	for _, secret := range secrets {
 		if secret.External && v.Secrets.Ref(secret.Name) == nil {
-			fmt.Fprintf(out, "- Secret %s. Run %s\n", report.Code(secret.Key),
+			fmt.Fprintf(out, "- Secret %s. An admin sets it with %s\n", report.Code(secret.Key),
 				report.Code("gitopsctl secret set "+secret.Name))
 		}
 	}

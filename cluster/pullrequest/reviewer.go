@@ -27,6 +27,8 @@ const (
 	pullTimeout = 5 * time.Minute
 	// renewDenial is the age at which a denied plan is repeated. Its cause may be the time, or another source.
 	renewDenial = time.Minute
+	// renewUnknown is the same for a plan that could not check everything, such as an image that is not pushed yet.
+	renewUnknown = 5 * time.Minute
 	// keepMerged is the number of merged pull requests that a source remembers.
 	keepMerged = 200
 )
@@ -230,7 +232,8 @@ func (p *pull) observe(remote forge.PullRequest, isWoken bool) {
 	if isUpdated {
 		p.published = ""
 	}
-	if isWoken && p.Check == forge.Failure && !p.expires.IsZero() {
+	mayImprove := p.Check == forge.Failure || p.Unknown != ""
+	if isWoken && mayImprove && !p.expires.IsZero() {
 		p.expires = time.Now()
 	}
 	p.labelChecked = p.labelChecked && !isUpdated && !isWoken

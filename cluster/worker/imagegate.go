@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 
+	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -44,6 +45,18 @@ func (w *Worker) CheckImage(ctx context.Context, image GatedImage) *Refusal {
 		return nil
 	}
 	return w.cfg.gate.Check(ctx, image)
+}
+
+// CheckSignature applies only the signature rules, which need not be in force. Unlike a scan, that needs no local copy
+// of the image. It may be called from any goroutine.
+func (w *Worker) CheckSignature(ctx context.Context, rules policy.NodeRules, image GatedImage) *Refusal {
+	gate, ok := w.cfg.gate.(interface {
+		CheckSignature(context.Context, policy.NodeRules, GatedImage) *Refusal
+	})
+	if !ok || len(rules.Signatures) == 0 {
+		return nil
+	}
+	return gate.CheckSignature(ctx, rules, image)
 }
 
 // admitImages checks all containers before the first is created, so an attempt implies that every image passed.

@@ -136,7 +136,9 @@ func (c *controller) updateGroup(ctx context.Context, j *job, g group) {
 	switch wasWaiting := j.Automerge != ""; {
 	case len(change.Images) == 0:
 		j.Automerge = ""
-		err = c.withdraw(ctx, j, g.src.Name, "These updates are no longer needed.")
+		err = c.withdraw(ctx, j, g.src.Name, "These updates are no longer needed, or return after an automatic update of the same image.")
+	case wasWaiting && c.isOvertaken(ctx, j, g.src):
+		err = c.proposeAgain(ctx, j, g, change)
 	case isScheduled:
 		before := j.Automerge
 		if err = c.submitGroup(ctx, j, g, change); err == nil && wasWaiting && j.Automerge == before {
@@ -171,8 +173,43 @@ func (c *controller) submitGroup(ctx context.Context, j *job, g group, change Ch
 	err := c.submit(ctx, j, g.src, change, mode)
 	if g.isAutomatic && j.head != "" {
 		j.Automerge = j.head
+		j.Parent = g.src.Accepted.Commit
 	}
 	return err
+}
+
+// isOvertaken reports whether the forge merges only by fast-forward, and the branch has moved past the job's parent.
+func (c *controller) isOvertaken(ctx context.Context, j *job, src state.Source) bool {
+	if j.Parent == "" || j.Parent == src.Accepted.Commit {
+		return false
+	}
+	client, _ := c.repos.Forge(src.Name) // merge reports the errors
+	signer, ok := client.(forge.MergeSigner)
+	if !ok {
+		return false
+	}
+	signing, _ := signer.MergeSigning(ctx)
+	return signing.IsFastForward
+}
+
+// proposeAgain replaces a group's pull request by one on top of the branch, because the agent never force-pushes.
+func (c *controller) proposeAgain(ctx context.Context, j *job, g group, change Change) error {
+	client, err := c.repos.Forge(g.src.Name)
+	if err != nil {
+		return err
+	}
+	p, err := client.Get(ctx, j.PullRequest)
+	if err != nil {
+		return err
+	}
+	if isUntouched := p.State == forge.Open && p.Head == j.Automerge; isUntouched {
+		j.Proposed = slices.DeleteFunc(j.Proposed, func(id string) bool { return strings.HasSuffix(p.Branch, id) })
+		if err := closeProposal(ctx, client, p, "This can no longer be fast-forwarded, so a new proposal replaces it."); err != nil {
+			return err
+		}
+	}
+	j.Automerge = ""
+	return c.submitGroup(ctx, j, g, change)
 }
 
 // merge merges a group's pull request, unless someone has closed it or pushed to it. It waits for the cluster's own check.
@@ -192,6 +229,9 @@ func (c *controller) merge(ctx context.Context, j *job, source string) error {
 			return nil
 		case forge.Failure:
 			return fmt.Errorf("%s is not merged, because its plan is denied; see its comment", p.URL)
+		}
+		if unknown := pullrequest.UnknownOf(c.View(), source, p.Number); unknown != "" {
+			return fmt.Errorf("%s is left for you to merge, because it is not fully checked: %s", p.URL, unknown)
 		}
 		err = merger.Merge(ctx, p.Number, p.Head)
 		if deleter, ok := client.(forge.BranchDeleter); ok && err == nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -61,11 +62,32 @@ func (c *controller) updateImage(ctx context.Context, j *job, src state.Source, 
 	if errors.Is(err, ErrBranchMoved) {
 		err = nil
 	}
-	j.finish(rule.Stack, err)
+	if retry := now.Add(signatureRetry); j.refusal != nil && retry.Before(j.due) {
+		j.due = retry
+	}
+	j.finish(rule.Stack, cmp.Or(err, j.refusal))
 }
 
-// selectImage returns the newest image that is old enough and was not rolled back, or "".
+// checkSignature returns an error if nobody would review an update, and nodes may refuse its image. The check of a pull
+// request covers the others.
+func (c *controller) checkSignature(ctx context.Context, rule manifest.ImageUpdate, image, digest string) error {
+	_, from, _ := splitImage(rule.Image)
+	_, to, _ := splitImage(image)
+	isUnattended := rule.Mode == manifest.UpdateCommit || rule.Mode != manifest.UpdateNotify && kindOf(from, to)&rule.Automerge != 0
+	if !isUnattended || c.worker == nil {
+		return nil
+	}
+	rules, _ := admission.NodeRules.Get(c.View(), "")
+	gated := worker.GatedImage{Stack: rule.Stack, Ref: image, Digest: digest}
+	if refusal := c.worker.CheckSignature(ctx, rules.Value, gated); refusal != nil {
+		return errors.New(refusal.Message)
+	}
+	return nil
+}
+
+// selectImage returns the newest image that is old enough, was not rolled back and passes checkSignature, or "".
 func (c *controller) selectImage(ctx context.Context, j *job, rule manifest.ImageUpdate) (string, error) {
+	j.refusal = nil
 	repository, _, currentDigest := splitImage(rule.Image)
 	tags, err := c.candidateTags(ctx, j, rule)
 	if err != nil {
@@ -98,10 +120,15 @@ func (c *controller) selectImage(ctx context.Context, j *job, rule manifest.Imag
 			known = candidate{digest, now}
 		}
 		waiting[tag] = known
-		if now.Sub(known.Seen) >= rule.MinAge.Std() {
+		if now.Sub(known.Seen) < rule.MinAge.Std() {
+			continue
+		}
+		refusal := c.checkSignature(ctx, rule, image, digest)
+		if refusal == nil {
 			selected = image
 			break
 		}
+		j.refusal = cmp.Or(j.refusal, refusal)
 	}
 	j.Candidates = waiting
 	return selected, nil

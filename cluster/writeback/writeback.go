@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -29,10 +30,11 @@ const (
 )
 
 const (
-	tickInterval  = time.Second // while any rule exists
-	retryInterval = time.Minute
-	ruleTimeout   = 5 * time.Minute
-	keepVersions  = 100 // proposed and rolled-back versions of one rule
+	tickInterval   = time.Second // while any rule exists
+	retryInterval  = time.Minute
+	signatureRetry = 5 * time.Minute // CI often signs an image shortly after pushing it
+	ruleTimeout    = 5 * time.Minute
+	keepVersions   = 100 // proposed and rolled-back versions of one rule
 )
 
 // Errors of [Repositories.Push].
@@ -81,6 +83,7 @@ type record struct {
 
 	Ran       time.Time `json:"ran,omitzero"`        // wall time of a group's latest scheduled run
 	Automerge string    `json:"automerge,omitempty"` // the head of PullRequest, while it waits to be merged
+	Parent    string    `json:"parent,omitempty"`    // of that head
 
 	Healthy      string    `json:"healthy,omitempty"`     // hash of the healthy release and its digests
 	HealthySince time.Time `json:"healthySince,omitzero"` // log time
@@ -104,6 +107,7 @@ func NewForHost(host feature.Host, repos Repositories, registry Registry) featur
 	loop := func(records state.Records[record]) control.Controller {
 		return control.OnLeader(string(records), func(ctx context.Context, leader control.Leader) error {
 			c := &controller{State: leader, backend: host.Backend, repos: repos, registry: registry, records: records}
+			c.worker = host.Worker
 			return c.run(ctx)
 		})
 	}
@@ -131,7 +135,8 @@ func notices(v *state.View) (out []api.Notice) {
 // controller runs the rules of one kind.
 type controller struct {
 	control.State
-	backend  api.Backend // may be nil
+	backend  api.Backend    // may be nil
+	worker   *worker.Worker // may be nil
 	repos    Repositories
 	registry Registry
 	records  state.Records[record]
@@ -146,6 +151,7 @@ type job struct {
 	rule         manifest.ImageUpdate // as last checked
 	stackVersion uint64               // as last searched for rollbacks
 	lostRaceAt   string               // the parent of a push that another commit overtook
+	refusal      error                // why the last check passed over a newer image
 	head         string               // of the pull request that was opened last
 	members      string               // identifies the updates of a group, as last handled
 }

@@ -365,6 +365,8 @@ func verdictOf(p api.Preview) string {
 		return "Verdict: invalid."
 	case p.IsPolicy && p.Denied():
 		return "Verdict: faulty."
+	case p.IsPolicy && len(p.Unknowns()) > 0:
+		return "Verdict: valid, but not fully checked."
 	case p.IsPolicy:
 		return "Verdict: valid."
 	case p.Denied():
@@ -377,6 +379,8 @@ func verdictOf(p api.Preview) string {
 		return "Verdict: allowed, but an image is missing."
 	case slices.ContainsFunc(p.Problems, func(q manifest.Problem) bool { return lacksValue(p, q) }):
 		return "Verdict: allowed, but a value is not set."
+	case len(p.Unknowns()) > 0:
+		return "Verdict: allowed, but not fully checked."
 	case len(p.Findings) > 0:
 		return "Verdict: allowed, with findings."
 	}

@@ -58,7 +58,7 @@ func (a *audit) step(ctx context.Context, v *state.View) error {
 		image := worker.GatedImage{Stack: use.stack, Ref: use.Ref, Digest: use.Digest, IsBuilt: use.isBuilt}
 		last, isKnown := known[image]
 		if !isKnown || last.refusal != nil && time.Since(last.at) > auditRetry {
-			refusal := a.checkSignature(worker.PullAs(ctx, team.ScopeOfStack(v, use.stack)), rules, image)
+			refusal := a.CheckSignature(worker.PullAs(ctx, team.ScopeOfStack(v, use.stack)), rules, image)
 			last = verdict{refusal, time.Now()}
 		}
 		a.verdicts[image] = last

@@ -134,7 +134,7 @@ func (g *gate) IsActive() bool {
 func (g *gate) Check(ctx context.Context, image worker.GatedImage) *worker.Refusal {
 	rules := g.rules()
 	if len(rules.Signatures) > 0 {
-		if refusal := g.checkSignature(ctx, rules, image); refusal != nil {
+		if refusal := g.CheckSignature(ctx, rules, image); refusal != nil {
 			return refusal
 		}
 	}
@@ -147,6 +147,9 @@ func (g *gate) Check(ctx context.Context, image worker.GatedImage) *worker.Refus
 
 func refuse(id string, image worker.GatedImage, format string, args ...any) *worker.Refusal {
 	message := fmt.Sprintf("image %s (%.19s) %s", image.Ref, image.Digest, fmt.Sprintf(format, args...))
+	if image.Digest == "" { // a plan has not built it
+		message = "image " + image.Ref + " " + fmt.Sprintf(format, args...)
+	}
 	return &worker.Refusal{
 		Reason: state.Reason{ID: id, Message: message}, IsVerdict: id == ReasonUnsigned || id == ReasonVulnerable,
 	}

@@ -33,7 +33,8 @@ const (
 // errUnsigned means that cosign read the signatures and none is from the signer.
 var errUnsigned = errors.New("no signature")
 
-func (g *gate) checkSignature(ctx context.Context, rules policy.NodeRules, image worker.GatedImage) *worker.Refusal {
+// CheckSignature serves [worker.Worker.CheckSignature].
+func (g *gate) CheckSignature(ctx context.Context, rules policy.NodeRules, image worker.GatedImage) *worker.Refusal {
 	name, err := reference.ParseNormalizedNamed(image.Ref)
 	if err != nil {
 		return refuse(ReasonUnverified, image, "could not be verified: %v", err)

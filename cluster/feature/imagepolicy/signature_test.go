@@ -11,7 +11,7 @@ import (
 
 func TestBuiltImageIsUnsigned(t *testing.T) {
 	rules := policy.NodeRules{Signatures: []policy.SignatureRule{{Signers: []policy.Signer{{Key: "key"}}}}}
-	refusal := new(gate).checkSignature(t.Context(), rules, worker.GatedImage{Ref: "ghcr.io/acme/a:1", IsBuilt: true})
+	refusal := new(gate).CheckSignature(t.Context(), rules, worker.GatedImage{Ref: "ghcr.io/acme/a:1", IsBuilt: true})
 	if refusal == nil || refusal.ID != ReasonUnsigned {
 		t.Errorf("got %+v", refusal)
 	}

@@ -44,7 +44,7 @@ func (rv *Reviewer) RenderEarlier(ctx context.Context, stack *state.Stack, prefi
 	if rev.Commit, err = rv.findEarlierCommit(ctx, src, rev, prefix); err != nil {
 		return nil, err
 	}
-	loaded, err := rv.load(ctx, src, manifest.Revision{Ref: rev.Commit})
+	loaded, err := rv.loadEarlier(ctx, src, manifest.Revision{Ref: rev.Commit})
 	if err != nil {
 		return nil, api.Conflictf("%v", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -30,7 +31,7 @@ func storedMetadata(v *state.View, stack string) map[string]manifest.Metadata {
 	return all
 }
 
-// publishMetadata updates [metadata] after a revision was accepted.
+// publishMetadata updates the records that describe an accepted revision outside of its releases.
 func (p *Pipeline) publishMetadata(ctx context.Context, b *manifest.Bundle, unchanged map[string]bool) error {
 	v := p.View()
 	source, _ := v.Sources.Get(b.Source)
@@ -38,6 +39,9 @@ func (p *Pipeline) publishMetadata(ctx context.Context, b *manifest.Bundle, unch
 		return nil
 	}
 	var items []state.Item
+	if v.Format >= podsFormat {
+		items = append(podChanges(v, b), encryptedFileChanges(v, b)...)
+	}
 	for key, e := range metadata.All(v) {
 		if stack, _, _ := strings.Cut(key, "/"); !v.Stacks.Has(stack) {
 			items = append(items, state.Item{metadata.Delete(key, e.Version)})
@@ -75,6 +79,23 @@ func metadataChanges(v *state.View, stack *state.Stack, spec *manifest.Stack) (i
 		if _, isCurrent := spec.Metadata[name]; !isCurrent && !mayReturn {
 			items = append(items, state.Item{metadata.Delete(key, e.Version)})
 		}
+	}
+	return items
+}
+
+func encryptedFileChanges(v *state.View, b *manifest.Bundle) (items []state.Item) {
+	if slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Stack == "" && p.Severity == manifest.Error }) {
+		return nil // the revision may not list all its stacks
+	}
+	files := secrets.EncryptedFiles
+	for source, e := range files.All(v) {
+		if !v.Sources.Has(source) || source == b.Source && len(b.Encrypted) == 0 {
+			items = append(items, state.Item{files.Delete(source, e.Version)})
+		}
+	}
+	fits := len(manifest.Canonical(b.Encrypted)) <= maxMetadataRecord
+	if len(b.Encrypted) > 0 && fits && !files.Has(v, b.Source, b.Encrypted) {
+		items = append(items, state.Item{files.Set(b.Source, b.Encrypted)})
 	}
 	return items
 }

@@ -21,8 +21,8 @@ const maxPlannedImages = 100
 // plannedImage is an image that a stack would start to use. Registry logins depend on the stack.
 type plannedImage struct{ stack, ref, platform, pullPolicy string }
 
-// addImageWarnings warns in each step about new images that its tasks could not get. A stack that policy blocks has no
-// such step, so it causes no lookup.
+// addImageWarnings warns in each step about new images that its tasks could not get, and applies images.yaml. A
+// stack that policy blocks has no such step, so it causes no lookup.
 func (rv *Reviewer) addImageWarnings(ctx context.Context, v *state.View, in *revision, steps []reconcile.Step) {
 	if rv.cfg.Images == nil {
 		return
@@ -58,6 +58,7 @@ func (rv *Reviewer) addImageWarnings(ctx context.Context, v *state.View, in *rev
 			}
 		}
 	}
+	rv.addImageVerdicts(ctx, v, in, steps)
 }
 
 // newImages returns the images of a service that are not built here, and that it has not resolved before.

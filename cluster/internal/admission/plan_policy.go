@@ -41,6 +41,7 @@ func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Pre
 				addPolicyEffect(&out, &e.Value, before[stack], after[stack])
 			}
 		}
+		rv.addSignatureEffects(ctx, v, next.NodeRules(), source, &out)
 	}
 	out.Summary = api.Summarize(out.Steps)
 	return out, nil

@@ -110,7 +110,12 @@ func uncomparedSteps(v *state.View, b *manifest.Bundle, steps []reconcile.Step) 
 			return s.External || isSupplied || v.Secrets.Ref(s.Name) == nil
 		})
 		if len(unknown) > 0 && !api.IsSettled(steps, st.Name) {
-			out = append(out, api.UncomparedStep(b.Source, st.Name, unknown))
+			step := api.UncomparedStep(b.Source, st.Name, unknown)
+			if b.Revision.Commit != "" { // they are in a secret store, so the advice to push does not apply
+				cause, _ := step.Reason.Split()
+				step.Reason = state.Reason{ID: step.Reason.ID, Message: cause}
+			}
+			out = append(out, step)
 		}
 	}
 	return out

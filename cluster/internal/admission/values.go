@@ -9,11 +9,23 @@ import (
 
 // load renders a revision with the source's stored variables and SOPS keys.
 func (rv *Reviewer) load(ctx context.Context, src Source, rev manifest.Revision) (*Loaded, error) {
+	return rv.loadWith(ctx, src, rev, func(*manifest.Values) {})
+}
+
+// loadEarlier is load for a commit that may be from before a file was encrypted.
+func (rv *Reviewer) loadEarlier(ctx context.Context, src Source, rev manifest.Revision) (*Loaded, error) {
+	return rv.loadWith(ctx, src, rev, func(values *manifest.Values) { values.Encrypted = nil })
+}
+
+func (rv *Reviewer) loadWith(
+	ctx context.Context, src Source, rev manifest.Revision, adjust func(*manifest.Values),
+) (*Loaded, error) {
 	view := rv.View()
 	var err error
 	if src.Values, err = rv.cfg.Secrets.Values(view, src.Name); err != nil {
 		return nil, err
 	}
+	adjust(src.Values)
 	loaded, err := rv.cfg.Sources.Load(ctx, src, rev)
 	if err != nil {
 		return nil, err

@@ -71,6 +71,10 @@ func (vt *Vault) Values(v *state.View, source string) (*manifest.Values, error) 
 		user, password, _ = vt.LoginFor(source, "", registry) // without it, the registry reports that one is needed
 		return user, password
 	}
+	if src, _ := v.Sources.Get(source); src.Value.Accepted.Commit != "" { // otherwise the record is of a removed source
+		files, _ := EncryptedFiles.Get(v, source)
+		out.Encrypted = files.Value
+	}
 	for _, s := range valueSecrets(v, source) {
 		var err error
 		if strings.HasPrefix(s.Name, SOPSPrefix) {

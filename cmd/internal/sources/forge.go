@@ -112,6 +112,12 @@ func (r *Reviews) Test(ctx context.Context, src cluster.Source) (api.SourceRepor
 		detail = strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
 	report.Steps = append(report.Steps, api.SourceStep{Name: "forge", OK: err == nil, Detail: detail})
+	if err != nil {
+		return report, nil
+	}
+	if warning := r.MergeWarning(ctx, src); warning != "" { // pushes still deploy
+		report.Steps = append(report.Steps, api.SourceStep{Name: "merges", OK: true, Detail: "warning: " + warning})
+	}
 	return report, nil
 }
 

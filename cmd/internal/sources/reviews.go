@@ -307,6 +307,9 @@ func fingerprints(b *manifest.Bundle) map[string]string {
 	for i := range b.Stacks {
 		out[b.Stacks[i].Name] += manifest.Hash([]any{&b.Stacks[i], b.Stacks[i].SecretValues, b.Stacks[i].Metadata})
 	}
+	for _, read := range b.StoreReads { // two unread paths render alike
+		out[read.Stack] += read.Origin()
+	}
 	for _, p := range b.Problems {
 		if p.Stack != "" && p.Severity == manifest.Error {
 			out[p.Stack] += p.String()

@@ -50,7 +50,8 @@ type Sources struct {
 	store   *git.Store
 	watcher *git.Watcher
 
-	loading sync.RWMutex // held for writing while work trees are removed
+	expected sync.Map     // by source, the time of the last call of Expect
+	loading  sync.RWMutex // held for writing while work trees are removed
 
 	mu      sync.Mutex
 	trees   []string           // names of the work trees of the followed sources
@@ -128,6 +129,9 @@ func (s *Sources) delivered(ctx context.Context, e git.Event) error {
 	tip := s.tip
 	s.tips[e.Spec.Name] = e.Tip
 	s.mu.Unlock()
+	if at, ok := s.expected.LoadAndDelete(e.Spec.Name); ok && e.Err == nil && time.Since(at.(time.Time)) < time.Minute {
+		s.watcher.Expect(named(e.Spec.Name))
+	}
 	return tip(ctx, cluster.Tip{Source: e.Spec.Name, Revision: revision(e.Tip), Err: e.Err})
 }
 
@@ -187,10 +191,13 @@ func named(source string) func(git.Spec) bool {
 	return func(sp git.Spec) bool { return sp.Name == source }
 }
 
-// Expect polls a source quickly for a while.
-func (s *Sources) Expect(source string) { s.watcher.Expect(named(source)) }
+// Expect polls a source quickly for a while. For one that was just added, that starts with its first poll.
+func (s *Sources) Expect(source string) {
+	s.expected.Store(source, time.Now())
+	s.watcher.Expect(named(source))
+}
 
-// Resume lets the next request of a source pass during Retry-After.
+// Resume lets the next request of a source pass during Retry-After, on a new connection.
 func (s *Sources) Resume(source string) { s.watcher.Resume(named(source)) }
 
 // Notify passes on a webhook.
