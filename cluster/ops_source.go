@@ -35,17 +35,13 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 	var res api.Result
 	var failed []error
 	pacer, isPaced := n.cfg.Sources.(admission.Pacer)
-	if isPaced && op.Reason != api.RelayedWebhook {
-		for _, name := range names { // before any is fetched, so that they share the new connections
-			pacer.Resume(name)
-		}
-	}
 	for _, name := range names {
 		switch {
 		case isPaced && op.Reason == api.RelayedWebhook:
 			pacer.Notify(name)
 			continue
 		case isPaced:
+			pacer.Resume(name)
 			pacer.Expect(name)
 		}
 		rev, err := n.syncSource(ctx, name, op.Force)

@@ -22,6 +22,11 @@ const (
 	maxPoolAge = time.Minute
 	// reuseTimeout is how long a kept connection may take to answer before it counts as half-open.
 	reuseTimeout = 3 * time.Second
+	// sshSlots is how many SSH sessions run at a time. Another one waits up to slotPatience for a connection to be free.
+	sshSlots     = 2
+	slotPatience = 2 * time.Second
+	// syncRound is how long the syncs of different sources share one new connection. A client syncs each by itself.
+	syncRound = 10 * time.Second
 )
 
 // poolKey is equal for the sessions that may share connections.
@@ -36,6 +41,8 @@ type pool struct {
 	key  poolKey
 	http *http.Transport
 	ssh  []*sshConnection // the unused ones, most recently used last
+
+	slots chan struct{} // has an element for each running SSH session
 }
 
 // pools has the pools that are not retired. Its lock also guards their fields.
@@ -49,7 +56,7 @@ func poolFor(key poolKey) *pool {
 	defer pools.Unlock()
 	p := pools.current[key]
 	if p == nil {
-		p = &pool{key: key}
+		p = &pool{key: key, slots: make(chan struct{}, sshSlots)}
 		pools.current[key] = p
 		time.AfterFunc(maxPoolAge, p.retire)
 	}
@@ -63,6 +70,22 @@ func reconnect(spec Spec) {
 	if loc, err := spec.location(); err == nil {
 		retirePools(func(p *pool) bool { return p.key.address == loc.address() })
 	}
+}
+
+// round is the sources of one server that were synced since its connections were last replaced for a sync.
+type round struct {
+	began   time.Time
+	sources []string
+}
+
+// join reports whether a sync belongs to the round. Otherwise it begins the next one.
+func (r *round) join(source string) bool {
+	isPart := time.Since(r.began) < syncRound && !slices.Contains(r.sources, source)
+	if !isPart {
+		*r = round{began: time.Now()}
+	}
+	r.sources = append(r.sources, source)
+	return isPart
 }
 
 func retirePools(matches func(*pool) bool) {
@@ -126,6 +149,17 @@ type sshConnection struct {
 	conn   *watchedConn
 	client *ssh.Client
 	expiry *time.Timer
+}
+
+// awaitSlot delays a session while others are likely to return their connections soon.
+func (p *pool) awaitSlot(ctx context.Context) (release func()) {
+	select {
+	case p.slots <- struct{}{}:
+		return sync.OnceFunc(func() { <-p.slots })
+	case <-time.After(slotPatience):
+	case <-ctx.Done():
+	}
+	return func() {}
 }
 
 func (p *pool) takeSSH() *sshConnection {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -120,5 +121,12 @@ func TestConcurrentSSHSessionsKeepTheirConnections(t *testing.T) {
 	}
 	if n := server.disconnect(); n > sources {
 		t.Errorf("%d connections, want at most %d", n, sources)
+	}
+}
+
+func TestSourcesOfOneSyncShareARound(t *testing.T) {
+	var r round
+	if got := []bool{r.join("a"), r.join("b"), r.join("b"), r.join("a")}; !slices.Equal(got, []bool{false, true, false, true}) {
+		t.Errorf("got %v, want a new round for the first sync and the repeated one", got)
 	}
 }

@@ -62,12 +62,20 @@ func (w *Watcher) Notify(match func(Spec) bool) int {
 }
 
 // Resume lets the next request of the matching sources pass, although their server has asked for a pause. That request
-// opens a new connection.
+// opens a new connection, unless another source of the server has just done so.
 func (w *Watcher) Resume(match func(Spec) bool) {
 	w.eachGroup(match, func(g *group) {
 		holds.Delete(g.key)
 		for _, s := range g.current() {
-			reconnect(s)
+			loc, err := s.location()
+			if err != nil || match != nil && !match(s) {
+				continue
+			}
+			current := w.rounds[loc.address()]
+			if !current.join(s.Name) {
+				reconnect(s)
+			}
+			w.rounds[loc.address()] = current
 		}
 	})
 }

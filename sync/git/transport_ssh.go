@@ -27,6 +27,7 @@ type sshSession struct {
 	limits Limits
 
 	pool    *pool
+	release func() // frees its slot
 	conn    *watchedConn
 	client  *ssh.Client
 	session *ssh.Session
@@ -94,6 +95,7 @@ func parseKey(a Auth) (ssh.Signer, error) {
 
 // openSession opens a channel on the connection that was kept, or else on a new one.
 func (r *sshSession) openSession(ctx context.Context) (*ssh.Session, error) {
+	r.release = poolFor(r.key).awaitSlot(ctx)
 	r.pool = poolFor(r.key)
 	if kept := r.pool.takeSSH(); kept != nil {
 		r.watch(ctx, kept.conn)
@@ -255,6 +257,9 @@ func (r *sshSession) waitForExit() {
 }
 
 func (r *sshSession) close() {
+	if r.release != nil {
+		defer r.release()
+	}
 	if r.isServiceStarted {
 		_, _ = r.stdin.Write(pktline.FlushPkt) // lets a server that waits for a request exit without an error
 		_ = r.stdin.Close()

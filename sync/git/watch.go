@@ -47,6 +47,7 @@ type Watcher struct {
 	mu     sync.Mutex
 	groups map[string]*group // by Spec.pollKey
 	specs  map[string][]Spec
+	rounds map[string]round // by the server's address
 }
 
 // NewWatcher returns a Watcher without sources; nothing runs before Run.
@@ -61,7 +62,9 @@ func NewWatcher(c WatchConfig) *Watcher {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Watcher{conf: c, set: make(chan struct{}, 1), groups: map[string]*group{}, specs: map[string][]Spec{}}
+	return &Watcher{
+		conf: c, set: make(chan struct{}, 1), groups: map[string]*group{}, specs: map[string][]Spec{}, rounds: map[string]round{},
+	}
 }
 
 // Set replaces the watched sources. A new or changed source is polled and delivered at once. It may be called before
