@@ -28,6 +28,7 @@ const deploymentWording: Record<string, [string, string, string]> = {
   "render.failed": ["has invalid files", "See errors", "policy"],
   "policy.denied": ["is blocked by policy", "See findings", "policy"],
   "rollout.promote": ["is waiting for promotion", "Review rollout", "rollout"],
+  "rollout.canary-failing": ["has a failing canary", "Review rollout", "rollout"],
   "rollout.halted": ["is waiting for promotion", "Review rollout", "rollout"],
 };
 

@@ -90,12 +90,13 @@ function Rollout({ service, detail, traffic }: { service: Service; detail: Servi
   const current = running.filter(({ spec }) => spec === detail.target).map(({ id }) => id);
   const outdated = running.filter(({ spec }) => spec !== detail.target).map(({ id }) => id);
   const [stable, canary] = isRollback ? [current, outdated] : [outdated, current];
+  const isFailing = service.reason?.id === "rollout.canary-failing";
   const actions = !isRollback && (
     <>
-      {accepts("abort") && <Action operation={{ kind: "abort", ...target }} />}
+      {accepts("abort") && <Action operation={{ kind: "abort", ...target }} primary={isFailing} />}
       {accepts("pause") && <Action operation={{ kind: "pause", ...target }} />}
       {detail.steps && accepts("promote") && <Action operation={{ kind: "promote", full: true, ...target }} />}
-      {accepts("promote") && <Action operation={{ kind: "promote", ...target }} primary />}
+      {accepts("promote") && <Action operation={{ kind: "promote", ...target }} primary={!isFailing} />}
     </>
   );
   const progress = `${service.updated} of ${count(service.desired, "task")} updated`;
