@@ -109,6 +109,13 @@ func describe(direction string, d endpoints.Decision, owner end) api.ConnectionC
 	switch {
 	case d.List == nil:
 		out.Message = fmt.Sprintf("%s has no %s rules", owner.name, direction)
+	case owner.task.Manifest.IsPod(): // its files have no such key
+		out.Rule = key
+		out.Message = fmt.Sprintf("the network policies of %s admit only: %s", owner.name, d.List.Rules)
+		if out.Allowed {
+			out.Rule = fmt.Sprintf("%s[%d]", key, d.Rule)
+			out.Message = fmt.Sprintf("the network policies of %s admit %s", owner.name, d.List.Rules[d.Rule])
+		}
 	case out.Allowed:
 		out.Rule = fmt.Sprintf("%s[%d]", key, d.Rule)
 		out.Message = fmt.Sprintf("%s of %s matches: %s", out.Rule, owner.name, d.List.Rules[d.Rule])

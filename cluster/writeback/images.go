@@ -65,12 +65,18 @@ func (c *controller) updateImage(ctx context.Context, j *job, src state.Source, 
 	if retry := now.Add(signatureRetry); j.refusal != nil && retry.Before(j.due) {
 		j.due = retry
 	}
-	j.finish(rule.Stack, cmp.Or(err, j.refusal))
+	j.Unsigned = ""
+	if j.refusal != nil && j.refusal.IsVerdict {
+		j.Unsigned = j.refusal.Message
+	} else if j.refusal != nil {
+		err = cmp.Or(err, errors.New(j.refusal.Message))
+	}
+	j.finish(rule.Stack, err)
 }
 
-// checkSignature returns an error if nobody would review an update, and nodes may refuse its image. The check of a pull
+// checkSignature returns a refusal if nobody would review an update, and nodes may refuse its image. The check of a pull
 // request covers the others.
-func (c *controller) checkSignature(ctx context.Context, rule manifest.ImageUpdate, image, digest string) error {
+func (c *controller) checkSignature(ctx context.Context, rule manifest.ImageUpdate, image, digest string) *worker.Refusal {
 	_, from, _ := splitImage(rule.Image)
 	_, to, _ := splitImage(image)
 	isUnattended := rule.Mode == manifest.UpdateCommit || rule.Mode != manifest.UpdateNotify && kindOf(from, to)&rule.Automerge != 0
@@ -79,10 +85,7 @@ func (c *controller) checkSignature(ctx context.Context, rule manifest.ImageUpda
 	}
 	rules, _ := admission.NodeRules.Get(c.View(), "")
 	gated := worker.GatedImage{Stack: rule.Stack, Ref: image, Digest: digest}
-	if refusal := c.worker.CheckSignature(ctx, rules.Value, gated); refusal != nil {
-		return errors.New(refusal.Message)
-	}
-	return nil
+	return c.worker.CheckSignature(ctx, rules.Value, gated)
 }
 
 // selectImage returns the newest image that is old enough, was not rolled back and passes checkSignature, or "".

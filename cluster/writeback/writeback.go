@@ -80,6 +80,7 @@ type record struct {
 	RolledBack []string             `json:"rolledBack,omitempty"`
 	Available  string               `json:"available,omitempty"` // in mode notify, or for the rule's group
 	Current    string               `json:"current,omitempty"`   // the image that Available would replace
+	Unsigned   string               `json:"unsigned,omitempty"`  // why a newer image is passed over
 
 	Ran       time.Time `json:"ran,omitzero"`        // wall time of a group's latest scheduled run
 	Automerge string    `json:"automerge,omitempty"` // the head of PullRequest, while it waits to be merged
@@ -124,6 +125,9 @@ func notices(v *state.View) (out []api.Notice) {
 			if r := e.Value; r.Error != "" {
 				add(r.Stack, ReasonFailed, api.SeverityWarning, fmt.Sprintf("%s %s failed: %s", records, name, r.Error))
 			}
+			if r := e.Value; r.Unsigned != "" {
+				add(r.Stack, ReasonAvailable, api.SeverityInfo, fmt.Sprintf("an update of %s waits: %s", name, r.Unsigned))
+			}
 			if r := e.Value; r.Available != "" {
 				add(r.Stack, ReasonAvailable, api.SeverityInfo, fmt.Sprintf("%s can be updated to %s", name, r.Available))
 			}
@@ -151,7 +155,7 @@ type job struct {
 	rule         manifest.ImageUpdate // as last checked
 	stackVersion uint64               // as last searched for rollbacks
 	lostRaceAt   string               // the parent of a push that another commit overtook
-	refusal      error                // why the last check passed over a newer image
+	refusal      *worker.Refusal      // of a newer image that the last check passed over
 	head         string               // of the pull request that was opened last
 	members      string               // identifies the updates of a group, as last handled
 }

@@ -163,7 +163,7 @@ func Analysis(svc state.Service, target *manifest.Service) (told string, waits b
 		} else if m.Sparse > 0 {
 			told += ", " + m.Last
 		}
-		isQuiet := m.Sparse > step[i].InconclusiveLimit || m.Sparse >= step[i].Count
+		isQuiet := m.Sparse > step[i].InconclusiveLimit || m.Sparse >= step[i].Count && m.Succeeded == 0
 		waits = waits || m.Errors > errorLimit || isQuiet || m.IsFailing
 	}
 	return told, waits

@@ -2,7 +2,9 @@ package render
 
 import (
 	"bytes"
+	"path"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/internal/sops"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -14,7 +16,7 @@ func (l *Loader) failDecrypted(b *manifest.Bundle, r *Rendering) *Rendering {
 	name := r.Found.Name
 	files := slices.Clone(r.encrypted)
 	var problems []manifest.Problem
-	for _, file := range l.opts.Values.Encrypted[name] {
+	for _, file := range l.formerlyEncrypted(r.Found) {
 		if slices.Contains(files, file) {
 			continue
 		}
@@ -43,4 +45,25 @@ func (l *Loader) failDecrypted(b *manifest.Bundle, r *Rendering) *Rendering {
 	failed.Stack = nil
 	failed.Problems = problems // the others may quote a value
 	return &failed
+}
+
+// formerlyEncrypted returns the paths at which a stack had SOPS files, also if it has been moved or renamed since.
+func (l *Loader) formerlyEncrypted(stack manifest.FoundStack) []string {
+	known := l.opts.Values.Encrypted
+	if len(known) == 0 {
+		return nil
+	}
+	files := slices.Clone(known[stack.Name])
+	for _, d := range l.deployed() {
+		isMoved := d.Name == stack.Name && d.Dir != stack.Dir
+		isRenamed := d.Dir == stack.Dir && !slices.Contains(l.stackNames, d.Name)
+		for _, file := range known[d.Name] {
+			if isRenamed {
+				files = append(files, file)
+			} else if isMoved {
+				files = append(files, path.Join(stack.Dir, strings.TrimPrefix(file, d.Dir+"/")))
+			}
+		}
+	}
+	return files
 }

@@ -101,6 +101,7 @@ func (r *Rendering) finish(in *Input) {
 	r.Problems = append(r.Problems, ignoredNotice(in.Tree.HiddenPaths())...)
 	for i := range r.Problems {
 		r.Problems[i].Stack = r.Found.Name
+		in.adviseOnStores(&r.Problems[i])
 		in.Values.Taint.Mask(&r.Problems[i])
 	}
 	r.Problems = mergeServices(r.Problems)

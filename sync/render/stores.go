@@ -59,6 +59,22 @@ func (in *Input) applyStores(stack string, sets []manifest.VariableSet) []manife
 	return out
 }
 
+// adviseOnStores points from a missing variable to a path that may have got it since the cluster last read it.
+func (in *Input) adviseOnStores(p *manifest.Problem) {
+	if p.Rule != "variable-required" && p.Rule != "variable-unset" {
+		return
+	}
+	for i, read := range in.storeReads(p.Stack) {
+		_, isRead := in.storeKeys[read.Origin()]
+		e := in.Settings.Entry.SecretStores[i]
+		if isRead && len(e.Vars) == 0 && e.EnvFile == "" {
+			p.Message += fmt.Sprintf("; for a secret, add it to %s instead and run `gitopsctl store refresh %s`",
+				read.Origin(), read.Store)
+			return
+		}
+	}
+}
+
 // isSetting reports whether a variable configures the rendering itself, which a store may not do.
 func isSetting(name string) bool {
 	return slices.Contains(manifest.ProjectSettings, name) ||

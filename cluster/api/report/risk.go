@@ -57,6 +57,9 @@ func otherRisks(p api.Preview) []risk {
 			what, next := api.SplitAdvice(problem.Message)
 			failing = append(failing, risk{api.Location(problem) + ": " + what, next})
 		}
+		if problem.Rule == reconcile.ReasonUnsigned {
+			add(&failing, "The merge would lack a trusted signature")
+		}
 		if problem.Rule == api.RulePolicyLimits {
 			add(&down, problem.Message)
 		}

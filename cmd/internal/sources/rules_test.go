@@ -2,6 +2,7 @@ package sources
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -41,6 +42,7 @@ func TestEachRuleHasOneCluster(t *testing.T) {
 		"update of target":  {clusters + override + promotion + inProd(update), "promote", "", "from a promotion"},
 		"to itself":         {clusters + override + inProd(promotion), "", "", "promote to itself"},
 		"shared image":      {clusters + override + promotion + "imageUpdates: [{all: true, stack: site}]", "site/web promote", "", "site/db"},
+		"missing file":      {clusters + override + strings.Replace(promotion, "prod", "prd", 1), "", "", "does not exist"},
 		"ambiguous":         {clusters + update, "", "site/web", "set cluster:"},
 		"named":             {clusters + inProd(update), "", "site/web", ""},
 		"unknown cluster":   {inProd(update), "", "", "no cluster under"},
@@ -124,6 +126,30 @@ func TestSignatureOfAMerge(t *testing.T) {
 	} {
 		if got := append(mergeProblems(c.signing, verify), manifest.Problem{})[0]; got.Rule != c.rule {
 			t.Errorf("%+v: got %v, want %q", c.signing, got, c.rule)
+		}
+	}
+}
+
+func TestDecryptedFileFailsItsStack(t *testing.T) {
+	values := &manifest.Values{
+		Encrypted: map[string][]string{"api": {"api/a.env"}},
+		Deployed:  func() []manifest.DeployedStack { return []manifest.DeployedStack{{Name: "api", Dir: "api"}} },
+	}
+	for _, c := range []struct {
+		stack, file string
+		fails       bool
+	}{{"api", "api/a.env", true}, {"pay", "api/a.env", true}, {"api", "apps/api/a.env", true}, {"api", "api/b.env", false}} {
+		dir, name := path.Split(c.file)
+		root := writeWorkTree(t, repo.Files{
+			"gitops.yaml": "stacks: [{name: " + c.stack + ", path: " + dir + "}]", c.file: "A=1",
+			dir + "compose.yaml": "services: {a: {image: 'a:1', env_file: " + name + "}}",
+		})
+		b, err := render.Load(t.Context(), render.Options{Readers: formats.Readers, Root: root, Values: values})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(fmt.Sprint(b.Problems), "sops-decrypted") != c.fails || (len(b.Stacks) == 0) != c.fails {
+			t.Errorf("%+v: %v", c, b.Problems)
 		}
 	}
 }

@@ -1,7 +1,9 @@
 package settings
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path"
 	"slices"
@@ -133,6 +135,12 @@ func (a *assignment) runsPromotion(index int, rule manifest.Promotion) bool {
 	}
 	if a.stack(rule.From) == nil { // its files are unknown, and the rule stays idle while it does not render
 		return true
+	}
+	if rule.File != "" {
+		if _, err := a.read(rule.File); errors.Is(err, fs.ErrNotExist) {
+			a.warnAboutRule(manifest.RuleAutomationConflict, key, index, "is skipped: %s does not exist; correct file:", rule.File)
+			return false
+		}
 	}
 	cluster, ok := a.assign(key, index, a.Promotions[index].Cluster, func(cluster string) bool {
 		return a.runsStack(cluster, rule.From) && a.runsStack(cluster, rule.To) && !a.usesFile(cluster, rule.From, rule.File)
