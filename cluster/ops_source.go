@@ -227,7 +227,20 @@ func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, err
 	if err != nil {
 		return api.Result{}, err
 	}
+	if pacer, isPaced := n.cfg.Sources.(admission.Pacer); isPaced {
+		pacer.Expect(src.Name)
+	}
+	if advisor, ok := n.cfg.Sources.(mergeAdvisor); ok {
+		if warning := advisor.MergeWarning(ctx, src); warning != "" {
+			message += "; warning: " + warning
+		}
+	}
 	return api.Result{Index: n.View().Index, Source: src.Name, Message: message}, nil
+}
+
+// mergeAdvisor is a [Sources] that can tell whether a source would refuse the commits that its forge creates.
+type mergeAdvisor interface {
+	MergeWarning(context.Context, Source) string
 }
 
 // describeForgeLoss returns a warning, as a message suffix, if new settings of a source turn off checks or previews.

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -42,9 +43,13 @@ func (in *Input) applyStores(stack string, sets []manifest.VariableSet) []manife
 			}
 			set.Variables, in.storeKeys[read.Origin()] = in.selectKeys(e, read, keys), keys
 		} else {
+			names, needed := in.unreadNames(e, set.File), ""
+			if len(names) > 0 && len(e.Vars) == 0 {
+				needed = fmt.Sprintf("; it is assumed to have %.300s", strings.Join(names, ", "))
+			}
 			in.Report.AddAbout(read.Origin(), manifest.Notice, manifest.RuleStoreUnread, read.Pos,
-				"%s is read only when the cluster deploys this revision, so its values are not checked", read.Origin())
-			for _, name := range slices.Sorted(maps.Keys(e.Vars)) {
+				"%s is read only when the cluster deploys this revision, so its values are not checked%s", read.Origin(), needed)
+			for _, name := range names {
 				set.Variables = append(set.Variables, manifest.Variable{Name: name})
 			}
 		}
@@ -52,6 +57,22 @@ func (in *Input) applyStores(stack string, sets []manifest.VariableSet) []manife
 		out = append(out, set)
 	}
 	return out
+}
+
+// adviseOnStores points from a missing variable to a path that may have got it since the cluster last read it.
+func (in *Input) adviseOnStores(p *manifest.Problem) {
+	if p.Rule != "variable-required" && p.Rule != "variable-unset" {
+		return
+	}
+	for i, read := range in.storeReads(p.Stack) {
+		_, isRead := in.storeKeys[read.Origin()]
+		e := in.Settings.Entry.SecretStores[i]
+		if isRead && len(e.Vars) == 0 && e.EnvFile == "" {
+			p.Message += fmt.Sprintf("; for a secret, add it to %s instead and run `gitopsctl store refresh %s`",
+				read.Origin(), read.Store)
+			return
+		}
+	}
 }
 
 // isSetting reports whether a variable configures the rendering itself, which a store may not do.

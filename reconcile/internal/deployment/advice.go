@@ -30,6 +30,8 @@ func NextStep(stack string, o state.Outcome) string {
 		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
 	case o.Reason.ID == plan.ReasonRouteErrors:
 		return traits.Next(stack) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(o.Reason)
+	case traits.Fault == state.FaultChange && traits.EndedBy == state.ByOperator && traits.Next(stack) != "":
+		return traits.Next(stack) + " and " + retry + ", or push a fix"
 	case traits.Fault == state.FaultUnknown:
 		return "push a fix, or " + retry + " if the commit is right"
 	case traits.Fault == state.FaultOutside, traits.Fault == state.FaultCluster:
