@@ -146,6 +146,8 @@ func New(cfg Config, w worker.Config) *Node {
 		AskNodes:   n.refreshWritesOf,
 		Now:        cfg.Now,
 		Logger:     n.log,
+
+		CompareHostPaths: n.compareHostPaths,
 	})
 	n.worker = n.newWorker(w)
 	n.meter = measure.New(s, measure.Config{

@@ -4,8 +4,11 @@ import (
 	"context"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/hostmoves"
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopies"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // refreshWritesFor asks the nodes for their latest writes before an operation that could leave them behind.
@@ -35,4 +38,10 @@ func (n *Node) refreshWrites(ctx context.Context, matches func(*state.Task) bool
 	if err := workcopies.Refresh(ctx, n.Host(), matches); err != nil && ctx.Err() == nil {
 		n.log.Warn("using the last report of written repository mounts", "err", err)
 	}
+}
+
+func (n *Node) compareHostPaths(
+	ctx context.Context, b *manifest.Bundle, reviews map[string]reconcile.Review,
+) func(old, next string) bool {
+	return hostmoves.Ask(ctx, n.Host(), b, reviews)
 }

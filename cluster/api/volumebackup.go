@@ -149,8 +149,8 @@ func validateRepository(_ Operation, r RepositorySpec) error { return r.Check() 
 func requireVolumeStack[P any](op Operation, _ P) error { return requireStack(op) }
 
 // NoBackupHint is the fix for a request about data that no backup policy covers.
-const NoBackupHint = "the service needs `x-gitops: backup`, and a named volume, a data directory, or a dump " +
-	"command for data on a host path"
+const NoBackupHint = "the service needs `x-gitops: backup` or a default in gitops.yaml; " +
+	"`gitopsctl volume status` says why data has no backup"
 
 // VolumeSelection limits a backup to the replicas that use some volumes.
 type VolumeSelection struct {
@@ -232,6 +232,8 @@ type VolumeBackup struct {
 	SnapshotMissing bool `json:"snapshotMissing,omitempty"`
 	// Incomplete says why a restore of the last snapshot would not bring back all of Volumes.
 	Incomplete string `json:"incomplete,omitempty"`
+	// Default is set if the policy comes from the defaults of the source.
+	Default bool `json:"default,omitempty"`
 	BackupResult
 }
 
@@ -280,6 +282,8 @@ type Snapshot struct {
 	Volumes     map[string]string    `json:"volumes,omitempty"` // path by SnapshotVolumeName
 	// DiskBytes is the space that each volume took on disk, by SnapshotVolumeName. Older snapshots lack it.
 	DiskBytes map[string]int64 `json:"diskBytes,omitempty"`
+	// LeftOut lists the paths in each volume that the snapshot lacks on purpose, by SnapshotVolumeName.
+	LeftOut map[string][]string `json:"leftOut,omitempty"`
 	// Suspect says why the snapshot may not restore the data.
 	Suspect string `json:"suspect,omitempty"`
 	// Foreign is set unless this cluster took the snapshot, or the one whose state it was restored from.
@@ -342,6 +346,8 @@ type VolumeOperation struct {
 	// Downtime is the time from the request to stop the services until they were ready again.
 	Downtime manifest.Duration `json:"downtime,omitzero"`
 	OldData  bool              `json:"oldData,omitempty"` // replaced data is kept; see DiscardOldData
+	// OldPaths says where on its node a restore keeps the replaced files of host paths.
+	OldPaths string `json:"oldPaths,omitempty"`
 	// Waiting says what delays the operation now: an earlier one, a lock, or a repository that fails.
 	Waiting string `json:"waiting,omitempty"`
 	// Nodes has the IDs of the nodes that it needs, from its start until it has succeeded or failed.

@@ -187,6 +187,9 @@ func removeTree(base, rel string) error {
 	return root.RemoveAll(rel)
 }
 
+// MountPoints lists the places where this machine has something mounted.
+func MountPoints() ([]string, error) { return mountsBelow("") }
+
 // mountsBelow lists the places at or below a directory where this machine has something mounted.
 func mountsBelow(dir string) ([]string, error) {
 	f, err := os.Open("/proc/self/mountinfo")

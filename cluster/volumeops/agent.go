@@ -34,8 +34,11 @@ type job struct {
 	bytes, total atomic.Int64
 	waiting      atomic.Pointer[string] // why the work makes no progress
 	snapshots    map[int]workflow.Snapshot
-	attempt      string // distinguishes this job's reports from those of an earlier agent
-	interrupted  bool   // an earlier agent began the phase
+	attempt      string                   // distinguishes this job's reports from those of an earlier agent
+	interrupted  bool                     // an earlier agent began the phase
+	sizes        map[string]workflow.Size // by volume key
+	// What the earlier parts have found out about the repository.
+	hasPinged, hasLostRepository bool
 }
 
 // runAgent keeps one job per operation.
@@ -70,7 +73,7 @@ func (j *job) Run(ctx context.Context) {
 	if repeatable := j.op.IsDecided() || j.op.Phase == workflow.Reverting || isState; repeatable || !j.interrupted {
 		err = j.performWithProgress(ctx)
 	}
-	r := workflow.Report{Done: true, Snapshots: j.snapshots}
+	r := workflow.Report{Done: true, Snapshots: j.snapshots, Sizes: j.sizes}
 	if err != nil && ctx.Err() == nil {
 		j.Logger.Warn("volume operation failed", "operation", j.op.ID, "phase", string(j.op.Phase), "err", err)
 		r.Error = fmt.Sprintf("%.1000s", err)
@@ -174,6 +177,8 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 		return j.eachPlace(part, (*place).swap)
 	case phase == workflow.Reverting:
 		return errors.Join(j.eachPlace(part, (*place).revert), j.revertValues(ctx, index))
+	case phase == workflow.Measuring:
+		return j.measurePart(ctx, part)
 	case phase == workflow.Loading:
 		return j.load(ctx, part)
 	case kind == workflow.Backup:
@@ -198,7 +203,7 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 func (j *job) clean(ctx context.Context, part workflow.Part) error {
 	switch kind := j.op.Kind; {
 	case kind == workflow.Backup:
-		return j.expire(ctx, part)
+		return errors.Join(j.dropHeadStart(part), j.expire(ctx, part))
 	case kind == workflow.Move:
 		return j.eachPlace(part, j.finishMove)
 	case kind == workflow.Restore:
@@ -211,23 +216,25 @@ func (j *job) clean(ctx context.Context, part workflow.Part) error {
 }
 
 // firstPlace returns the place whose work directory holds what belongs to a whole part, such as a dump.
-// For host paths, next to which gitopsd writes nothing, that is a directory under the data root.
+// For host paths, that is a directory under the data root.
 func (j *job) firstPlace(part workflow.Part) (*place, error) {
-	if part.InPlace {
+	if part.InPlace || part.HostPaths[part.Outermost()[0].Name] != "" {
 		name := fmt.Sprintf("%s-%.8s", j.op.ID, manifest.Hash(part.Service))
 		return &place{work: filepath.Join(j.cfg.DataRoot, volume.WorkDir, name)}, nil
 	}
 	return locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, part.Outermost()[0])
 }
 
-// eachPlace calls f for the directories of a part that gitopsd manages.
+// eachPlace calls f for the directories of a part, unless a dump is loaded into them in place.
 func (j *job) eachPlace(part workflow.Part, f func(*place) error) error {
 	if part.InPlace {
 		return nil
 	}
 	for _, vol := range part.Outermost() {
-		p, err := locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, vol)
-		if err == nil {
+		p, err := j.locateIn(&j.op, part, vol)
+		if err == nil && p.view != "" {
+			err = withPlaces([]*place{p}, func() error { return f(p) })
+		} else if err == nil {
 			err = f(p)
 		}
 		if err != nil {

@@ -63,11 +63,13 @@ func (j *job) describe(part workflow.Part) api.Snapshot {
 // works and leaves only the difference to upload during the stop.
 func (j *job) backUp(ctx context.Context, index int, part workflow.Part) (taken workflow.Snapshot, err error) {
 	stopped, early := part.Policy.Consistency == manifest.ConsistencyStopped, j.op.Phase == workflow.Preparing
-	if early && !stopped {
-		return taken, nil
+	isUploading := j.op.Phase == workflow.Uploading
+	if early && !stopped || isUploading && !part.Snapshot.IsPending {
+		return part.Snapshot, nil
 	}
 	s := j.describe(part)
-	if err := j.addPaths(&s, part); err != nil || (len(s.Volumes) == 0 && part.Replica != workflow.ClusterState) {
+	places, err := j.addPaths(&s, part)
+	if err != nil || (len(s.Volumes) == 0 && part.Replica != workflow.ClusterState) {
 		return taken, err
 	}
 	repo, err := j.openRepository(ctx, part.Policy.Repository)
@@ -80,47 +82,72 @@ func (j *job) backUp(ctx context.Context, index int, part workflow.Part) (taken 
 		}
 	}
 	if early {
-		s.Trigger, s.Consistency = workflow.Preupload, manifest.ConsistencyLive
-		if err := j.backUpFiles(ctx, repo, &s, part); !errors.Is(err, restic.ErrIncomplete) {
-			return taken, err
-		}
-		return taken, nil
+		return taken, j.prepareStop(ctx, repo, &s, part, places)
 	}
+	return j.takeSnapshot(ctx, repo, &s, part, places)
+}
+
+func (j *job) prepareStop(
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part, places []*place,
+) (err error) {
+	s.Trigger, s.Consistency = workflow.Preupload, manifest.ConsistencyLive
+	if j.hasShortStop(part) {
+		err = j.prepareShortStop(ctx, repo, s, part, places)
+	} else {
+		err = j.backUpFiles(ctx, repo, s, places, restic.Input{})
+	}
+	if errors.Is(err, restic.ErrIncomplete) {
+		return nil
+	}
+	return err
+}
+
+func (j *job) takeSnapshot(
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part, places []*place,
+) (taken workflow.Snapshot, err error) {
+	isUploading := j.op.Phase == workflow.Uploading
 	// A hold also keeps a service from starting. That of a final snapshot ends when the service returns to Git.
-	if len(j.op.Stopped) > 0 || (!j.op.HeldAt.IsZero() && j.op.Trigger != workflow.Prune) {
+	isHeld := len(j.op.Stopped) > 0 || (!j.op.HeldAt.IsZero() && j.op.Trigger != workflow.Prune)
+	if isHeld && !isUploading {
 		repo.LockWait, repo.StallLimit = stoppedLockWait, stoppedStallLimit
 	}
-	found := measure(ctx, &s, part)
+	found := measure(ctx, s, places)
+	isPending := false
 	dump := s.Consistency == manifest.ConsistencyDump
 	switch {
 	case part.Replica == workflow.ClusterState:
-		err = j.backUpStream(ctx, repo, &s, stateFile, func(ctx context.Context, w *spool) error {
+		err = j.backUpStream(ctx, repo, s, stateFile, func(ctx context.Context, w *spool) error {
 			return j.writeState(ctx, repo, w)
 		})
 	case dump:
-		err = j.backUpStream(ctx, repo, &s, dumpFile, func(ctx context.Context, w *spool) error {
+		err = j.backUpStream(ctx, repo, s, dumpFile, func(ctx context.Context, w *spool) error {
 			err := j.exec(ctx, part, "dump", worker.ExecRequest{Command: part.Policy.Dump, Stdout: w})
 			s.Suspect = cmp.Or(workflow.CheckDumpSize(j.View(), j.op.Stack, part, w.size, found.bytes),
 				workflow.CheckDumpShrinkage(j.View(), j.op.Stack, part, w.size))
 			return err
 		})
+	case isUploading:
+		err = j.uploadCopy(ctx, repo, s, part, places)
+	case j.hasShortStop(part):
+		s.Suspect = j.checkFiles(part, found)
+		isPending, err = j.saveDuringStop(ctx, repo, s, part, places)
 	default:
-		s.Suspect = checkFiles(part, found)
-		err = j.backUpFiles(ctx, repo, &s, part)
+		s.Suspect = j.checkFiles(part, found)
+		err = j.backUpFiles(ctx, repo, s, places, restic.Input{Reread: s.Consistency == manifest.ConsistencyStopped})
 	}
 	if errors.Is(err, restic.ErrIncomplete) && s.ID != "" { // it must not pass for a good one
 		err = errors.Join(err, repo.Forget(ctx, []string{s.ID}, false))
 	}
-	return workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump, Suspect: s.Suspect}, err
+	return workflow.Snapshot{ID: s.ID, Time: s.Time, Bytes: s.Bytes, Dump: dump, Suspect: s.Suspect, IsPending: isPending}, err
 }
 
 // checkFiles returns why a snapshot of a part's files may not restore its data, or "".
-func checkFiles(part workflow.Part, found survey) string {
+func (j *job) checkFiles(part workflow.Part, found survey) string {
 	switch {
 	case part.FormerPath != "":
 		return fmt.Sprintf("it lacks what the service writes to %.200s, where its data is no longer mounted; "+
 			"see `gitopsctl explain data.moved`", part.FormerPath)
-	case found.files == 0:
+	case found.files == 0 && workflow.ExpectsFiles(j.View(), j.op.Stack, part):
 		return "it has no file; check that the program writes to the mounted path"
 	case part.Policy.Consistency == manifest.ConsistencyLive && found.database != "":
 		return fmt.Sprintf("it is a live copy of a database (%.100q), which may be corrupt; "+
@@ -130,55 +157,54 @@ func checkFiles(part workflow.Part, found survey) string {
 }
 
 // measure records the disk space of each volume in s, and returns the sum of what it finds.
-func measure(ctx context.Context, s *api.Snapshot, part workflow.Part) (total survey) {
+func measure(ctx context.Context, s *api.Snapshot, places []*place) (total survey) {
 	s.DiskBytes = map[string]int64{}
-	for _, vol := range part.Outermost() {
-		name := api.SnapshotVolumeName(vol)
-		if path := s.Volumes[name]; filepath.IsAbs(path) {
-			found := surveyPath(ctx, path)
-			s.DiskBytes[name] = found.bytes
-			total = survey{total.bytes + found.bytes, total.files + found.files, cmp.Or(total.database, found.database)}
-		}
+	for _, p := range places {
+		found := p.survey(ctx, s.Consistency == manifest.ConsistencyLive)
+		s.DiskBytes[api.SnapshotVolumeName(p.vol)] = found.bytes
+		total = survey{total.bytes + found.bytes, total.files + found.files, cmp.Or(total.database, found.database)}
 	}
 	return total
 }
 
-func (j *job) backUpFiles(ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part) error {
-	bases := map[string]bool{}
-	err := j.eachPlace(part, func(p *place) error {
-		if exists(p.path) {
-			bases[p.base] = true
-		}
-		return nil
-	})
-	if err != nil {
-		return err
+func (j *job) backUpFiles(ctx context.Context, repo *restic.Repository, s *api.Snapshot, places []*place, in restic.Input) error {
+	if slices.ContainsFunc(places, func(p *place) bool { return p.view != "" }) {
+		in.SkipNames = workNames
 	}
-	in := restic.Input{Reread: s.Consistency == manifest.ConsistencyStopped}
-	return withoutSymlinks(state.Keys(bases), func() error { return repo.Backup(ctx, s, in, j.setProgress) })
+	return withPlaces(places, func() error { return repo.Backup(ctx, s, in, j.setProgress) })
 }
 
-// addPaths lists the part's volumes. One that no task has created yet blocks no update or deletion.
-func (j *job) addPaths(s *api.Snapshot, part workflow.Part) error {
+// addPaths lists the part's volumes, and returns the places of the outermost ones. One that no task has created yet
+// blocks no update or deletion.
+func (j *job) addPaths(s *api.Snapshot, part workflow.Part) (places []*place, err error) {
+	s.LeftOut = map[string][]string{}
 	for _, vol := range part.Volumes {
+		name := api.SnapshotVolumeName(vol)
 		if part.InPlace { // the name of a host path is the path
-			s.Volumes[api.SnapshotVolumeName(vol)] = vol.Name
+			s.Volumes[name] = vol.Name
+			if real, err := filepath.EvalSymlinks(vol.Name); err == nil && filepath.IsAbs(real) {
+				places = append(places, &place{vol: vol, path: real})
+			}
 			continue
 		}
-		p, err := locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, vol)
+		p, err := j.locateIn(&j.op, part, vol)
 		if err != nil {
-			return fmt.Errorf("volume %s: %w", vol.Name, err)
+			return nil, fmt.Errorf("volume %s: %w", vol.Name, err)
 		}
 		switch err := volumeid.Check(j.View(), j.cfg.DataRoot, part.DataRoot, vol); {
 		case err != nil: // retention would replace the good snapshots
-			return fmt.Errorf("%w; see `gitopsctl explain %s`", err, worker.ReasonDataMissing)
-		case exists(p.path):
-			s.Volumes[api.SnapshotVolumeName(vol)] = p.path
+			return nil, fmt.Errorf("%w; see `gitopsctl explain %s`", err, worker.ReasonDataMissing)
+		case exists(p.outside(p.path)):
+			s.Volumes[name] = p.path
+			if slices.Contains(part.Outermost(), vol) {
+				s.LeftOut[name] = p.leftOut
+				places = append(places, p)
+			}
 		case j.op.Trigger != workflow.Update && j.op.Trigger != workflow.Prune:
-			return fmt.Errorf("volume %s: %s does not exist; check that the service has started", vol.Name, p.path)
+			return nil, fmt.Errorf("volume %s: %s does not exist; check that the service has started", vol.Name, p.outside(p.path))
 		}
 	}
-	return nil
+	return places, nil
 }
 
 // backUpStream stores what write produces. It spools the data, so that a failure leaves no snapshot.

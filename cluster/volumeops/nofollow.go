@@ -37,13 +37,17 @@ func disableSymlinks(dirs []string) error {
 		return err
 	}
 	for _, dir := range dirs {
-		if err := unix.Mount(dir, dir, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
-			return err
-		}
-		const flags = unix.MS_REMOUNT | unix.MS_BIND | unix.MS_NOSYMFOLLOW | unix.MS_NODEV | unix.MS_NOSUID
-		if err := unix.Mount("", dir, "", flags, ""); err != nil {
+		if err := bindWithoutSymlinks(dir, dir, unix.MS_REC); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func bindWithoutSymlinks(source, target string, bindFlags uintptr) error {
+	if err := unix.Mount(source, target, "", unix.MS_BIND|bindFlags, ""); err != nil {
+		return err
+	}
+	const flags = unix.MS_REMOUNT | unix.MS_BIND | unix.MS_NOSYMFOLLOW | unix.MS_NODEV | unix.MS_NOSUID
+	return unix.Mount("", target, "", flags, "")
 }

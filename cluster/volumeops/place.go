@@ -31,6 +31,11 @@ type place struct {
 	vol        state.Volume
 	base, path string
 	work       string
+	// view is set for a host path. It is a prefix of the other paths, which exist only within [withPlaces].
+	view string
+	// leftOut has the relative paths that are neither saved nor restored, and mounts those of them that are left out
+	// only because they are other file systems.
+	leftOut, mounts []string
 }
 
 // locate refuses a path with a symbolic link that a container could have created.
@@ -117,6 +122,9 @@ func (p *place) swap() error {
 	if !exists(p.file(stagedName)) {
 		return errors.New("the staged copy is missing")
 	}
+	if exists(p.file(gapsName)) {
+		return p.guarded(p.exchange)
+	}
 	if err := errors.Join(os.Mkdir(p.file(markerName), 0o700), durable.Sync(p.work)); err != nil {
 		return err
 	}
@@ -130,6 +138,9 @@ func (p *place) swap() error {
 
 // revert undoes a swap from any point, including its own interruption.
 func (p *place) revert() error {
+	if exists(p.file(journalName)) {
+		return p.guarded(p.undoExchange)
+	}
 	if !exists(p.file(markerName)) {
 		return nil
 	}
@@ -147,20 +158,30 @@ func (p *place) revert() error {
 }
 
 func (p *place) removeMarker() error {
-	if !exists(p.file(markerName)) {
-		return nil
+	for _, name := range []string{markerName, journalName} {
+		if exists(p.file(name)) {
+			return errors.Join(os.Remove(p.file(name)), durable.Sync(p.work))
+		}
 	}
-	return errors.Join(os.Remove(p.file(markerName)), durable.Sync(p.work))
+	return nil
 }
 
 // dropStaged deletes the temporary data, unless revert may need it to recognize its state.
 func (p *place) dropStaged() error {
-	if exists(p.file(markerName)) {
+	if exists(p.file(markerName)) || exists(p.file(journalName)) {
 		return nil
 	}
-	err := errors.Join(os.RemoveAll(p.file(stagedName)), os.RemoveAll(p.file(scratchName)))
-	_ = syscall.Rmdir(p.work) // it stays if it holds replaced data
+	err := errors.Join(os.RemoveAll(p.file(stagedName)), os.RemoveAll(p.file(scratchName)), os.RemoveAll(p.file(gapsName)))
+	p.removeEmptyWork()
 	return err
+}
+
+// removeEmptyWork leaves the work directory only if it holds replaced data, and nothing empty next to a host path.
+func (p *place) removeEmptyWork() {
+	_ = syscall.Rmdir(p.work)
+	if p.view != "" {
+		_ = syscall.Rmdir(filepath.Dir(p.work))
+	}
 }
 
 // finish makes the current state final.
@@ -181,8 +202,9 @@ func (p *place) retire() error {
 
 // discard deletes the replaced data.
 func (p *place) discard() error {
-	if err := volume.CheckUnmounted(p.work); err != nil {
+	if err := volume.CheckUnmounted(p.outside(p.work)); err != nil {
 		return err
 	}
+	defer p.removeEmptyWork()
 	return os.RemoveAll(p.work)
 }

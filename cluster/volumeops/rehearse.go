@@ -65,9 +65,12 @@ func (j *job) fillScratch(
 			continue
 		}
 		dir := volume.Dir(root, "", vol)
+		if vol.Kind == manifest.MountBind {
+			dir = worker.SandboxHostPath(root, j.op.Stack, vol.Name)
+		}
 		err := os.MkdirAll(filepath.Dir(dir), 0o755)
 		if err == nil {
-			err = j.stageFiles(ctx, repo, s, vol, filepath.Join(root, scratchName), dir)
+			err = j.stageFiles(ctx, repo, s, &place{vol: vol, work: root}, dir)
 		}
 		if err != nil {
 			return fmt.Errorf("volume %s: %w", vol.Name, err)

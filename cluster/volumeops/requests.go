@@ -37,7 +37,7 @@ func (s *service) startBackup(ctx context.Context, r feature.Request, in api.Vol
 	isSelected := func(vol state.Volume) bool {
 		return len(in.Volumes) == 0 || slices.Contains(in.Volumes, workflow.Key(vol))
 	}
-	parts := slices.DeleteFunc(workflow.PartsOf(s.View(), r.Stack), func(p workflow.Part) bool {
+	parts := slices.DeleteFunc(workflow.CandidatesOf(s.View(), r.Stack), func(p workflow.Part) bool {
 		return !slices.ContainsFunc(p.Volumes, isSelected)
 	})
 	if len(parts) == 0 {

@@ -74,8 +74,10 @@ func (j *job) openRestorable(ctx context.Context, part workflow.Part) (*restic.R
 	switch isDump := s.Consistency == manifest.ConsistencyDump; {
 	case err != nil:
 	case !isDump && part.InPlace:
-		err = fmt.Errorf("snapshot %.8s holds files, but only a dump can be restored to a host path", s.ID)
+		err = fmt.Errorf("snapshot %.8s holds files, but the policy of this host path is a dump; remove dump and restore", s.ID)
 	case !isDump:
+	case slices.ContainsFunc(part.Volumes, func(vol state.Volume) bool { return part.HostPaths[vol.Name] != "" }):
+		err = fmt.Errorf("snapshot %.8s is a dump; add its dump and restore commands to the backup policy", s.ID)
 	case len(part.Policy.Restore) == 0:
 		err = fmt.Errorf("snapshot %.8s is a dump; add a restore command to the backup policy", s.ID)
 	case missing >= 0:
@@ -105,9 +107,16 @@ func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflo
 		switch {
 		case err != nil:
 		case staged.Dump:
-			err, replaced = stageEmpty(p), replaced+surveyPath(ctx, p.path).bytes
+			err, replaced = stageEmpty(p), replaced+p.survey(ctx, false).bytes
 		default:
-			err = j.stageFiles(ctx, repo, s, p.vol, p.file(scratchName), p.file(stagedName))
+			err = j.stageFiles(ctx, repo, s, p, p.file(stagedName))
+		}
+		gaps := s.LeftOut[s.NameOf(p.vol)]
+		if keepsDirectory := p.view != "" || len(gaps)+len(p.leftOut) > 0; err == nil && keepsDirectory && !staged.Dump {
+			err = p.store(gapsName, gaps)
+		}
+		if p.view != "" && exists(p.path) {
+			staged.OldPaths = strings.TrimPrefix(staged.OldPaths+", "+p.outside(p.file(replacedName)), ", ")
 		}
 		if err == nil {
 			_, err = filetree.Flush(p.work)
@@ -128,11 +137,12 @@ func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflo
 	return staged, err
 }
 
-// stageFiles restores a volume as to, by way of a scratch directory on the same file system.
+// stageFiles restores a volume as to, by way of the work directory of its place.
 func (j *job) stageFiles(
-	ctx context.Context, repo *restic.Repository, s api.Snapshot, vol state.Volume, scratch, to string,
+	ctx context.Context, repo *restic.Repository, s api.Snapshot, p *place, to string,
 ) error {
-	name, disk := s.NameOf(vol), filepath.Dir(scratch)
+	vol, scratch := p.vol, p.file(scratchName)
+	name, disk := s.NameOf(vol), p.outside(p.work)
 	path := s.Volumes[name]
 	if !filepath.IsAbs(path) || filepath.Clean(path) != path || path == "/" {
 		return fmt.Errorf("snapshot %.8s does not contain it", s.ID)
@@ -236,7 +246,7 @@ func (j *job) finishRestore(part workflow.Part) error {
 		return p.dropStaged()
 	}
 	return j.eachPlace(part, func(p *place) error {
-		if isNew := len(j.op.Lost) > 0 && j.op.Error == ""; isNew && p.vol.Kind == manifest.MountVolume && p.vol.Own {
+		if isNew := len(j.op.Lost) > 0 && j.op.Error == ""; isNew && p.vol.Kind == manifest.MountVolume && p.vol.Own && p.view == "" {
 			if err := volume.MarkMade(j.cfg.DataRoot, p.vol.Name); err != nil {
 				return err
 			}

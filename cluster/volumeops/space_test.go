@@ -57,7 +57,7 @@ func TestSurveyFindsDatabases(t *testing.T) {
 			t.Fatal(err)
 		}
 		os.Truncate(path, 1<<30) // a hole takes no space
-		if got := surveyPath(t.Context(), dir); (got.database != "") != tt.database || got.bytes == 0 || got.bytes > 1<<20 {
+		if got := (&place{path: dir}).survey(t.Context(), true); (got.database != "") != tt.database || got.bytes == 0 || got.bytes > 1<<20 {
 			t.Errorf("%s: got %+v", name, got)
 		}
 	}

@@ -35,13 +35,17 @@ type service struct {
 	cfg     Config
 	queries chan struct{} // limits the restic processes that API requests start
 	senders sync.Map      // *sender by senderKey
+
+	headStarts   sync.Map      // *headStart by copyDir
+	measurements sync.Map      // *measurement
+	walks        chan struct{} // limits the measurements that API requests start
 }
 
 const maxQueries = 2
 
 // New returns the feature.
 func New(host feature.Host, cfg Config) feature.Feature {
-	s := &service{Host: host, cfg: cfg, queries: make(chan struct{}, maxQueries)}
+	s := &service{Host: host, cfg: cfg, queries: make(chan struct{}, maxQueries), walks: make(chan struct{}, maxWalks)}
 	return feature.Feature{
 		Controllers: []control.Controller{
 			control.OnLeader("volume operations", s.runLeader),
@@ -69,6 +73,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			api.NodeGenerated.Handle(s.serveValues),
 			api.ListSnapshots.Handle(s.listSnapshots),
 			api.ListVolumeBackups.Handle(s.listBackups),
+			api.ListDataStatus.Handle(s.listDataStatus),
 			api.ListVolumeOperations.Handle(s.listOperations),
 			api.PlanDataRollback.Handle(s.planRollback),
 			api.NodeVolumeCopy.HandleStream(s.sendVolume),

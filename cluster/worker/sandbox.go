@@ -39,8 +39,8 @@ type Sandbox struct {
 	check func(context.Context) error // nil without a health check
 }
 
-// StartSandbox runs a task's spec with the volumes below dataRoot. Missing volumes and writable host
-// paths start empty. The caller must call [Worker.RemoveSandbox] with the same name, also after an error.
+// StartSandbox runs a task's spec with the volumes below dataRoot. Volumes and writable host paths that are missing
+// there start empty. The caller must call [Worker.RemoveSandbox] with the same name, also after an error.
 func (w *Worker) StartSandbox(ctx context.Context, name string, task state.Task, dataRoot string) (*Sandbox, error) {
 	view := w.cfg.Log.View()
 	spec, known := view.Specs.Get(task.Spec)
@@ -69,7 +69,7 @@ func (w *Worker) StartSandbox(ctx context.Context, name string, task state.Task,
 		Worker: &Worker{cfg: cfg, log: w.log, workCopies: workcopy.Store{Dir: workcopy.Dir(dataRoot)}},
 		action: converge.Action{Task: task.ID, Attempt: 1},
 		view:   view,
-		task:   converge.Assignment{Task: task, Spec: isolate(spec.Value.Service)},
+		task:   converge.Assignment{Task: task, Spec: isolate(withHostPathCopies(spec.Value.Service, dataRoot, task.Stack))},
 		stack:  view.ReleaseOf(&stack.Value, task.Service, task.Spec).Stack,
 		node:   node.Value, source: stack.Value.Source, digests: task.Images, images: map[string]Image{},
 		secret: func(use manifest.SecretUse) (state.Secret, bool) {

@@ -18,7 +18,8 @@ local data stays on its node until the data is moved. The data is kept when its 
 unless gitops.yaml sets prune: {volumes: true}.`,
 		c.volumeListCmd(), c.volumeForgetCmd(), c.volumeRemoveCmd(), c.volumeChooseCmd(), c.repositoryCmd(),
 		c.volumeBackupCmd(), c.volumeSnapshotsCmd(), c.volumeVerifyCmd(), c.volumeRestoreCmd(), c.volumeMoveCmd(),
-		c.volumeOperationsCmd(), c.volumeCancelCmd(), c.volumeDiscardCmd(), c.volumeAcceptCmd(), c.volumeResetCmd())
+		c.volumeOperationsCmd(), c.volumeCancelCmd(), c.volumeDiscardCmd(), c.volumeAcceptCmd(), c.volumeResetCmd(),
+		c.volumeStatusCmd())
 }
 
 func (c *cli) volumeListCmd() *cobra.Command {

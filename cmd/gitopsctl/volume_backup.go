@@ -19,7 +19,8 @@ import (
 
 const backupTargetHelp = `
 
-TARGET is STACK, STACK/SERVICE or a volume. It needs a backup policy (x-gitops: backup).
+TARGET is STACK, STACK/SERVICE or a volume. It needs a backup policy (x-gitops: backup, or
+defaults.backup in gitops.yaml).
 
 Exit codes: 0 success, 2 error.`
 
@@ -83,6 +84,9 @@ func (c *cli) volumeBackupCmd() *cobra.Command {
 			var selection api.VolumeSelection
 			for _, b := range backups {
 				selection.Volumes = append(selection.Volumes, volumeKeys(b.Volumes)...)
+			}
+			if args[0] == backups[0].Stack { // also what was too large the last time
+				selection.Volumes = nil
 			}
 			return c.runVolumeOperation(cmd.Context(), api.BackUpVolumes.With(api.Operation{Stack: backups[0].Stack},
 				selection))
@@ -163,7 +167,8 @@ type snapshotChoice struct {
 func (choice *snapshotChoice) volumesIn(s api.Snapshot, b api.VolumeBackup) []state.Volume {
 	return slices.DeleteFunc(slices.Clone(b.Volumes), func(vol state.Volume) bool {
 		isImported := s.Stack == choice.from && s.NameOf(vol) != ""
-		return !isImported && !s.Has(vol)
+		isOtherDirectory := vol.Kind == manifest.MountBind && s.NodeID != vol.Node && s.Service != b.Service
+		return !isImported && (!s.Has(vol) || isOtherDirectory)
 	})
 }
 
@@ -208,7 +213,7 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 	all = slices.DeleteFunc(all, func(s api.Snapshot) bool { return !strings.HasPrefix(s.ID, id) })
 	for _, b := range backups {
 		for _, vol := range choice.addNewest(all, b, id != "" && len(backups) == 1) {
-			if vol.Kind.IsWorkCopy() { // it may have become a volume after the last backup
+			if vol.Kind.IsWorkCopy() || b.Default { // it may be newer than the last backup, or too large
 				c.note("WARNING: left out, because it has no snapshot: %s", vol.Name)
 			} else if id == "" {
 				return fmt.Errorf("volume %s has no snapshot: select the volumes or the snapshot to use", vol.Name)
@@ -275,6 +280,9 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 		b.Volumes = slices.DeleteFunc(slices.Clone(b.Volumes), func(v state.Volume) bool {
 			return slices.Contains(volumes, v)
 		})
+		if b.Default && s.Service == b.Service { // an older one would bring back a directory that is now left out
+			break
+		}
 	}
 	return b.Volumes
 }

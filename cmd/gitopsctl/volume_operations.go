@@ -196,6 +196,9 @@ func describeVolumeResult(op api.VolumeOperation) string {
 	if op.Downtime > 0 {
 		parts = append(parts, "stopped for "+op.Downtime.Std().Round(10*time.Millisecond).String())
 	}
+	if op.OldPaths != "" {
+		parts = append(parts, "the replaced files are in "+op.OldPaths)
+	}
 	if op.OldData && op.Warning != "" {
 		parts = append(parts, "the old data is kept; check the service before you discard it")
 	} else if op.OldData {

@@ -55,6 +55,7 @@ type part struct {
 
 // convertStack fills c.Out. It returns false if a limit or cancellation stopped it.
 func (c *converter) convertStack() bool {
+	c.DefaultBackup = c.settings.File.Defaults.Backup
 	c.volumes()
 	c.networks()
 	c.secrets()
@@ -92,9 +93,10 @@ func (c *converter) convertStack() bool {
 		SecretFile: func(key string) (string, bool) { return c.Tree.Rel(c.project.Secrets[key].File) },
 	}
 	sealer.Seal()
-	c.markWorkCopies() // after Finish, like the next four, so that an upgrade does not run the hooks again
+	c.markWorkCopies() // after Finish, like the next five, so that an upgrade does not run the hooks again
 	c.nestWrittenPaths()
 	c.applyDefaultOrder()
+	c.ApplyDefaultBackup()
 	c.markContainerFiles(parts)
 	c.bridgePools()
 	c.CheckRouteSecrets()

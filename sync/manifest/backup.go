@@ -15,11 +15,17 @@ type Backup struct {
 	KeepWithin Duration `json:"keepWithin,omitzero"`
 	// MaxDowntime limits how long a backup may keep the service stopped.
 	MaxDowntime  Duration `json:"maxDowntime,omitzero"`
-	Exclude      []string `json:"exclude,omitempty"` // mount targets
+	Exclude      []string `json:"exclude,omitempty"` // container paths: mounts, or directories in them
 	BeforeUpdate bool     `json:"beforeUpdate,omitzero"`
 	ClusterState bool     `json:"clusterState,omitzero"`
 	// Verify configures restore rehearsals. Log format 6.
 	Verify *BackupVerify `json:"verify,omitempty"`
+	// Default marks a policy that comes from the defaults of the source. Its service may have no data.
+	Default bool `json:"default,omitzero" since:"10"`
+	// MaxSize is set if the policy covers host paths. A larger directory is left out unless Include has its mount.
+	MaxSize Bytes `json:"maxSize,omitzero" since:"10"`
+	// Include lists the targets of mounts that are backed up whatever their size and host path.
+	Include []string `json:"include,omitempty" since:"10"`
 }
 
 // BackupVerify configures the rehearsal of a restore (x-gitops: backup: verify).

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"path"
 	"slices"
 	"strings"
 )
@@ -45,8 +46,8 @@ var inventory = map[DataKind]map[Guard]string{
 		GuardApproval:  guarded,
 		GuardMigration: guarded,
 		GuardNode:      guarded,
-		GuardBackup:    "As a dump; otherwise named as left out",
-		GuardMove:      "Refused; a loss is not detected",
+		GuardBackup:    "Yes; a device only as a dump",
+		GuardMove:      "Only a missing host path is detected",
 		GuardSize:      "Only as a volume's device",
 	},
 	DataShared: {
@@ -123,6 +124,19 @@ func (s *Stack) KindOfVolume(kind MountKind, name string) DataKind {
 		}
 	}
 	return DataVolume
+}
+
+// HostPathOf returns the host path behind a bind mount or a volume that binds one, or "". name is the mount's source.
+func (s *Stack) HostPathOf(kind MountKind, name string) string {
+	if kind == MountBind {
+		return path.Clean(name)
+	}
+	for _, v := range s.Volumes {
+		if kind == MountVolume && v.Name == name && v.Bind() {
+			return path.Clean(v.Options["device"])
+		}
+	}
+	return ""
 }
 
 // cacheDirs are what languages and their tools write beside the code, and create again when it is missing.

@@ -114,6 +114,23 @@ func (c *Container) AllMounts() []Mount {
 	return slices.Concat(c.Mounts, c.Nested)
 }
 
+// HostPathAt returns the host path that a bind mount shows at a path of the container, or "".
+func (c *Container) HostPathAt(target string) string {
+	var innermost Mount
+	for _, m := range c.Mounts {
+		if isWithin(target, m.Target) && len(m.Target) > len(innermost.Target) {
+			innermost = m
+		}
+	}
+	if innermost.Kind != MountBind {
+		return ""
+	}
+	return path.Join(innermost.Source, strings.TrimPrefix(target, innermost.Target))
+}
+
+// RuleDataSplit is the rule of a warning that several stacks mount one relative path, and each gets its own data.
+const RuleDataSplit = "data-split"
+
 // RuleDataUnseen is the rule of a warning that a mounted directory does not show data that is below it in a checkout.
 const RuleDataUnseen = "data-unseen"
 

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/hostmoves"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -40,9 +41,13 @@ func NewIdentities(host feature.Host, dataRoot string) feature.Feature {
 	return feature.Feature{
 		Controllers: []control.Controller{
 			control.OnNode("volume identities", watch.run),
+			control.OnNode("host paths", watch.runHostPaths),
 			control.OnLeader("volume records", runRecorder),
 		},
 		Operations: []feature.Operation{feature.On(api.AcceptVolume, accept)},
+		Routes: []api.Route{api.NodeHostPaths.Handle(func(ctx context.Context, _ api.Reader, in api.HostPathChanges) ([]bool, error) {
+			return hostmoves.Inspect(ctx, host, in)
+		})},
 		Notices: func(v *state.View) []api.Notice {
 			now := host.Now()
 			return slices.Concat(missingNotices(v, now), unreachableNotices(v, now), cloneNotices(v, now.Wall))

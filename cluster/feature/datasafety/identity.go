@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -38,11 +39,15 @@ func newIdentityWatch(node string, disk volumeid.Disk, log *slog.Logger) identit
 }
 
 func (w identityWatch) run(ctx context.Context, s control.State) error {
+	return w.repeat(ctx, s, w.survey)
+}
+
+func (w identityWatch) repeat(ctx context.Context, s control.State, survey func(*state.View) []state.Item) error {
 	tick := time.NewTicker(identityInterval)
 	defer tick.Stop()
 	for {
 		found := make(chan []state.Item, 1)
-		go func() { found <- w.survey(s.View()) }() // a disk that hangs must not keep the agent from exiting
+		go func() { found <- survey(s.View()) }() // a disk that hangs must not keep the agent from exiting
 		select {
 		case <-ctx.Done():
 			return nil
@@ -77,7 +82,8 @@ func (w identityWatch) survey(v *state.View) (items []state.Item) {
 	}
 	loading := workflow.LoadingVolumes(v)
 	for key, e := range v.Volumes.Below(w.node + "/") {
-		if e.Value.Removing != nil || slices.Contains(locked, key) || isAmong(e.Value, loading) {
+		hasOwnSurvey := e.Value.Kind == manifest.MountBind && v.Format >= hostpath.Format
+		if hasOwnSurvey || e.Value.Removing != nil || slices.Contains(locked, key) || isAmong(e.Value, loading) {
 			continue
 		}
 		if item := w.surveyVolume(v, e.Value); len(item) > 0 {
@@ -147,6 +153,9 @@ func isAmong(vol state.Volume, others []state.Volume) bool {
 func (w identityWatch) checkTask(v *state.View, t state.Task, spec *manifest.Service, stack *manifest.Stack) error {
 	for _, e := range v.Volumes.Below(w.node + "/") {
 		vol := e.Value
+		if err := w.checkHostPath(v, spec, vol); err != nil {
+			return err
+		}
 		if !reconcile.MountsVolume(t, spec, vol) || !reconcile.IsPortable(stack, vol) {
 			continue
 		}

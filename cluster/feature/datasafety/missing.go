@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file reports the volumes whose data is missing, and lets an operator go on without it.
@@ -51,6 +52,10 @@ func missingNotice(v *state.View, now reconcile.Now, vol state.Volume, problem s
 	}
 	n.Action = "mount its disk" + waysBack(v, now, vol, "") + ", or run `gitopsctl volume accept " +
 		workflow.Key(vol) + "` to continue with what is there, even an older copy or nothing"
+	if vol.Kind == manifest.MountBind {
+		n.Action = "mount its disk, or commit its new path" + waysBack(v, now, vol, "") +
+			", or run `gitopsctl volume accept " + workflow.Key(vol) + "` to start with an empty directory"
+	}
 	if e, _ := volumeid.Get(v, vol); e.Value.IsCopiedInUse() {
 		n.Action = "put the original directory back, or stop the service, copy the directory again and run " +
 			"`gitopsctl volume accept " + workflow.Key(vol) + "`" + waysBack(v, now, vol, "") +

@@ -25,6 +25,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Reason IDs set by admission.
@@ -50,6 +52,8 @@ type Config struct {
 	Logger     *slog.Logger
 	// AskNodes brings the records of what a source's tasks have written up to date. It may be nil.
 	AskNodes func(ctx context.Context, source string)
+	// CompareHostPaths returns [reconcile.Intake.KeepsFiles] for a revision. It may be nil.
+	CompareHostPaths func(context.Context, *manifest.Bundle, map[string]reconcile.Review) func(old, next string) bool
 }
 
 // Reviewer evaluates policy and previews revisions. It is safe for concurrent use.

@@ -37,6 +37,8 @@ type revision struct {
 	relation reconcile.Relation // relation to the commit earlier
 	earlier  string             // accepted commit when relation was computed
 
+	keepsFiles func(old, next string) bool // what the nodes found at the last admission; may be nil
+
 	requestedValues *string // newer version of the stored values for which a sync was triggered
 }
 
@@ -121,6 +123,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 		if rev != s.Accepted {
 			p.askNodes(ctx, s.Name)
 		}
+		keepsFiles := p.compareHostPaths(ctx, cached)
 		stale := false
 		err = p.Do(ctx, func() error {
 			now, ok := p.View().Sources.Get(s.Name)
@@ -133,6 +136,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 			}
 			updated := *cached
 			updated.relation, updated.earlier = relation, s.Accepted.Commit
+			updated.keepsFiles = keepsFiles
 			p.revisions[s.Name] = &updated
 			return p.accept(ctx, s.Name, relation)
 		})
@@ -214,6 +218,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 
 		MountedFiles: p.blobOpener(in.loaded).Texts(),
 		ChangedFiles: p.blobOpener(in.loaded).ChangedFiles,
+		KeepsFiles:   in.keepsFiles,
 		CarriedOver:  true,
 		Compared:     true,
 	}

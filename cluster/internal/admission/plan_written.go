@@ -17,6 +17,14 @@ func (rv *Reviewer) askNodes(ctx context.Context, source string) {
 	}
 }
 
+// compareHostPaths must not run in the decision loop.
+func (rv *Reviewer) compareHostPaths(ctx context.Context, in *revision) func(old, next string) bool {
+	if rv.cfg.CompareHostPaths == nil || in.loaded.Unsigned != nil {
+		return nil
+	}
+	return rv.cfg.CompareHostPaths(ctx, in.loaded.Bundle, in.reviews)
+}
+
 // addWrittenWarnings warns in each step that takes away files which its service wrote to a mount from the repository.
 func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundle, open filediff.Opener) {
 	for i := range steps {

@@ -92,15 +92,26 @@ func (r *Repository) Prepare(ctx context.Context) (created bool, err error) {
 	// for minutes if the bucket is missing or the credentials are wrong.
 	err = r.run(ctx, nil, nil, "init")
 	if err != nil && strings.Contains(err.Error(), " already ") {
-		return false, r.run(ctx, nil, nil, "cat", "config", "--no-lock")
+		return false, r.Ping(ctx)
 	}
 	return err == nil, err
+}
+
+// Ping returns an error unless the repository can be opened.
+func (r *Repository) Ping(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	return r.run(ctx, nil, nil, "cat", "config", "--no-lock")
 }
 
 // Input selects what a backup reads. The zero value reads the changed files of the snapshot's volumes.
 type Input struct {
 	// Reread ignores timestamps, which miss some writes through memory mappings.
 	Reread bool
+	// Parent is the snapshot that supplies the unchanged files. By default, restic chooses it.
+	Parent string
+	// SkipNames lists the names of directories that are left out of the volumes at any depth.
+	SkipNames []string
 	// File is stored as Name instead of the volumes. Unlike a pipe, it cannot end early.
 	File *os.File
 	Name string
@@ -114,6 +125,17 @@ func (r *Repository) Backup(ctx context.Context, s *api.Snapshot, in Input, prog
 	}
 	if in.Reread {
 		args = append(args, "--force")
+	}
+	if in.Parent != "" {
+		args = append(args, "--parent="+in.Parent)
+	}
+	for name, path := range s.Volumes {
+		for _, rel := range s.LeftOut[name] {
+			args = append(args, "--exclude="+globEscaper.Replace(filepath.Join(path, rel)))
+		}
+		for _, skipped := range in.SkipNames {
+			args = append(args, "--exclude="+globEscaper.Replace(path)+"/**/"+skipped)
+		}
 	}
 	var stdin io.Reader
 	if in.File != nil {

@@ -16,6 +16,9 @@ const markerTag = "gitopsd"
 // diskTag names the tags with the disk space of each volume.
 const diskTag = "disk"
 
+// leftOutTag names the tags with the paths that are left out of each volume.
+const leftOutTag = "without"
+
 // startTag has the time at which the backup began to read. For a dump, restic's own time is that of its end.
 const startTag = "start"
 
@@ -71,6 +74,11 @@ func encodeTags(s *api.Snapshot) []string {
 	for name, bytes := range s.DiskBytes {
 		tags = append(tags, encodeTag(diskTag, name, strconv.FormatInt(bytes, 10)))
 	}
+	for name, paths := range s.LeftOut {
+		for _, path := range paths {
+			tags = append(tags, encodeTag(leftOutTag, name, path))
+		}
+	}
 	if !s.Time.IsZero() {
 		tags = append(tags, encodeTag(startTag, s.Time.UTC().Format(time.RFC3339Nano)))
 	}
@@ -99,6 +107,12 @@ func (stored storedSnapshot) decode(repository string) api.Snapshot {
 			if start, err := time.Parse(time.RFC3339Nano, fields[1]); err == nil {
 				s.Time = start
 			}
+		}
+		if fields[0] == leftOutTag && len(fields) == 3 {
+			if s.LeftOut == nil {
+				s.LeftOut = map[string][]string{}
+			}
+			s.LeftOut[fields[1]] = append(s.LeftOut[fields[1]], fields[2])
 		}
 		if fields[0] == diskTag && len(fields) == 3 {
 			if s.DiskBytes == nil {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -105,7 +106,15 @@ func (d Dir) Stamp(stackRoot string, vol state.Volume) (string, error) {
 }
 
 // Verify implements [Disk] with [Verify].
-func (d Dir) Verify(vol state.Volume, id Identity) string { return Verify(string(d), vol, id) }
+func (d Dir) Verify(vol state.Volume, id Identity) string {
+	if vol.Kind != manifest.MountBind {
+		return Verify(string(d), vol, id)
+	}
+	if hostpath.IsMissing(vol.Name) { // gitopsd puts no marker next to a host path
+		return "the host path had files, and no longer exists"
+	}
+	return ""
+}
 
 // Check returns an error if a volume has had data on this node, and that data is not at its path. It reads the disk.
 func Check(v *state.View, nodeRoot, stackRoot string, vol state.Volume) error {

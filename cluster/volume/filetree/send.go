@@ -19,6 +19,9 @@ import (
 // Sender remembers what it has sent to one [Receiver]. The zero value is ready for the first pass.
 // After an error, neither can be used again.
 type Sender struct {
+	// Skip, if set, reports whether to leave out a path, which is relative to the root.
+	Skip func(name string) bool
+
 	files map[string]sentFile
 	pages *pageDiffer // set for the passes of an [Index]
 }
@@ -53,6 +56,7 @@ type sending struct {
 	links    map[inode]string
 	buf      []byte
 	pages    *pageDiffer
+	skip     func(name string) bool
 }
 
 var errChanged = errors.New("changed while it was copied; stop the program that writes to it")
@@ -61,7 +65,7 @@ var errChanged = errors.New("changed while it was copied; stop the program that 
 func (s *Sender) Send(ctx context.Context, w io.Writer, root string, pass Pass) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	p := sending{
-		Pass: pass, out: out, enc: gob.NewEncoder(out), previous: s.files,
+		Pass: pass, out: out, enc: gob.NewEncoder(out), previous: s.files, skip: s.Skip,
 		files: map[string]sentFile{}, links: map[inode]string{}, buf: make([]byte, blockSize), pages: s.pages,
 	}
 	s.files = p.files
@@ -128,6 +132,9 @@ func (p *sending) sendTree(ctx context.Context, at, name string) error {
 	}
 	slices.Sort(children)
 	for _, child := range children {
+		if p.skip != nil && p.skip(path.Join(name, child)) {
+			continue
+		}
 		// The descriptor keeps a directory that is replaced by a link from leading out of the tree.
 		at := fmt.Sprintf("/proc/self/fd/%d/%s", f.Fd(), child)
 		if err := p.sendTree(ctx, at, path.Join(name, child)); err != nil {

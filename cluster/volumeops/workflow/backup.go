@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -84,26 +85,58 @@ func CheckRepository(v *state.View, name, stack string) error {
 }
 
 // PartsOf returns the backed-up volumes of a stack, grouped by snapshot.
-func PartsOf(v *state.View, name string) (parts []Part) {
-	stack, rel := applied(v, name)
-	if !rel.Stack.HasBackups {
+func PartsOf(v *state.View, name string) (parts []Part) { return (&coverage{v: v}).partsOf(name) }
+
+func (c *coverage) partsOf(stack string) []Part {
+	return c.withoutLeftOut(stack, c.stackCandidates(stack))
+}
+
+// CandidatesOf is [PartsOf] for a new backup, which measures again what the last one has left out.
+func CandidatesOf(v *state.View, stack string) []Part {
+	return (&coverage{v: v}).stackCandidates(stack)
+}
+
+func (c *coverage) stackCandidates(stack string) (parts []Part) {
+	if !HasBackups(c.v, stack) {
 		return nil
 	}
-	for _, service := range rel.Names() {
-		if spec := v.ServiceSpec(rel.Services[service]); spec.Backup != nil {
-			parts = append(parts, serviceParts(v, stack, rel, spec)...)
+	for _, m := range membersOf(c.v, stack) {
+		if m.spec.Backup != nil {
+			parts = append(parts, c.candidates(m)...)
 		}
 	}
 	return parts
 }
 
-// serviceParts returns a part for each slot with its own volumes. The shared volumes of a node join
+func (c *coverage) serviceParts(m member) []Part {
+	return c.withoutLeftOut(m.stack.Name, c.candidates(m))
+}
+
+// hasNothingToSave reports whether a service has the default policy, and no data that it would back up.
+func (c *coverage) hasNothingToSave(m member) bool {
+	return m.spec.Backup != nil && isPlainDefault(m.spec.Backup) && len(c.serviceParts(m)) == 0
+}
+
+// add appends a volume. host is its host path, or "".
+func (p *Part) add(vol state.Volume, host string) {
+	p.Volumes = append(p.Volumes, vol)
+	if host == "" {
+		return
+	}
+	if p.HostPaths == nil {
+		p.HostPaths = map[string]string{}
+	}
+	p.HostPaths[vol.Name] = host
+}
+
+// candidates returns a part for each slot with its own volumes. The shared volumes of a node join
 // its first slot.
-func serviceParts(v *state.View, stack *state.Stack, rel *state.Release, spec *manifest.Service) (parts []Part) {
+func (c *coverage) candidates(m member) (parts []Part) {
+	v, stack, rel, spec := c.v, m.stack, m.rel, m.spec
 	origin := reconcile.BackupOriginOf(v, stack, spec)
 	for _, e := range v.Volumes.All() { // anonymous volumes come first on each node
 		vol := e.Value
-		if vol.Removing != nil || !reconcile.IsBackedUp(&rel.Stack, spec, vol) {
+		if vol.Removing != nil || !c.selects(m, vol) || c.isSavedByOther(m, vol) {
 			continue
 		}
 		role := reconcile.RoleOf(v, vol)
@@ -118,7 +151,7 @@ func serviceParts(v *state.View, stack *state.Stack, rel *state.Release, spec *m
 			continue
 		}
 		if at < 0 {
-			part := Part{BackupOrigin: origin, Node: vol.Node, Slot: vol.Slot}
+			part := Part{BackupOrigin: origin, Node: vol.Node, Slot: vol.Slot, isUnreachable: !IsReachable(v, vol.Node)}
 			if isGlobal(spec) {
 				part.Replica = vol.Node
 			} else if vol.Slot > 0 {
@@ -126,7 +159,7 @@ func serviceParts(v *state.View, stack *state.Stack, rel *state.Release, spec *m
 			}
 			at, parts = len(parts), append(parts, part)
 		}
-		parts[at].Volumes = append(parts[at].Volumes, vol)
+		parts[at].add(vol, rel.Stack.HostPathOf(vol.Kind, vol.Name))
 		if role == reconcile.CopySplit {
 			parts[at].separate(v, stack.Name)
 		}
@@ -134,7 +167,17 @@ func serviceParts(v *state.View, stack *state.Stack, rel *state.Release, spec *m
 	if len(parts) == 0 && spec.Backup.Consistency == manifest.ConsistencyDump && v.Format >= state.RehearsalFormat {
 		return hostPathParts(v, origin, &rel.Stack, spec)
 	}
+	separateHostPaths(parts)
 	return parts
+}
+
+// separateHostPaths gives the host paths of each node their own series of snapshots.
+func separateHostPaths(parts []Part) {
+	for i := range parts {
+		if len(parts) > 1 && parts[i].Replica == "" && len(parts[i].HostPaths) > 0 {
+			parts[i].Replica = parts[i].Node
+		}
+	}
 }
 
 // hostPathParts returns a part for each node on which a service keeps data on host paths or devices.
@@ -181,16 +224,26 @@ func describeOmissions(v *state.View, name string, part Part) string {
 	if spec.Backup == nil || part.Replica == ClusterState {
 		return ""
 	}
-	var saved []state.Volume
-	for _, p := range serviceParts(v, stack, rel, spec) {
-		saved = append(saved, p.Volumes...)
+	c, m := &coverage{v: v}, member{stack, rel, spec}
+	var explained []state.Volume
+	for _, p := range c.candidates(m) {
+		explained = append(explained, p.Volumes...)
 	}
-	paths := reconcile.OmittedFromBackup(v, &rel.Stack, spec, saved)
-	if len(paths) == 0 {
-		return ""
+	for _, e := range v.Volumes.All() {
+		isSystem := spec.Backup.MaxSize > 0 && e.Value.Kind == manifest.MountBind && hostpath.IsSystem(e.Value.Name)
+		if isSystem || m.writes(e.Value) && c.isSavedByOther(m, e.Value) {
+			explained = append(explained, e.Value)
+		}
 	}
-	return "left out of the backup of " + part.Service + ": " + state.ListSome(paths) +
-		"; back that up separately, and list it under backup.exclude"
+	var texts []string
+	for _, n := range c.leftOutNotices(m) {
+		texts = append(texts, n.Reason.Message, n.Action)
+	}
+	if paths := reconcile.OmittedFromBackup(v, &rel.Stack, spec, explained); len(paths) > 0 {
+		texts = append(texts, "left out of the backup of "+part.Service+": "+state.ListSome(paths),
+			"back that up separately, and list it under backup.exclude")
+	}
+	return strings.Join(texts, "; ")
 }
 
 // relocate updates the parts whose volumes have moved.
@@ -226,21 +279,36 @@ func (p Part) ReadyTask(v *state.View, stack string) *state.Task {
 	return nil
 }
 
-// CreateBackups queues one backup per part, so that replicas stop one at a time, and then those of the
-// cluster state, which the leader takes. base supplies the ID prefix, stack and trigger.
+// CreateBackups queues the backups of parts, and then those of the cluster state, which the leader takes. Replicas stop
+// one at a time, and services with the default policy together. base supplies the ID prefix, stack and trigger.
 func CreateBackups(base Operation, parts []Part, leader string, now reconcile.Now) (item state.Item) {
-	all := slices.Clone(parts)
-	for i, p := range parts {
-		if p.Policy.ClusterState && (i == 0 || parts[i-1].Service != p.Service) {
-			all = append(all, statePart(p, leader))
+	var groups [][]Part
+	for _, p := range parts {
+		if at := slices.IndexFunc(groups, p.joins); at >= 0 {
+			groups[at] = append(groups[at], p)
+		} else {
+			groups = append(groups, []Part{p})
 		}
 	}
-	for i, p := range all {
+	for i, p := range parts {
+		if p.Policy.ClusterState && !p.Policy.Default && (i == 0 || parts[i-1].Service != p.Service) {
+			groups = append(groups, []Part{statePart(p, leader)})
+		}
+	}
+	for i, group := range groups {
 		op := base
-		op.ID, op.Kind, op.Parts = fmt.Sprintf("%s-%02d", base.ID, i+1), Backup, []Part{p}
+		op.ID, op.Kind, op.Parts = fmt.Sprintf("%s-%02d", base.ID, i+1), Backup, group
 		item = append(item, Create(op, now))
 	}
 	return item
+}
+
+// joins reports whether a part is saved during the same stop as a group of others.
+func (p Part) joins(group []Part) bool {
+	return !slices.ContainsFunc(group, func(o Part) bool {
+		areDefaults := isPlainDefault(&p.Policy) && isPlainDefault(&o.Policy)
+		return !areDefaults || o.Service == p.Service || o.isUnreachable != p.isUnreachable
+	})
 }
 
 // reassignStateBackup hands a backup of the cluster state to the leader if its node is lost. That
@@ -277,6 +345,8 @@ func (p *planner) mayRetry(last *Operation) bool {
 func (p *planner) startScheduled(name string) {
 	stack, rel := applied(p.v, name)
 	wall := p.now.Wall.UTC()
+	var together []Part // of the default policy
+	var ticks state.Item
 	for _, service := range rel.Names() {
 		spec, key := p.v.ServiceSpec(rel.Services[service]), state.ServiceKey(name, service)
 		if spec.Backup == nil {
@@ -286,7 +356,8 @@ func (p *planner) startScheduled(name string) {
 		h := e.Value
 		var item state.Item
 		isRunning := func(op *Operation) bool {
-			return op.Kind == Backup && !op.IsDecided() && op.Parts[0].Service == service
+			hasService := slices.ContainsFunc(op.Parts, func(part Part) bool { return part.Service == service })
+			return op.Kind == Backup && !op.IsDecided() && hasService
 		}
 		switch next := h.next(p.now, h.Tick); {
 		case !known || h.Cron != spec.Backup.Cron || h.TimeZone != spec.Backup.TimeZone:
@@ -298,11 +369,20 @@ func (p *planner) startScheduled(name string) {
 			p.hasPassed(p.now.Log.Add(min(next.Sub(wall), time.Hour))) // the wall clock may jump
 			continue
 		case p.latest(name, Scheduled, isRunning) == nil:
-			parts := slices.DeleteFunc(serviceParts(p.v, stack, rel, spec), func(part Part) bool {
+			m := member{stack, rel, spec}
+			parts := slices.DeleteFunc(p.coverage.candidates(m), func(part Part) bool {
 				return isScaledAway(p.v, key, spec, part)
 			})
-			if wouldInterruptJob(p.v, &Operation{Kind: Backup, Stack: name, Parts: parts}) {
-				p.hasPassed(p.now.Log.Add(jobPollInterval))
+			if isPlainDefault(spec.Backup) {
+				if p.coverage.hasNothingToSave(m) {
+					h.Since = wall // nothing is overdue
+				}
+				h.Tick = wall
+				together = append(together, parts...)
+				ticks = append(ticks, histories.Put(key, e.Version, h))
+				continue
+			}
+			if p.awaitsJob(name, parts) {
 				continue
 			}
 			if item = CreateBackups(p.newBackup(name, Scheduled, key), parts, p.self, p.now); len(item) == 0 {
@@ -312,6 +392,15 @@ func (p *planner) startScheduled(name string) {
 		h.Tick = wall
 		p.items = append(p.items, append(item, histories.Put(key, e.Version, h)))
 	}
+	if len(ticks) > 0 && !p.awaitsJob(name, together) {
+		p.items = append(p.items, append(ticks, CreateBackups(p.newBackup(name, Scheduled, name), together, p.self, p.now)...))
+	}
+}
+
+// awaitsJob reports whether a due backup would stop a running job, and then schedules the next check.
+func (p *planner) awaitsJob(stack string, parts []Part) bool {
+	op := &Operation{Kind: Backup, Stack: stack, Parts: p.coverage.withoutLeftOut(stack, parts)}
+	return wouldInterruptJob(p.v, op) && !p.hasPassed(p.now.Log.Add(jobPollInterval))
 }
 
 // isScaledAway reports whether a part belongs to a slot that no longer runs.
@@ -377,7 +466,7 @@ func (p *planner) recordBackup(op *Operation) (item state.Item) {
 	if op.Trigger == Prune {
 		return p.recordFinalSnapshot(op)
 	}
-	item = p.renewStateBackups(op)
+	item = append(p.renewStateBackups(op), p.followWithState(op)...)
 	current := PartsOf(p.v, op.Stack)
 	for key, e := range histories.Below(p.v, op.Stack+"/") {
 		if h := e.Value; h.addResults(op, key[len(op.Stack)+1:], current) {
@@ -427,6 +516,9 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 	maps.DeleteFunc(h.Results, func(replica string, _ api.BackupResult) bool {
 		return !slices.ContainsFunc(current, func(p Part) bool {
 			isState := replica == ClusterState && p.Policy.ClusterState
+			if p.Policy.Default { // another service may accompany it next time
+				isState = replica == ClusterState && op.Parts[0].Replica == ClusterState
+			}
 			return p.Service == service && (p.Replica == replica || isState)
 		})
 	})
@@ -483,6 +575,7 @@ func (p *planner) collectRecords() {
 	}
 	exists := func(stack, _ string) bool { return p.v.Stacks.Ref(stack) != nil }
 	collect(points.Key(""), exists)
+	collect(sizes.Key(""), func(node, rest string) bool { return p.v.Volumes.Has(node + "/" + rest) })
 	collect(failedRollbacks.Key(""), func(stack, _ string) bool {
 		e, ok := failedRollbacks.Get(p.v, stack)
 		return ok && e.Value.IsRolledBack(p.v)

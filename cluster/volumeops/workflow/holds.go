@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -21,6 +22,14 @@ func usersOf(v *state.View, vol state.Volume) []string {
 	}
 	slices.Sort(services)
 	return slices.Compact(services)
+}
+
+// usersIn returns the keys of the services that the operation stops for a volume of a part.
+func (op *Operation) usersIn(v *state.View, part Part, vol state.Volume) []string {
+	if part.HostPaths[vol.Name] != "" {
+		return hostPathUsers(v, op, part, vol)
+	}
+	return usersOf(v, vol)
 }
 
 // holdsOf returns, by stack, the holds that an operation needs while services are stopped.
@@ -42,7 +51,7 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 		}
 		for _, vol := range part.Volumes {
 			locked = append(locked, Key(vol))
-			for _, key := range usersOf(v, vol) {
+			for _, key := range op.usersIn(v, part, vol) {
 				stack, service, _ := strings.Cut(key, "/")
 				target := state.HoldTarget{Service: service, Node: vol.Node}
 				if service == vol.Service { // with volumes_from, every slot mounts it
@@ -136,7 +145,7 @@ func syncHolds(v *state.View, op *Operation) (item state.Item) {
 		return nil
 	}
 	owner, want := "volume-"+op.ID, map[string]state.Hold{}
-	if !op.IsDecided() {
+	if !op.IsDecided() && op.Phase != Uploading {
 		want = holdsOf(v, op)
 	}
 	for name, e := range state.Holds.All(v) {
@@ -201,6 +210,9 @@ func checkStop(v *state.View, op *Operation, now reconcile.Now) string {
 	}
 	for i := range tasks {
 		node, _ := v.Nodes.Get(tasks[i].Node)
+		if name := missingDataOf(v, tasks[i]); name != "" && op.Kind == Backup {
+			return tasks[i].Key() + " could not start again, because the data of " + name + " is missing; see `gitopsctl status`"
+		}
 		keepsFiles := op.Kind != Move && v.ServiceSpec(tasks[i].Spec).ContainerFiles == manifest.KeepFiles
 		if path := state.FormerPathOf(v, &tasks[i]); path != "" && node.Value.Gone == nil && !keepsFiles {
 			return tasks[i].Key() + " has written to " + path + ", where its data is no longer mounted, " +
@@ -220,12 +232,38 @@ func checkStop(v *state.View, op *Operation, now reconcile.Now) string {
 	return ""
 }
 
+// missingDataOf returns a host path that a task mounts and its node reports as missing, or "".
+func missingDataOf(v *state.View, t state.Task) string {
+	for _, m := range mountsOf(v.ServiceSpec(t.Spec)) {
+		if m.Kind == manifest.MountBind && volumeid.IsMissing(v, state.Volume{Node: t.Node, Kind: m.Kind, Name: m.Source}) {
+			return m.Source
+		}
+	}
+	return ""
+}
+
+func lacksHostPath(v *state.View, service string) bool {
+	for _, e := range v.TasksOf(service) {
+		if e.Value.Desired != state.DesiredStop && missingDataOf(v, e.Value) != "" {
+			return true
+		}
+	}
+	return false
+}
+
 // unreadyServices returns the stopped services that have not come back.
 func unreadyServices(v *state.View, op *Operation) (starting, failed []string) {
 	for _, key := range op.Stopped {
 		stack, name, _ := strings.Cut(key, "/")
 		svc, _ := v.Services.Get(key)
 		if _, rel := applied(v, stack); svc.Value.Hold == "" || rel.Services[name] == "" {
+			continue
+		}
+		if len(op.Lost) > 0 && needsDataOn(v, key, op.lostNode(), nil) { // another recovery starts it
+			continue
+		}
+		if lacksHostPath(v, key) {
+			failed = append(failed, key)
 			continue
 		}
 		status, _ := reconcile.StatusOf(v, stack)

@@ -54,9 +54,9 @@ func (p Part) isJointDump() bool {
 	return p.Policy.Consistency == manifest.ConsistencyDump && len(p.Outermost()) > 1
 }
 
-func (h history) incompleteNotices(v *state.View, name, service string) (notices []api.Notice) {
-	stack, rel := applied(v, name)
-	for _, p := range serviceParts(v, stack, rel, v.ServiceSpec(rel.Services[service])) {
+func (h history) incompleteNotices(c *coverage, m member) (notices []api.Notice) {
+	v, name, service := c.v, m.stack.Name, m.spec.Name
+	for _, p := range c.serviceParts(m) {
 		if why := h.incompleteness(p, h.currentResult(p, reconcile.RejectedNodes(v, p.Volumes))); why != "" {
 			notices = append(notices, api.Notice{Stack: name, Service: service, Reason: state.Reason{
 				ID: "backup.incomplete", Message: "the backup of " + state.ServiceKey(name, service) + " is incomplete: " + why,
@@ -64,4 +64,11 @@ func (h history) incompleteNotices(v *state.View, name, service string) (notices
 		}
 	}
 	return notices
+}
+
+// ExpectsFiles reports whether a backup of a part is suspect without a file. The default policy also covers directories
+// that are always empty.
+func ExpectsFiles(v *state.View, stack string, part Part) bool {
+	last := lastResult(v, stack, part)
+	return !part.Policy.Default || last.Bytes > 0 || last.Suspect != ""
 }

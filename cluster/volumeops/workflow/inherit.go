@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file lets snapshots follow a volume when its service or stack is renamed, or its service moves to another stack.
@@ -18,13 +19,18 @@ func init() { state.Declare(formerHistories) }
 
 // Inherits reports whether a snapshot, which any stack may have taken, has one of the part's volumes.
 func (p Part) Inherits(s api.Snapshot) bool {
-	return !p.InPlace && s.Source == p.Source && slices.ContainsFunc(p.Volumes, s.Has)
+	return !p.InPlace && s.Source == p.Source && slices.ContainsFunc(p.Volumes, func(vol state.Volume) bool {
+		return s.Has(vol) && (vol.Kind != manifest.MountBind || s.NodeID == vol.Node) // each node has its own
+	})
 }
 
 // MayUse reports whether the operation may read a snapshot for one of its parts.
 func (op *Operation) MayUse(part Part, s api.Snapshot) bool {
 	if op.Foreign || s.Stack == op.Stack && s.Source == part.Source {
 		return true
+	}
+	if len(op.Lost) > 0 {
+		part.Volumes = onNode(part.Volumes, op.lostNode())
 	}
 	isLacking := func(vol state.Volume) bool {
 		isSkipped := op.Rehearse && vol.Unwritten
@@ -59,7 +65,7 @@ func JoinSeries(v *state.View, stack string, part Part, all []api.Snapshot) []ap
 
 // inheritResults gives each part without a snapshot the last result of its volumes under a former name.
 func (p *planner) inheritResults(stack string) {
-	for _, part := range PartsOf(p.v, stack) {
+	for _, part := range p.coverage.partsOf(stack) {
 		key := state.ServiceKey(stack, part.Service)
 		e, isKnown := histories.Get(p.v, key)
 		if !isKnown || e.Value.Results[part.Replica].Snapshot != "" || p.changes(histories.Key(key)) {
@@ -88,7 +94,10 @@ func findFormerHistory(v *state.View, part Part) (newest history) {
 		h := e.Value
 		isReadable := !part.InPlace && h.Source == part.Source && h.Repository == part.Policy.Repository
 		isNewer := h.Results[part.Replica].LastSuccess.After(newest.Results[part.Replica].LastSuccess)
-		if isReadable && isNewer && Group(h.Saved[part.Replica]).Overlaps(part.Volumes) {
+		isElsewhere := slices.ContainsFunc(h.Saved[part.Replica], func(vol state.Volume) bool {
+			return vol.Kind == manifest.MountBind && vol.Node != part.Node
+		})
+		if isReadable && isNewer && !isElsewhere && Group(h.Saved[part.Replica]).Overlaps(part.Volumes) {
 			newest = h
 		}
 	}

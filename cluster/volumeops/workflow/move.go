@@ -37,10 +37,15 @@ func (p Part) Outermost() (roots []state.Volume) {
 
 // groupOf returns a volume and all that must be on the same node because a task uses them together.
 func groupOf(v *state.View, first state.Volume) []state.Volume {
+	return groupBy(v, first, func(vol state.Volume) []string { return usersOf(v, vol) })
+}
+
+// groupBy is groupOf with a function that lists the services through which a volume is tied to others.
+func groupBy(v *state.View, first state.Volume, tiedBy func(state.Volume) []string) []state.Volume {
 	var rest []state.Volume
 	users := map[string][]string{}
 	for key, e := range v.Volumes.Below(first.Node + "/") {
-		users[key] = usersOf(v, e.Value)
+		users[key] = tiedBy(e.Value)
 		if key != Key(first) {
 			rest = append(rest, e.Value)
 		}

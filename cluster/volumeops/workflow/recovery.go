@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -39,14 +41,15 @@ func PlanRecovery(v *state.View, now reconcile.Now, stack string, in Recovery) (
 	from, restored := op.Parts[0].Node, op.volumes()
 	var group []state.Volume
 	var empty []string
+	ownGroup, isLeftOut := recoveryRules(v, stack)
 	for _, first := range restored {
-		for _, vol := range groupOf(v, first) {
+		for _, vol := range ownGroup(first) {
 			if slices.ContainsFunc(group, func(other state.Volume) bool { return Key(other) == Key(vol) }) {
 				continue
 			}
 			isRestored := slices.ContainsFunc(restored, func(r state.Volume) bool { return Contains(r, vol) })
 			group = append(group, vol)
-			if !isRestored && !vol.Unwritten && !isExcluded(v, vol) {
+			if !isRestored && !vol.Unwritten && !isExcluded(v, vol) && !isLeftOut(vol) {
 				empty = append(empty, vol.Name)
 			}
 		}
@@ -69,6 +72,61 @@ func PlanRecovery(v *state.View, now reconcile.Now, stack string, in Recovery) (
 		}
 	}
 	return op, api.Conflictf("the volumes of %s cannot be restored on another node: %s", nodeName(v, from), why)
+}
+
+// recoveryRules returns the volumes that the recovery of a stack takes over with a given one, and whether backups leave
+// out a volume by their own rules. Stacks that share data are restored one after the other: each takes only what no
+// other one will restore, and a service waits until all its data is back.
+func recoveryRules(v *state.View, stack string) (group func(state.Volume) []state.Volume, isLeftOut func(state.Volume) bool) {
+	c := &coverage{v: v}
+	var own, others, candidates []Part
+	for name := range v.Stacks.All() {
+		candidates = append(candidates, c.stackCandidates(name)...)
+		if name == stack {
+			own = c.partsOf(name)
+		} else {
+			others = append(others, slices.DeleteFunc(c.partsOf(name), func(p Part) bool { return !p.needsSizes() })...)
+		}
+	}
+	isIn := func(parts []Part, vol state.Volume) bool {
+		return slices.ContainsFunc(parts, func(p Part) bool { return p.has(vol) })
+	}
+	tiedBy := func(vol state.Volume) []string {
+		if isIn(others, vol) && !isIn(own, vol) {
+			return nil
+		}
+		return slices.DeleteFunc(usersOf(v, vol), func(key string) bool {
+			return vol.Kind == manifest.MountBind && !strings.HasPrefix(key, stack+"/")
+		})
+	}
+	group = func(first state.Volume) []state.Volume { return groupBy(v, first, tiedBy) }
+	isLeftOut = func(vol state.Volume) bool {
+		if vol.Kind != manifest.MountBind { // it would start empty, whereas a missing host path makes its tasks wait
+			return false
+		}
+		isExcluded := !slices.ContainsFunc(c.writersOf(vol), func(m member) bool {
+			return m.spec.Backup == nil || reconcile.IsInBackupPolicy(m.stack.Name, m.spec, vol)
+		})
+		return isExcluded || hostpath.IsSystem(vol.Name) || isIn(candidates, vol) && !isIn(own, vol)
+	}
+	return group, isLeftOut
+}
+
+// needsDataOn reports whether a service uses a volume on a node besides the given ones.
+func needsDataOn(v *state.View, service, node string, besides Group) bool {
+	stack, name, _ := strings.Cut(service, "/")
+	_, rel := applied(v, stack)
+	slot := 1
+	if at := slices.IndexFunc(besides, func(vol state.Volume) bool { return vol.Slot > 0 }); at >= 0 {
+		slot = besides[at].Slot
+	}
+	task := state.Task{Stack: stack, Service: name, Slot: slot}
+	for _, e := range v.Volumes.Below(node + "/") {
+		if !besides.Overlaps(Group{e.Value}) && reconcile.MountsVolume(task, v.ServiceSpec(rel.Services[name]), e.Value) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkLost returns an error unless the parts are on one node, and the cluster has given up on it.
@@ -118,6 +176,9 @@ func checkTakeover(v *state.View, now reconcile.Now, volumes []state.Volume, to 
 	}
 	var tasks []state.Task
 	for _, key := range state.Keys(specs) {
+		if needsDataOn(v, key, volumes[0].Node, volumes) { // it waits for another recovery
+			continue
+		}
 		for _, e := range v.TasksOf(key) {
 			if e.Value.Node == volumes[0].Node {
 				tasks = append(tasks, e.Value)
@@ -153,7 +214,21 @@ func takeOver(v *state.View, op *Operation) (item state.Item, failure string) {
 	if why := checkDestination(v, move); why != "" {
 		return nil, why
 	}
-	return reassignVolumes(v, move), ""
+	item = reassignVolumes(v, move)
+	for _, vol := range op.Lost {
+		size, isMeasured := sizes.Get(v, Key(vol))
+		_, hadFiles := volumeid.Get(v, vol)
+		vol.Node = move.To
+		if isMeasured {
+			item = append(item, sizes.Set(Key(vol), size.Value))
+		}
+		// The disk with a library that was too large must be attached to the new node.
+		isRestored := Group(op.volumes()).Overlaps(Group{vol})
+		if vol.Kind == manifest.MountBind && hadFiles && !isRestored && !op.loadsDump() {
+			item = append(item, volumeid.Expect(v, "", vol)...)
+		}
+	}
+	return item, ""
 }
 
 // undoTakeover returns the records of a failed recovery to the lost node, if they have left it.

@@ -72,7 +72,7 @@ func (p *planner) startRehearsals(name string) {
 			p.hasPassed(p.now.Log.Add(min(next.Sub(wall), time.Hour))) // the wall clock may jump
 			continue
 		case p.latest(name, Scheduled, isRunning) == nil:
-			for _, part := range serviceParts(p.v, stack, rel, spec) {
+			for _, part := range p.coverage.serviceParts(member{stack, rel, spec}) {
 				part.Snapshot.ID = h.Results[part.Replica].Snapshot
 				if part.Snapshot.ID != "" && !isScaledAway(p.v, key, spec, part) {
 					op := p.newBackup(name, Scheduled, "verify/"+key+"/"+part.Node+"/"+part.Replica)

@@ -33,7 +33,7 @@ func (op *Operation) LostPart() Part {
 	part.Node, part.InPlace = op.lostNode(), false
 	part.Volumes = slices.DeleteFunc(slices.Clone(op.Lost), func(vol state.Volume) bool {
 		return vol.Kind == manifest.MountBind || slices.ContainsFunc(op.Parts, func(p Part) bool {
-			return p.InPlace && Group(p.Volumes).Overlaps(Group{vol})
+			return p.HostPaths[vol.Name] != "" || p.InPlace && Group(p.Volumes).Overlaps(Group{vol})
 		})
 	})
 	return part

@@ -23,7 +23,9 @@ func (p *planner) renewStateBackups(done *Operation) (item state.Item) {
 		}
 		name, service, _ := strings.Cut(key, "/")
 		parts := PartsOf(p.v, name)
-		at := slices.IndexFunc(parts, func(part Part) bool { return part.Service == service && part.Policy.ClusterState })
+		at := slices.IndexFunc(parts, func(part Part) bool {
+			return part.Service == service && part.Policy.ClusterState && !part.Policy.Default
+		})
 		if at < 0 || p.isStateBackupQueued(name, service) {
 			continue
 		}
@@ -32,6 +34,29 @@ func (p *planner) renewStateBackups(done *Operation) (item state.Item) {
 		item = append(item, Create(op, p.now))
 	}
 	return item
+}
+
+// followWithState queues a backup of the cluster state after the last one of a series with the default policy, so that
+// a rebuild knows all that the series has saved.
+func (p *planner) followWithState(done *Operation) state.Item {
+	policy := done.Parts[0].Policy
+	repository, exists := Repositories.Get(p.v, policy.Repository)
+	isWanted := exists && (policy.ClusterState || repository.Value.StateRecipient != "")
+	isOnlyFailure := done.Error != "" && done.Trigger == Manual
+	if !isWanted || isOnlyFailure || !done.isRoutine() || done.Parts[0].Replica == ClusterState {
+		return nil
+	}
+	for i := range p.all {
+		next := &p.all[i].Value
+		isSameSeries := next.isRoutine() && next.Parts[0].Policy.Repository == policy.Repository
+		if isSameSeries && next.ID != done.ID && !next.IsDecided() {
+			return nil
+		}
+	}
+	withData := max(0, slices.IndexFunc(done.Parts, func(part Part) bool { return len(part.Volumes) > 0 }))
+	op := Operation{ID: done.ID + "s", Kind: Backup, Trigger: done.Trigger, Actor: done.Actor, Stack: done.Stack}
+	op.Parts = []Part{statePart(done.Parts[withData], p.self)}
+	return state.Item{Create(op, p.now)}
 }
 
 func (p *planner) isStateBackupQueued(stack, service string) bool {

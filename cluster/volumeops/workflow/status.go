@@ -41,6 +41,9 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 		if p.Snapshot.ID != "" {
 			st.Snapshots = append(st.Snapshots, p.Snapshot.ID)
 		}
+		if op.OldData {
+			st.OldPaths = strings.Trim(st.OldPaths+", "+p.Snapshot.OldPaths, ", ")
+		}
 	}
 	return st
 }
@@ -60,7 +63,7 @@ func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBa
 			Repository: p.Policy.Repository, Consistency: p.Policy.Consistency,
 			Next: e.Value.next(now, e.Value.Tick), BackupResult: result,
 			InPlace: p.InPlace, NodeLost: !IsReachable(v, p.Node), RejectedNodes: rejected, SnapshotMissing: isMissing,
-			Incomplete: e.Value.incompleteness(p, result),
+			Incomplete: e.Value.incompleteness(p, result), Default: p.Policy.Default,
 		})
 	}
 	return all
@@ -68,13 +71,17 @@ func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBa
 
 // Metrics reports the result of each service's last backup.
 func Metrics(v *state.View, emit api.Emit) {
+	c := &coverage{v: v}
 	for key, e := range histories.All(v) {
 		stack, service, _ := strings.Cut(key, "/")
 		results := e.Value.Results
 		if len(results) == 0 {
 			results = map[string]api.BackupResult{"": {}}
 		}
-		_, rel := applied(v, stack)
+		st, rel := applied(v, stack)
+		if c.hasNothingToSave(member{st, rel, v.ServiceSpec(rel.Services[service])}) {
+			continue
+		}
 		for replica, r := range results {
 			if policy := v.ServiceSpec(rel.Services[service]).Backup; policy != nil && isAbsent(v, policy.Repository, r.Snapshot) {
 				r = api.BackupResult{Error: r.Error}
@@ -93,11 +100,17 @@ func Metrics(v *state.View, emit api.Emit) {
 // Notices lists the backups that failed, are overdue, have no repository or may not restore, and the
 // rollbacks that left the newer data.
 func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
+	c := &coverage{v: v}
 	for key, e := range histories.All(v) {
 		stack, service, _ := strings.Cut(key, "/")
-		_, rel := applied(v, stack)
-		policy := v.ServiceSpec(rel.Services[service]).Backup
+		st, rel := applied(v, stack)
+		m := member{st, rel, v.ServiceSpec(rel.Services[service])}
+		policy := m.spec.Backup
 		if policy == nil {
+			continue
+		}
+		notices = append(notices, c.leftOutNotices(m)...)
+		if c.hasNothingToSave(m) {
 			continue
 		}
 		why := e.Value.problem(key, now)
@@ -109,7 +122,7 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 		}
 		notices = append(notices, e.Value.absentNotice(v, stack, service, policy.Repository)...)
 		notices = append(notices, e.Value.doubts(stack, service)...)
-		notices = append(notices, e.Value.incompleteNotices(v, stack, service)...)
+		notices = append(notices, e.Value.incompleteNotices(c, m)...)
 	}
 	for stack, e := range failedRollbacks.All(v) {
 		if e.Value.IsRolledBack(v) {

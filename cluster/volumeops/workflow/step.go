@@ -26,19 +26,20 @@ const (
 
 // planner is the state of one call of Step.
 type planner struct {
-	v     *state.View
-	now   reconcile.Now
-	self  string
-	all   []state.Entry[Operation]
-	items []state.Item
-	wake  time.Time
+	v        *state.View
+	now      reconcile.Now
+	self     string
+	all      []state.Entry[Operation]
+	items    []state.Item
+	wake     time.Time
+	coverage *coverage
 }
 
 // Step returns the next changes, and the log time at which to call it again if nothing changes.
 // leader is the ID of the calling node, and stacks lists those with backup policies. No other
 // decision may be proposed between taking the view and proposing the items.
 func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (items []state.Item, wake time.Time) {
-	p := planner{v: v, now: now, self: leader, all: All(v)}
+	p := planner{v: v, now: now, self: leader, all: All(v), coverage: &coverage{v: v}}
 	for i, e := range p.all {
 		if e.Value.Phase != Done {
 			p.advance(e, i)
@@ -158,7 +159,7 @@ func (p *planner) checkDeadlines(op *Operation) string {
 	}
 	for _, part := range op.Parts {
 		limit := cmp.Or(part.Policy.MaxDowntime.Std(), stopTimeout)
-		isHeld := op.stops(part) && !op.HeldAt.IsZero()
+		isHeld := op.stops(part) && !op.HeldAt.IsZero() && op.Phase != Uploading
 		if isHeld && op.Kind == Backup && p.hasPassed(op.HeldAt.Add(limit)) {
 			return fmt.Sprintf("the service was stopped for %s; raise backup.maxDowntime", limit)
 		}
@@ -218,6 +219,9 @@ func (op *Operation) waitsFor(v *state.View, earlier *Operation) bool {
 		return slices.ContainsFunc(earlier.volumes(), func(other state.Volume) bool { return overlaps(vol, other) })
 	})
 	if !related {
+		if op.isRoutine() && earlier.isRoutine() { // it may need the stack that the earlier one stops
+			return !earlier.isFinished(v)
+		}
 		bothScheduled := op.Trigger == Scheduled && earlier.Trigger == Scheduled && earlier.Phase != Starting
 		sameRepository := op.Parts[0].Policy.Repository == earlier.Parts[0].Policy.Repository
 		return bothScheduled && sameRepository && slices.ContainsFunc(earlier.Nodes(), isOwnNode)
@@ -230,6 +234,12 @@ func (op *Operation) waitsFor(v *state.View, earlier *Operation) bool {
 	default:
 		return true
 	}
+}
+
+// isRoutine reports whether an operation is a backup with the default policy that no deployment waits for. A cluster
+// runs one of those at a time.
+func (op *Operation) isRoutine() bool {
+	return op.Kind == Backup && op.Parts[0].Policy.Default && (op.Trigger == Scheduled || op.Trigger == Manual)
 }
 
 // isFinished reports whether nothing is left to do, except on unreachable nodes.
@@ -247,6 +257,8 @@ func (p *planner) completePhase(op *Operation) (item state.Item, failure string)
 	switch op.Phase {
 	case Queued:
 		failure = p.admit(op)
+	case Measuring:
+		item = applySizes(p.v, op)
 	case Syncing:
 		item, failure = commitMove(p.v, op)
 	case Swapping:
@@ -318,6 +330,7 @@ func (p *planner) admit(op *Operation) string {
 		if op.Trigger == Prune || (mayUseFiles && cannotDump && !part.InPlace) {
 			part.Policy.Consistency = manifest.ConsistencyStopped
 		}
+		addGaps(p.v, op, part)
 	}
 	if unlisted := unlistedService(p.v, runningTasks(p.v, op)); unlisted != "" && op.Trigger == Update {
 		op.Warning = "the snapshot was taken live, because " + unlisted +

@@ -75,13 +75,15 @@ const ClusterState = "cluster-state"
 // Phase is a step of an operation.
 type Phase string
 
-// The phases. Services are held from Stopping to Reverting.
+// The phases. Services are held from Stopping to Reverting, except while Uploading.
 const (
 	Queued       Phase = "queued"
+	Measuring    Phase = "measuring" // find out what is too large for a backup
 	Preparing    Phase = "preparing" // work that needs no stop
 	Stopping     Phase = "stopping"
 	Snapshotting Phase = "snapshotting"
-	Syncing      Phase = "syncing" // copy the difference, verify it, and put the copy in place
+	Uploading    Phase = "uploading" // save the copy that was taken during the stop
+	Syncing      Phase = "syncing"   // copy the difference, verify it, and put the copy in place
 	Swapping     Phase = "swapping"
 	RollingBack  Phase = "rolling-back"
 	Loading      Phase = "loading" // feed a dump to the service
@@ -102,10 +104,16 @@ type Part struct {
 	Replica  string         `json:"replica,omitempty"`
 	Volumes  []state.Volume `json:"volumes,omitempty"`
 	Snapshot Snapshot       `json:"snapshot,omitzero"`
-	// InPlace marks host paths and devices. They can only be dumped, and are never swapped or emptied.
+	// InPlace marks the dump of host paths and devices, which are never swapped or emptied.
 	InPlace bool `json:"inPlace,omitempty"`
 	// FormerPath is where the service wrote its data instead of the volumes when the backup began.
 	FormerPath string `json:"formerPath,omitempty"`
+	// HostPaths has the location of each volume that is a host path, by its name. It is empty with InPlace.
+	HostPaths map[string]string `json:"hostPaths,omitempty"`
+	// LeftOut has the relative paths that are neither saved nor restored, by the name of their volume.
+	LeftOut map[string][]string `json:"leftOut,omitempty"`
+
+	isUnreachable bool // its node was, when the part was planned; its failure must not be that of others
 }
 
 // Snapshot is the snapshot that a part produced or uses.
@@ -118,6 +126,10 @@ type Snapshot struct {
 	Suspect string `json:"suspect,omitempty"`
 	// ReplacesNothing is set if a restore leaves no old data to discard.
 	ReplacesNothing bool `json:"replacesNothing,omitempty"`
+	// IsPending is set while the data is in a copy on the node, and not yet in the repository.
+	IsPending bool `json:"pending,omitempty"`
+	// OldPaths says where a restore keeps the replaced files of host paths.
+	OldPaths string `json:"oldPaths,omitempty"`
 }
 
 // Operation is a backup, verification, restore or move.
@@ -167,6 +179,7 @@ type Report struct {
 	Total     int64            `json:"total,omitempty"`
 	Snapshots map[int]Snapshot `json:"snapshots,omitempty"` // by index of the part
 	Waiting   string           `json:"waiting,omitempty"`   // why the work makes no progress
+	Sizes     map[string]Size  `json:"sizes,omitempty"`     // by volume key
 }
 
 // Key returns the key of a volume's record.
@@ -215,7 +228,7 @@ func (op *Operation) Workers() []string {
 			return []string{op.To}
 		}
 		return op.Nodes()
-	case Snapshotting, Swapping, Loading, Reverting, Cleaning:
+	case Measuring, Snapshotting, Uploading, Swapping, Loading, Reverting, Cleaning:
 		return op.Nodes()
 	case Retiring:
 		return []string{op.lostNode()}
@@ -263,7 +276,7 @@ func (op *Operation) loadsDump() bool {
 // stops reports whether the operation stops the users of a part.
 func (op *Operation) stops(p Part) bool {
 	if op.Kind == Backup {
-		return p.Policy.Consistency == manifest.ConsistencyStopped
+		return p.Policy.Consistency == manifest.ConsistencyStopped && len(p.Volumes) > 0
 	}
 	return op.Kind != Verify
 }
@@ -277,9 +290,11 @@ func (op *Operation) nextPhase() Phase {
 	}
 	steps := []step{
 		{Queued, true},
+		{Measuring, op.Kind == Backup && op.Trigger != Prune && slices.ContainsFunc(op.Parts, Part.needsSizes)},
 		{Preparing, op.Kind != Backup || (stops && !op.Cold)},
 		{Stopping, stops},
 		{Snapshotting, op.Kind == Backup},
+		{Uploading, slices.ContainsFunc(op.Parts, func(p Part) bool { return p.Snapshot.IsPending })},
 		{Syncing, op.Kind == Move},
 		{Swapping, op.Kind == Restore},
 		{RollingBack, op.Rollback != nil},
@@ -314,6 +329,9 @@ func (op *Operation) Summary(v *state.View) string {
 	names = slices.Compact(names)
 	if limit := 4; len(names) > limit {
 		names = append(names[:limit], "...")
+	}
+	if len(names) == 0 && len(op.Parts) > 0 && op.Parts[0].Replica != ClusterState {
+		names = []string{"nothing"}
 	}
 	what := string(op.Kind) + " of " + cmp.Or(strings.Join(names, ", "), "the cluster state")
 	switch {

@@ -24,6 +24,9 @@ func (a *acceptance) checkEmptyStarts() []hold {
 			if a.isHeldAsRename(start.From, next.Name) { // that has a reason of its own
 				continue
 			}
+			if start.Data.Kind == manifest.MountBind && a.in.KeepsFiles != nil && a.in.KeepsFiles(start.Data.Name, start.HostPath) {
+				continue
+			}
 			if !hasDeleted {
 				deleted, _ = a.lostVolumes(a.gone)
 				hasDeleted = true

@@ -18,6 +18,7 @@ type EmptyStart struct {
 	Target         string
 	Data           state.Volume // what was there
 	Pruned         bool         // the data has been deleted, rather than left behind
+	HostPath       string       // what Target would show instead, if that is a host path
 	isPod          bool
 }
 
@@ -30,7 +31,9 @@ func (e EmptyStart) Describe(deleted []string) string {
 		fate = "pruning deletes " + e.Data.Name
 	}
 	switch {
-	case e.From == "" || e.From == e.Stack:
+	case e.Data.Kind == manifest.MountBind && e.HostPath != "":
+		fate = "the files of " + e.Data.Name + " were not found in " + e.HostPath + "; move them there and run `gitopsctl sync`"
+	case e.From == "" || e.From == e.Stack, e.Data.Kind == manifest.MountBind:
 	case e.Data.Kind == manifest.MountVolume && e.isPod: // a claim's volume is named NAMESPACE_CLAIM
 		namespace, _, _ := strings.Cut(e.Data.Name, "_")
 		fate += "; to keep it, set `namespace: " + namespace + "` in the metadata of the claim and its workload"
@@ -77,8 +80,11 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 		for _, m := range l.writtenMounts(old, was) {
 			isDeclared := m.Kind == manifest.MountAnonymous || slices.Contains(imageVolumes[was.Name], m.Target)
 			paths := l.emptiedPaths(old, next, was, now, m.Mount, isDeclared)
-			if len(paths) == 0 && m.data.Node != "" && l.leavesCopies(old.Spec, next.Spec, m.data) {
+			hostPath := ""
+			if m.data.Node != "" && l.leavesCopies(old.Spec, next.Spec, m.data) {
 				paths = []string{m.Target}
+			} else if slices.Contains(paths, m.Target) && len(movedPostgresData(old, next, was, now, m.Mount)) == 0 {
+				hostPath = now.HostPathAt(m.Target)
 			}
 			if len(paths) == 0 {
 				paths = append(movedPostgresData(old, next, was, now, m.Mount), l.movedRabbitData(old, next, m.Mount)...)
@@ -86,7 +92,7 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 			for _, target := range paths {
 				out = append(out, EmptyStart{
 					Stack: next.Stack, Service: next.Spec.Name, From: old.Stack, Target: target, Data: m.data,
-					isPod: next.Spec.IsPod(),
+					HostPath: hostPath, isPod: next.Spec.IsPod(),
 				})
 			}
 		}

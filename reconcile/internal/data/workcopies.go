@@ -71,7 +71,8 @@ func (s Service) workCopyKeys(spec *manifest.Service, slot int) (keys []string) 
 	for _, m := range WorkCopies(spec) {
 		key := MountKey(s.Stack, m)
 		nodes := s.copiesOf(key)
-		isProtected := (spec.Backup != nil || spec.Standby != nil) && MaxReplicas(spec) <= 1
+		hasOwnBackup := spec.Backup != nil && !spec.Backup.Default
+		isProtected := (hasOwnBackup || spec.Standby != nil) && MaxReplicas(spec) <= 1
 		if len(nodes) == 0 || !isProtected && s.writtenCopy(key) == nil {
 			continue
 		}

@@ -144,8 +144,11 @@ func hasBackupPolicy(v *state.View, vol state.Volume) bool {
 	return slices.ContainsFunc(rel.Value.Names(), func(name string) bool {
 		e, _ := v.Specs.Get(rel.Value.Services[name])
 		spec := &e.Value.Service
-		return IsInBackupPolicy(vol.Stack, spec, vol) &&
-			(IsPortable(&rel.Value.Stack, vol) || spec.Backup.Consistency == manifest.ConsistencyDump)
+		if !IsInBackupPolicy(vol.Stack, spec, vol) {
+			return false
+		}
+		coversHostPaths := spec.Backup.MaxSize > 0 || len(spec.Backup.Include) > 0
+		return IsPortable(&rel.Value.Stack, vol) || coversHostPaths || spec.Backup.Consistency == manifest.ConsistencyDump
 	})
 }
 

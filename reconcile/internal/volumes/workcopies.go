@@ -57,7 +57,7 @@ func isProtectedEarly(v *state.View, vol state.Volume) bool {
 		if spec.IsGlobal() || data.MaxReplicas(spec) > 1 {
 			return false
 		}
-		isBackedUp = isBackedUp || IsInBackupPolicy(vol.Stack, spec, vol)
+		isBackedUp = isBackedUp || IsInBackupPolicy(vol.Stack, spec, vol) && !spec.Backup.Default
 		hasStandby = hasStandby || spec.Exclusive && hasStandbys(v, vol.Stack)
 		allExclusive = allExclusive && spec.Exclusive
 	}

@@ -8,13 +8,19 @@ import (
 	"strings"
 	"time"
 
+	"go.yaml.in/yaml/v4"
+
 	"github.com/gitopsd/gitopsd/sync/cron"
+	"github.com/gitopsd/gitopsd/sync/internal/bytesize"
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // backup is x-gitops: backup of a service.
 type backup struct {
-	Repository   string   `yaml:"repository" doc:"Name of a repository that an admin has added. Required."`
+	IsOff bool `yaml:"-"`
+
+	Repository   string   `yaml:"repository" doc:"Name of a repository that an admin has added. Without it, the other keys override defaults.backup."`
 	Schedule     string   `yaml:"schedule" doc:"Cron expression, or a descriptor such as @daily. Default: on request."`
 	TimeZone     string   `yaml:"timezone" doc:"Time zone of the schedule. Default UTC."`
 	Consistency  string   `yaml:"consistency" enum:"live stopped dump" doc:"Default dump if dump is set, else stopped."`
@@ -23,12 +29,30 @@ type backup struct {
 	KeepLast     int      `yaml:"keepLast" min:"1" max:"10000" doc:"Keep this many of the newest snapshots."`
 	KeepWithin   string   `yaml:"keepWithin" doc:"Keep snapshots up to this age, such as 36h or 30d."`
 	MaxDowntime  string   `yaml:"maxDowntime" doc:"Longest time that a backup may stop the service. Default 1h."`
-	Exclude      []string `yaml:"exclude" doc:"Container paths of mounts that are not backed up."`
+	Exclude      []string `yaml:"exclude" doc:"Container paths of mounts, or of directories in them, that are not backed up."`
+	Include      []string `yaml:"include" doc:"Container paths of host paths and data directories to back up whatever their size."`
+	HostPaths    bool     `yaml:"hostPaths" doc:"Also back up writable host paths, as defaults.backup does."`
+	MaxSize      string   `yaml:"maxSize" doc:"Leave out a larger host path unless it is included. Default 10g."`
 	BeforeUpdate bool     `yaml:"beforeUpdate" doc:"Take a snapshot before a new image or a job runs in the stack."`
 	ClusterState bool     `yaml:"clusterState" doc:"Also back up the cluster state."`
 
 	Verify *backupVerify `yaml:"verify" doc:"Rehearse a restore in an isolated task."`
 }
+
+// UnmarshalYAML also accepts true and false.
+func (b *backup) UnmarshalYAML(n *yaml.Node) error {
+	if n = yamlfile.Deref(n); n.Kind == yaml.ScalarNode {
+		var isOn bool
+		err := n.Decode(&isOn)
+		b.IsOff = !isOn
+		return err
+	}
+	type keys backup
+	return n.Decode((*keys)(b))
+}
+
+// ExampleMapping implements [yamlfile.Toggle].
+func (backup) ExampleMapping() string { return "{repository: offsite}" }
 
 // backupVerify is x-gitops: backup: verify of a service.
 type backupVerify struct {
@@ -36,7 +60,10 @@ type backupVerify struct {
 	Command  []string `yaml:"command" doc:"Command that must succeed on the restored data, after the health check."`
 }
 
-const maxBackupDays = 36500
+const (
+	maxBackupDays  = 36500
+	defaultMaxSize = "10g"
+)
 
 // backupProblem reports a problem at a key of a service's backup policy.
 func (c *Converter) backupProblem(level manifest.Severity, s *manifest.Service, key, format string, args ...any) {
@@ -44,12 +71,20 @@ func (c *Converter) backupProblem(level manifest.Severity, s *manifest.Service, 
 	c.Add(level, "backup", pos, s.Name, "backup."+key+" "+format, args...)
 }
 
-// applyBackup reads a service's backup policy.
+// applyBackup reads a service's own backup policy. One that overrides the default waits for its mounts.
 func (c *Converter) applyBackup(s *manifest.Service, x *backup) {
-	if x == nil {
-		return
+	if x != nil && !x.IsOff && (x.Repository != "" || c.DefaultBackup == nil) {
+		c.setBackup(s, x)
 	}
-	fail := func(key, format string, args ...any) { c.backupProblem(manifest.Error, s, key, format, args...) }
+}
+
+func (c *Converter) setBackup(s *manifest.Service, x *backup) {
+	c.Out.HasBackups = true
+	x.convert(s, func(key, format string, args ...any) { c.backupProblem(manifest.Error, s, key, format, args...) })
+}
+
+// convert sets the policy of a service, and calls fail for each invalid key.
+func (x *backup) convert(s *manifest.Service, fail func(key, format string, args ...any)) {
 	duration := func(key, text string) manifest.Duration {
 		d, ok := parseAge(text)
 		if !ok && text != "" {
@@ -75,7 +110,6 @@ func (c *Converter) applyBackup(s *manifest.Service, x *backup) {
 		BeforeUpdate: x.BeforeUpdate,
 		ClusterState: x.ClusterState,
 	}
-	c.Out.HasBackups = true
 	if !manifest.IsRepositoryName(x.Repository) {
 		fail("repository", "is %q; use a name from `gitopsctl volume repository ls`", x.Repository)
 	}
@@ -101,11 +135,30 @@ func (c *Converter) applyBackup(s *manifest.Service, x *backup) {
 	case dumps && s.Job():
 		fail("dump", "needs a running container; use consistency: stopped for a job")
 	}
-	for _, target := range x.Exclude {
-		if !path.IsAbs(target) {
-			fail("exclude", "has %q; use the container path of a mount, such as /cache", target)
+	x.convertSelection(s.Backup, fail)
+}
+
+// convertSelection reads the keys that say which data the policy covers.
+func (x *backup) convertSelection(policy *manifest.Backup, fail func(key, format string, args ...any)) {
+	clean := func(key string, targets []string) (out []string) {
+		for _, target := range targets {
+			if !path.IsAbs(target) {
+				fail(key, "has %q; use the container path of a mount, such as /cache", target)
+			}
+			out = append(out, path.Clean(target))
 		}
-		s.Backup.Exclude = append(s.Backup.Exclude, path.Clean(target))
+		return out
+	}
+	policy.Exclude = clean("exclude", x.Exclude)
+	policy.Include = clean("include", x.Include)
+	size, err := bytesize.Parse(cmp.Or(x.MaxSize, defaultMaxSize))
+	switch {
+	case err != nil || size <= 0:
+		fail("maxSize", "is %q; use a size such as 50g", x.MaxSize)
+	case x.HostPaths:
+		policy.MaxSize = size
+	case x.MaxSize != "":
+		fail("maxSize", "applies to host paths; add hostPaths: true")
 	}
 }
 
@@ -145,6 +198,7 @@ func (c *Converter) warnAboutMounts(s *manifest.Service) {
 		c.backupProblem(manifest.Warn, s, "exclude", "lacks %s, whose files are not backed up because it is a host "+
 			"path, a device or shared storage; use a named volume, or exclude it", target)
 	}
+	c.checkBackupPaths(s)
 	var covered, hostPaths []string
 	for i := range s.Containers {
 		for _, m := range s.Containers[i].Mounts {
@@ -152,10 +206,16 @@ func (c *Converter) warnAboutMounts(s *manifest.Service) {
 				slices.ContainsFunc(c.Out.Volumes, func(v manifest.Volume) bool {
 					return v.Name == m.Source && (v.HasDevice() || v.Bind())
 				})
+			canSaveHostPath := len(s.Backup.Dump) == 0 && c.Out.HostPathOf(m.Kind, m.Source) != ""
 			switch {
 			case slices.Contains(s.Backup.Exclude, m.Target), !m.Local() && !m.Shared:
 			case m.Shared:
 				warnUncovered(m.Target)
+			case canSaveHostPath && (s.Backup.MaxSize > 0 || slices.Contains(s.Backup.Include, m.Target)):
+				covered = append(covered, m.Target)
+			case canSaveHostPath:
+				c.backupProblem(manifest.Warn, s, "exclude", "lacks %s, whose files are not backed up because it is a host "+
+					"path; add hostPaths: true, or exclude it", m.Target)
 			case m.Kind == manifest.MountBind || hasDevice:
 				hostPaths = append(hostPaths, m.Target)
 			default:

@@ -51,6 +51,8 @@ type Converter struct {
 	Document
 	Out       *manifest.Stack
 	Resources Resources
+	// DefaultBackup is set by a reader that calls [Converter.ApplyDefaultBackup]. It may be nil.
+	DefaultBackup *DefaultBackup
 
 	defaults       Defaults
 	defaultRollout *manifest.Service   // holds the converted Defaults.Rollout; may be nil

@@ -69,7 +69,7 @@ type Service struct {
 	Drain      *drain      `yaml:"drain" doc:"Command to run before a task stops, after it no longer receives traffic."`
 	Autoscale  *autoscale  `yaml:"autoscale" doc:"Scale the service by metrics or by schedule."`
 
-	Backup *backup `yaml:"backup" doc:"Back up the service's volumes and data directories with restic."`
+	Backup *backup `yaml:"backup" doc:"Back up the service's data with restic. With false, defaults.backup does not apply."`
 
 	Standby *standby `yaml:"standby" doc:"Keep a copy of the service's volumes on another node, for a failover."`
 

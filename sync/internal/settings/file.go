@@ -81,6 +81,9 @@ func (s *File) validate(defaultFormat string) (out []*diag.Fault) {
 	if cpu, err := manifest.ParseCPU(string(s.Defaults.CPUs)); s.Defaults.CPUs != "" && (err != nil || cpu <= 0) {
 		fail("defaults", "defaults.cpus is %q; use a number of CPUs such as 0.5", s.Defaults.CPUs)
 	}
+	if backup := s.Defaults.Backup; backup != nil {
+		backup.Validate(func(key, format string, args ...any) { fail("defaults", "defaults.backup."+key+" "+format, args...) })
+	}
 	return out
 }
 

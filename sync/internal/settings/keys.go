@@ -25,7 +25,7 @@ type File struct {
 	Profiles []string                   `yaml:"profiles" doc:"Compose profiles to enable."`
 	Clusters map[string]clusterEntry    `yaml:"clusters" doc:"Overrides by cluster name."`
 	Prune    pruneEntry                 `yaml:"prune" doc:"Removal of stacks and services that are no longer in Git."`
-	Defaults defaultsEntry              `yaml:"defaults" doc:"Resource limits and the update order for services that set none."`
+	Defaults defaultsEntry              `yaml:"defaults" doc:"Resource limits, the update order and the backup policy for services that set none."`
 	Policy   string                     `yaml:"policy" enum:"enforce warn off" doc:"Default policy level. It can only be stricter than the operator's level."`
 
 	Placement string `yaml:"placement" enum:"spread binpack" doc:"Default placement: spread tasks over nodes, or fill one node at a time. Default spread."`
@@ -131,6 +131,8 @@ type defaultsEntry struct {
 	CPUs   yamlfile.Scalar `yaml:"cpus" doc:"CPU limit, such as 0.5."`
 	Pids   int64           `yaml:"pids" min:"1" max:"4194304" doc:"Maximum number of processes and threads."`
 	Order  string          `yaml:"order" enum:"stop-first start-first" doc:"Update order of Compose services. start-first applies only where two tasks can safely overlap. Default stop-first."`
+
+	Backup *extension.DefaultBackup `yaml:"backup" doc:"Back up the volumes, data directories and writable host paths of all Compose services."`
 }
 
 // Schema returns the JSON schema of the file.

@@ -1,0 +1,59 @@
+package api
+
+import (
+	"time"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// Endpoints for what is on the nodes' disks.
+var (
+	ListDataStatus = newEndpoint[StackQuery, []DataStatus](
+		"GET /v1/volumes/status", RoleViewer, stackScope, "List all data with its size and its last good backup")
+	// NodeHostPaths reports for each change whether it leaves no files behind.
+	NodeHostPaths = newEndpoint[HostPathChanges, []bool](
+		"POST /v1/node/host-paths", roleNode, clusterScope, "Compare the old and new host paths of a revision")
+)
+
+// DataState says whether a piece of data could be restored.
+type DataState string
+
+// The states of data.
+const (
+	DataSaved    DataState = "saved"    // the last backup succeeded
+	DataAtRisk   DataState = "at-risk"  // the data is missing, or its backup failed, is overdue or may not restore
+	DataUnsaved  DataState = "unsaved"  // it has no backup, and nothing says that it needs none
+	DataExcluded DataState = "excluded" // it is left out on purpose
+)
+
+// DataStatus is a volume, data directory, host path or shared storage with the state of its backup.
+type DataStatus struct {
+	Key   string             `json:"key,omitempty"` // empty for shared storage and read-only host paths
+	Name  string             `json:"name"`
+	Kind  manifest.MountKind `json:"kind"`
+	Stack string             `json:"stack"`
+	Node  string             `json:"node,omitempty"` // name
+	// Bytes is the disk space without LeftOut, if it is known. With Partial, it is a lower bound.
+	Bytes   *int64 `json:"bytes,omitempty"`
+	Partial bool   `json:"partial,omitempty"`
+	// LeftOut lists the paths in the data that its backup skips.
+	LeftOut    []string  `json:"leftOut,omitempty"`
+	State      DataState `json:"state"`
+	Detail     string    `json:"detail,omitempty"` // why the state is not DataSaved
+	LastBackup time.Time `json:"lastBackup,omitzero"`
+}
+
+// HostPathChanges is the input of [NodeHostPaths].
+type HostPathChanges struct {
+	Source  string           `json:"source"`
+	Changes []HostPathChange `json:"changes"`
+}
+
+// HostPathChange is a host path that a revision replaces or no longer mounts.
+type HostPathChange struct {
+	Old string `json:"old"`
+	// New is the path that Service of Stack mounts instead. All three are empty if the mount is removed.
+	New     string `json:"new,omitempty"`
+	Stack   string `json:"stack,omitempty"`
+	Service string `json:"service,omitempty"`
+}

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/output"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func (c *cli) volumeStatusCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "status [STACK]",
+		Short: "Show whether each piece of data has a backup",
+		Long: `List the volumes, data directories, host paths and shared storage of all stacks or one, each with
+its size and its last good backup, or why it has none. A size that takes more than a few seconds
+to measure appears when you repeat the command.
+
+Exit codes: 0 success, 2 error.`,
+		Example:           "  gitopsctl volume status",
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: c.complete(oneOf(stackNames)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := c.only("wide", "name"); err != nil {
+				return err
+			}
+			ctx, cancel := c.limit(cmd.Context(), readLimit)
+			defer cancel()
+			all, err := api.ListDataStatus.Call(ctx, c.daemon(), api.StackQuery{Stack: strings.Join(args, "")})
+			if err != nil {
+				return err
+			}
+			t := table{columns: []string{"DATA", "STACK", "NODE", "SIZE", "LAST BACKUP", "STATE"}, wide: []string{"KIND"}}
+			for _, d := range all {
+				t.add(cmp.Or(d.Key, d.Name), text(d.Name), text(d.Stack), text(d.Node), text(dataSize(d)),
+					text(c.when(d.LastBackup)), dataState(d), text(string(d.Kind)))
+			}
+			return c.print(&t, list(all))
+		},
+	}
+}
+
+func dataSize(d api.DataStatus) string {
+	switch {
+	case d.Bytes == nil:
+		return ""
+	case d.Partial:
+		return ">" + output.Size(*d.Bytes)
+	}
+	return output.Size(*d.Bytes)
+}
+
+func dataState(d api.DataStatus) cell {
+	described := string(d.State)
+	if d.Detail != "" {
+		described += ": " + d.Detail
+	} else if len(d.LeftOut) > 0 {
+		described += ", without " + state.ListSome(d.LeftOut)
+	}
+	switch described = cleanLine(described); d.State {
+	case api.DataSaved:
+		return cell{described, good}
+	case api.DataAtRisk:
+		return cell{described, bad}
+	case api.DataUnsaved:
+		return cell{described, warn}
+	default:
+		return text(described)
+	}
+}
