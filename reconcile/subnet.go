@@ -123,12 +123,26 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 		return plan.Reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
 			addr, where.network, holder).
 			Advise("restart that service or choose another address")
+	case !address.Contains(prefix, addr) && !hasDeclaredSubnet(s.v, where.network):
+		return plan.Reasonf(ReasonNoAddress, "fixed address %s needs a subnet, and no stack declares one for network %s",
+			addr, where.network).
+			Advise("%s", manifest.SubnetAdvice(s.name, where.network, addr))
 	case !address.Contains(prefix, addr):
 		return plan.Reasonf(ReasonNoAddress, "fixed address %s is outside subnet %s of network %s on %s",
 			addr, prefix, where.network, s.v.NodeName(where.node)).
 			Advise("scale the network's services to 0 and back to apply a new subnet")
 	}
 	return state.Reason{}
+}
+
+func hasDeclaredSubnet(v *state.View, network string) bool {
+	declares := func(n manifest.Network) bool { return n.Name == network && n.Subnet != "" }
+	for _, e := range v.Stacks.All() {
+		if slices.ContainsFunc(v.AppliedRelease(&e.Value).Stack.Networks, declares) {
+			return true
+		}
+	}
+	return false
 }
 
 // replacedAddress returns the address of the slot's current task on the node. It returns "" if

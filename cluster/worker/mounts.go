@@ -40,7 +40,7 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 	for i, m := range all {
 		taken[m.Target] = true
 		h, err := j.resolveMount(ctx, c, m)
-		if err == nil && m.Kind == manifest.MountData && !m.ReadOnly && isOwn(i) {
+		if err == nil && m.Kind == manifest.MountData && !m.ReadOnly && (isOwn(i) || !j.hasDirectWriter(m)) {
 			err = j.claimEmptyDir(ctx, c, img, h.Source)
 		}
 		if err != nil {
@@ -103,6 +103,23 @@ func (j *job) resolveMounts(ctx context.Context, c *manifest.Container, img Imag
 	}
 	slices.SortStableFunc(out, func(a, b HostMount) int { return strings.Compare(a.Target, b.Target) })
 	return out, j.createMountPoints(c, cmp.Or(c.WorkingDir, img.Config.WorkingDir), out)
+}
+
+// hasDirectWriter reports whether a service of the stack declares a writable mount of a nested data directory, and so
+// decides who owns it.
+func (j *job) hasDirectWriter(nested manifest.Mount) bool {
+	stack, _ := j.view.Stacks.Get(j.task.Stack)
+	writes := func(c manifest.Container) bool {
+		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool {
+			return m.Kind == nested.Kind && m.Source == nested.Source && !m.ReadOnly
+		})
+	}
+	for _, hash := range j.view.AppliedRelease(&stack.Value).Services {
+		if slices.ContainsFunc(j.view.ServiceSpec(hash).Containers, writes) {
+			return true
+		}
+	}
+	return false
 }
 
 func accessOption(readOnly bool) string {

@@ -39,7 +39,7 @@ func (j *job) acquireWorkCopy(
 			hash = release.Value.Services[service]
 		}
 		return slices.ContainsFunc(j.view.ServiceSpec(hash).Containers, func(c manifest.Container) bool {
-			return slices.ContainsFunc(c.Mounts, func(o manifest.Mount) bool { return o.Checkout && !o.ReadOnly && o.Source == m.Source })
+			return slices.ContainsFunc(c.AllMounts(), func(o manifest.Mount) bool { return o.Checkout && !o.ReadOnly && o.Source == m.Source })
 		})
 	}
 	request := workcopy.Request{

@@ -100,39 +100,48 @@ func (c *cli) writeEntry(ctx context.Context, e explain.Entry) error {
 	}
 	fmt.Fprintf(c.out, "%s: %s\n\n%s\n", c.paint(bold, cleanLine(e.ID)), cleanLine(e.Title),
 		report.Wrap(report.CleanText(e.Text), 100))
-	set, _, _ := strings.Cut(e.ID, "/")
-	if slices.Contains([]string{policy.Baseline, policy.Restricted, policy.Custom}, set) {
+	if isPolicyRule(e.ID) {
 		c.writeExemption(ctx, e.ID)
 	}
 	return nil
 }
 
+func isPolicyRule(id string) bool {
+	set, _, _ := strings.Cut(id, "/")
+	return slices.Contains([]string{policy.Baseline, policy.Restricted, policy.Custom}, set)
+}
+
 // exemptionTerm is how long a suggested exemption lasts.
 const exemptionTerm = 90 * 24 * time.Hour
 
-// writeExemption prints the entries that exempt a rule's current findings, and how to activate them. Without a daemon,
-// it prints a template.
+// writeExemption prints the entries that exempt a rule's current findings and all else that blocks the same stacks, and
+// how to activate them. Without a daemon, it prints a template.
 func (c *cli) writeExemption(ctx context.Context, rule string) {
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
 	status, _ := c.daemon().Status(ctx, "")
 	var subjects []string
 	for _, s := range status.Stacks {
+		isAsked := func(p manifest.Problem) bool { return p.Rule == rule && p.Severity != manifest.Notice }
+		if !slices.ContainsFunc(s.Problems, isAsked) {
+			continue
+		}
 		for _, p := range s.Problems {
-			subject := fmt.Sprintf("source: %q\n      stack: %q", team.Of(s.Source), s.Name)
+			subject := fmt.Sprintf("%s\n      source: %q\n      stack: %q", cleanLine(p.Rule), team.Of(s.Source), s.Name)
 			if p.Service != "" {
 				subject += fmt.Sprintf("\n      service: %q", p.Service)
 			}
 			if p.Subject != "" {
 				subject += fmt.Sprintf("\n      path: %q", p.Subject)
 			}
-			if p.Rule == rule && p.Severity != manifest.Notice && !slices.Contains(subjects, subject) {
+			blocks := isPolicyRule(p.Rule) && p.Severity == manifest.Error
+			if (isAsked(p) || blocks) && !slices.Contains(subjects, subject) {
 				subjects = append(subjects, subject)
 			}
 		}
 	}
 	if len(subjects) == 0 {
-		subjects = []string{"stack: STACK\n      service: SERVICE"}
+		subjects = []string{cleanLine(rule) + "\n      stack: STACK\n      service: SERVICE"}
 	}
 	file := "/etc/gitopsd/policy/" + policy.ExemptionsFile
 	activation := "If the agent has --policy, use that directory: it applies within seconds. Otherwise run:\n\n" +
@@ -146,8 +155,8 @@ func (c *cli) writeExemption(ctx context.Context, rule string) {
 	}
 	fmt.Fprintf(c.out, "\nTo allow it anyway, add this to %s:\n\n  exemptions:\n", file)
 	for _, subject := range subjects {
-		fmt.Fprintf(c.out, "    - rule: %s\n      %s\n      reason: WHY IT IS NEEDED\n      until: %s # or never\n",
-			cleanLine(rule), subject, time.Now().Add(exemptionTerm).Format(time.DateOnly))
+		fmt.Fprintf(c.out, "    - rule: %s\n      reason: WHY IT IS NEEDED\n      until: %s # or never\n",
+			subject, time.Now().Add(exemptionTerm).Format(time.DateOnly))
 	}
 	fmt.Fprintf(c.out, "\n%s\n", activation)
 }

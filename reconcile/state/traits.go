@@ -78,6 +78,7 @@ var reasonTraits = map[string]Traits{
 	"data.replaced":         {NoFault, ByApproval, ClassHold, ""},
 	"data.unknown":          {NoFault, ByApproval, ClassHold, ""},
 	"data.source-missing":   {NoFault, ByApproval, ClassHold, ""},
+	"data.split":            {NoFault, ByApproval, ClassHold, ""},
 	"data.starts-empty":     {NoFault, ByApproval, ClassHold, ""},
 	"name.takeover":         {NoFault, ByApproval, ClassHold, ""},
 	"network.deserted":      {NoFault, ByApproval, ClassHold, ""},

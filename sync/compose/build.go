@@ -37,6 +37,10 @@ const (
 // isBuilt reports whether a service's image is built instead of pulled, and explains why it is not.
 func (c *converter) isBuilt(p *part) bool {
 	in, k := p.compose, p.service.Main()
+	if in.Build != nil && gitContext.MatchString(in.Build.Context) {
+		c.reportGitContext(in)
+		return false
+	}
 	if in.Build == nil || in.Image == "" {
 		return in.Build != nil
 	}
@@ -55,6 +59,22 @@ func (c *converter) isBuilt(p *part) bool {
 	}
 	c.Report(manifest.Notice, "build", in.Name, "build", why, in.Image)
 	return false
+}
+
+// gitContext matches a Git URL as a build context, with its directory.
+var gitContext = regexp.MustCompile(`^(?:https?://|git://|ssh://|git@|github\.com/)[^#]*(?:#[^:]*(?::(.*))?)?$`)
+
+// reportGitContext does not repeat the URL, which may contain a token.
+func (c *converter) reportGitContext(in types.ServiceConfig) {
+	dir := in.Name + "-src"
+	fix := "run `git submodule add URL " + path.Join(c.plan.Dir, dir) + "`, and write `context: ./" +
+		path.Join(dir, gitContext.FindStringSubmatch(in.Build.Context)[1]) + "`"
+	if in.Image == "" {
+		c.Refuse(in.Name, "build", "a Git URL as the context is not fetched; %s", fix)
+		return
+	}
+	c.Report(manifest.Warn, "build", in.Name, "build", "a Git URL as the build context is not fetched, so %s must be in "+
+		"a registry; to build it, %s", in.Image, fix)
 }
 
 // builds gives a build to each service that has one, and to each that runs another service's image.

@@ -48,6 +48,18 @@ func (c *converter) onHost(m manifest.Mount, dataPath string) (_ manifest.Mount,
 	return m, best != ""
 }
 
+// isOnHost reports whether a value of [HostPathsVariable] lists a relative path or a parent of it.
+func isOnHost(list, name string) bool {
+	for entry := range strings.SplitSeq(list, ",") {
+		key, _, _ := strings.Cut(strings.TrimSpace(entry), "=")
+		rest, isWithin := strings.CutPrefix(name+"/", path.Clean(key)+"/")
+		if isWithin && !strings.HasPrefix(rest, "../") {
+			return true
+		}
+	}
+	return false
+}
+
 // declareSubnets makes the stack the owner of the external networks that [SubnetsVariable] lists.
 func (c *converter) declareSubnets() {
 	subnets := c.listVariable(SubnetsVariable, "lan=172.31.0.1/24", func(value string) bool {

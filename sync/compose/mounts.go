@@ -256,6 +256,7 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 			"~ is not expanded, so the mount at %s is stored as %s under the data root; "+
 				"use an absolute path for a host directory", m.Target, home)
 		m.Kind, m.Source = manifest.MountData, home
+		c.Out.Origins[in.Name+".mounts["+m.Target+"].home"] = pos // other stacks mean the same directory
 		return m, true
 	}
 	if v.Bind != nil {

@@ -18,21 +18,54 @@ type writtenPath struct {
 	service *manifest.Service
 }
 
-// writtenPaths lists them with each directory before its content.
+// writtenPaths lists them with each directory before its content. A committed directory that one service only reads
+// becomes a work copy if another can write to it through its parent.
 func (c *converter) writtenPaths() (all []writtenPath) {
+	var read []writtenPath
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
 		for _, k := range s.StartOrder() {
-			for _, m := range k.Mounts {
+			for j, m := range k.Mounts {
 				name, isRelative := c.relative[[2]string{k.Name, m.Target}]
-				if isRelative && !m.ReadOnly {
-					all = append(all, writtenPath{name, m, s})
+				w := writtenPath{name, m, s}
+				isCommittedDir := m.Kind == manifest.MountContent && m.Dir && !m.Seed && !k.Reloads(m)
+				w.mount.Checkout = m.Checkout || isCommittedDir
+				isShareable := isCommittedDir || m.Kind == manifest.MountData || m.Seed
+				switch {
+				case !isRelative:
+				case !m.ReadOnly:
+					all = append(all, w)
+				case isShareable && c.isWritableFromAbove(w):
+					k.Mounts[j] = w.mount
+					read = append(read, w)
 				}
 			}
 		}
 	}
+	for _, w := range read {
+		if !slices.ContainsFunc(all, func(o writtenPath) bool { return o.name == w.name }) {
+			all = append(all, w)
+		}
+	}
 	slices.SortStableFunc(all, func(a, b writtenPath) int { return strings.Compare(a.name, b.name) })
 	return all
+}
+
+// isWritableFromAbove reports whether a container can write to a path through its work copy of a parent directory.
+func (c *converter) isWritableFromAbove(w writtenPath) bool {
+	for i := range c.Out.Services {
+		s := &c.Out.Services[i]
+		for _, k := range s.StartOrder() {
+			for _, parent := range k.Mounts {
+				m, isBelow := c.nestedMount(k, parent, w)
+				isPossible := !m.Checkout || nestingObstacle(s, s.Placement.Constraints, m, w) == ""
+				if isBelow && parent.Checkout && !parent.ReadOnly && isPossible {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 // nestWrittenPaths sets [manifest.Container.Nested], and warns where it cannot.
@@ -75,9 +108,10 @@ func (c *converter) nestedMount(k *manifest.Container, parent manifest.Mount, w 
 	m.Target = path.Join(parent.Target, strings.TrimPrefix(w.name, dir+"/"))
 	m.ReadOnly = parent.ReadOnly
 	m.Relabel = parent.Relabel
-	// A seed is a data directory that contains the others. Two writable work copies stay apart, which `status` reports.
+	// A seed is a data directory that contains the others. A writable file stays apart, which `status` reports, because
+	// a program could not replace it if it were a mount point.
 	isShownAnyway := parent.Seed && !m.Checkout
-	staysApart := m.Checkout && !parent.ReadOnly
+	staysApart := m.Checkout && !parent.ReadOnly && (!m.Dir || parent.Seed)
 	isCovered := slices.ContainsFunc(k.AllMounts(), func(o manifest.Mount) bool {
 		return len(o.Target) > len(parent.Target) && checkout.IsWithin(m.Target, o.Target) && !o.Checkout || o.Target == m.Target
 	})

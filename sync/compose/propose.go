@@ -73,7 +73,38 @@ func Propose(ctx context.Context, o Options) ([]ProposedStack, error) {
 	if all, err = l.groupFiles(ctx, all, l.UnusedFiles(plans, rendered)); err != nil {
 		return nil, err
 	}
-	return l.entriesFor(withoutIncluded(all)), nil
+	commented := l.findCommentedIncludes(all)
+	all = withoutIncluded(all)
+	for _, p := range all {
+		if by := commented[p.Found.Files[0]]; by != "" && p.disabled == "" {
+			p.disabled = "its line in " + by + " is commented out"
+			if p.isDiscovered {
+				p.exclude = relativeTo(l.Base(), p.Found.Dir)
+			}
+			p.isDiscovered = false
+		}
+	}
+	return l.entriesFor(all), nil
+}
+
+// commentedFile matches an entry of include, or the file of extends, in a comment.
+var commentedFile = regexp.MustCompile(`(?m)^[ \t]*#[# \t]*(?:-|(?:-[ \t]*)?path:|file:)[ \t]*["']?([^\s"':]+\.ya?ml)["']?(?:\s|$)`)
+
+// findCommentedIncludes maps the files that are switched off in that way to the files that would include them.
+func (l proposer) findCommentedIncludes(all []*proposal) map[string]string {
+	commented := map[string]string{}
+	for _, p := range all {
+		for _, file := range p.Found.Files {
+			data, _ := l.Tree().Read(file) // rendering reports errors
+			for _, match := range commentedFile.FindAllSubmatch(data, -1) {
+				name := path.Join(path.Dir(file), string(match[1]))
+				if p.disabled == "" && !slices.Contains(p.Found.Files, name) {
+					commented[name] = file
+				}
+			}
+		}
+	}
+	return commented
 }
 
 // preferredFiles selects among several standard files in the order of Docker Compose.

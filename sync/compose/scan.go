@@ -26,7 +26,7 @@ type scanner struct {
 	reads  map[string]bool  // files that are included or extended
 	unread []byte           // the text of the files that could not be parsed
 
-	homes map[string]string // data path of each mount source with ~, by its expansion in compose-go
+	homes map[string]string // data path of each mount source with ~ or outside the repository, by its expansion in compose-go
 	hosts map[string]bool   // absolute mount sources, as they are written
 	ports int               // published by all services, including inherited ones
 	full  bool              // the limit of files was reported

@@ -157,6 +157,14 @@ func (s *scanner) checkVolume(u *unit, service string, v *yaml.Node) {
 	case path.IsAbs(source):
 		s.hosts[path.Clean(source)] = true
 		s.checkHostRoot(u, service, v, source)
+	case checkout.IsWithin(path.Join(u.base, source), ".."):
+		name := path.Clean(source)
+		if isOnHost(u.vars.Values[HostPathsVariable], name) {
+			s.homes[s.Tree.Abs(path.Join(u.base, name))] = kept(name)
+			return
+		}
+		s.Add(manifest.Error, "path-outside", u.pos(v), service, "mount source %s is outside the repository; use an absolute "+
+			"path for a host directory, or set `vars: {%s: %s=/HOST/PATH}` in gitops.yaml", source, HostPathsVariable, name)
 	default:
 		if _, err := s.Tree.Resolve(path.Join(u.base, source)); errors.Is(err, checkout.ErrOutside) {
 			s.Add(manifest.Error, "path-outside", u.pos(v), service,

@@ -37,9 +37,11 @@ func (v *validator) checkNetwork(n *Network) {
 	case !slices.ContainsFunc(privateRanges, func(r netip.Prefix) bool {
 		return r.Contains(subnet.Addr()) && r.Bits() <= subnet.Bits()
 	}):
+		private := subnet.Addr().As4()
+		private[0] = 10
 		v.report("network-subnet", "", at, "subnet %s of network %s is not private and would hide public addresses; "+
-			"use part of 10.0.0.0/8, 172.16.0.0/12 or 192.168.0.0/16",
-			n.Subnet, n.Key)
+			"use part of 10.0.0.0/8, 172.16.0.0/12 or 192.168.0.0/16, such as %s, also for its gateway and fixed addresses",
+			n.Subnet, n.Key, netip.PrefixFrom(netip.AddrFrom4(private), max(subnet.Bits(), 16)))
 	}
 	if n.Gateway != "" {
 		if gw, err := netip.ParseAddr(n.Gateway); err != nil || !subnet.Contains(gw) {
@@ -160,4 +162,11 @@ func (v *validator) checkPorts() {
 			taken[k] = append(taken[k], use{s.Name, p.HostIP})
 		}
 	}
+}
+
+// SubnetAdvice says how to give an external network the subnet that a fixed address on it needs.
+func SubnetAdvice(stack, network, address string) string {
+	gateway := address[:strings.LastIndex(address, ".")+1] + "1"
+	return "add `{name: " + stack + ", vars: {GITOPS_SUBNETS: " + network + "=" + gateway + "/24}}` to stacks in gitops.yaml, " +
+		"with the gateway and prefix length that the network had in Docker"
 }

@@ -16,6 +16,7 @@ func checkDataOfOtherStacks(b *manifest.Bundle) (problems []manifest.Problem) {
 	for _, found := range b.Found {
 		dirs[found.Name] = found.Dir
 	}
+	problems = checkSplitData(b, dirs)
 	type dataPath struct{ stack, name string }
 	below := map[string][]dataPath{} // by each directory of the repository that contains it
 	for i := range b.Stacks {

@@ -60,6 +60,13 @@ func (m member) writableTargets(vol state.Volume) (targets []string) {
 
 func (m member) writes(vol state.Volume) bool { return len(m.writableTargets(vol)) > 0 }
 
+// mountsUnexcluded reports whether the service declares a mount of a volume that its policy does not exclude.
+func (m member) mountsUnexcluded(vol state.Volume) bool {
+	byPath := *m.spec
+	byPath.Backup = &manifest.Backup{Exclude: m.spec.Backup.Exclude}
+	return reconcile.IsInBackupPolicy(m.stack.Name, &byPath, vol)
+}
+
 func (m member) includes(vol state.Volume) bool {
 	return slices.ContainsFunc(m.writableTargets(vol), func(target string) bool {
 		return slices.Contains(m.spec.Backup.Include, target)
@@ -150,17 +157,13 @@ func (c *coverage) selects(m member, vol state.Volume) bool {
 }
 
 // answersFor reports whether the default policy of a service applies to a volume that it mounts. A reader stands in
-// for writers whose own policies cannot name the volume: those of other stacks, and those that mount its parent.
+// for the writers of other stacks, because only the stack that owns a volume can back it up.
 func (c *coverage) answersFor(m member, vol state.Volume) bool {
 	if m.writes(vol) || m.spec.Name == vol.Service {
 		return true
 	}
 	writers := c.writersOf(vol)
-	return len(writers) > 0 && !slices.ContainsFunc(writers, func(w member) bool {
-		withPolicy := *w.spec
-		withPolicy.Backup = &manifest.Backup{}
-		return w.stack.Name == vol.Stack && reconcile.IsInBackupPolicy(vol.Stack, &withPolicy, vol)
-	})
+	return len(writers) > 0 && !slices.ContainsFunc(writers, func(w member) bool { return w.stack.Name == vol.Stack })
 }
 
 // claimants returns the services of a source whose policies ask for a volume. The first one saves it for all that have
@@ -176,8 +179,15 @@ func (c *coverage) claimants(source string, vol state.Volume) []member {
 		return m.stack.Source != source || !c.selects(m, vol) && !c.dumpsInPlace(m, vol)
 	})
 	rank := func(m member) int {
-		// A long-running service comes before a job, and the stack that had the data first keeps it.
-		return slices.Index([]bool{!isPlainDefault(m.spec.Backup), m.stack.Name == vol.Stack && !m.spec.Job(), true}, true)
+		switch {
+		case !isPlainDefault(m.spec.Backup):
+			return 0
+		case m.spec.Job() || !m.mountsUnexcluded(vol): // the latter writes through a parent directory
+			return 3
+		case m.stack.Name != vol.Stack:
+			return 2
+		}
+		return 1
 	}
 	slices.SortStableFunc(all, func(a, b member) int { return cmp.Compare(rank(a), rank(b)) })
 	return all

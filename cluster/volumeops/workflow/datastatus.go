@@ -157,10 +157,11 @@ func (c *coverage) explainUncovered(item DataItem) (api.DataState, string) {
 		if m.spec.Backup == nil {
 			return api.DataUnsaved, m.spec.Name + " has no backup policy"
 		}
-		byPath := *m.spec
-		byPath.Backup = &manifest.Backup{Exclude: m.spec.Backup.Exclude}
+		isKept := func(target string) bool { return !slices.Contains(m.spec.Backup.Exclude, target) }
 		switch {
-		case !reconcile.IsInBackupPolicy(m.stack.Name, &byPath, vol):
+		case !slices.ContainsFunc(m.writableTargets(vol), isKept):
+		case !m.mountsUnexcluded(vol):
+			return api.DataUnsaved, m.spec.Name + " writes it through a parent directory; mount it there itself"
 		case m.spec.Backup.Consistency == manifest.ConsistencyDump:
 			return api.DataUnsaved, "the dump of " + m.spec.Name + " stands for other data"
 		case item.Part.InPlace:

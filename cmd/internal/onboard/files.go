@@ -58,6 +58,8 @@ func settingsText(entries []compose.ProposedStack, otherFormats string) string {
 # Give a service that must never run twice deploy.update_config.order: stop-first.
 defaults:
   order: start-first
+  ## Back up all data each night, after: gitopsctl volume repository add offsite URL
+  # backup: {repository: offsite, schedule: "30 2 * * *", keepWithin: 30d}
 `)
 	if len(entries) > 0 || otherFormats != "" {
 		b.WriteString("\nstacks:\n")

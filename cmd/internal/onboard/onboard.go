@@ -11,6 +11,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/policy"
@@ -59,11 +60,12 @@ func Inspect(ctx context.Context, o compose.Options, now time.Time) (*Result, er
 		return nil, err
 	}
 	for i := range stacks {
-		r.Stacks, problems = append(r.Stacks, stacks[i].FoundStack), append(problems, stacks[i].Problems...)
+		r.Stacks, problems = append(r.Stacks, stacks[i].FoundStack), append(problems, withoutExampleErrors(&stacks[i])...)
 		if stacks[i].Stack == nil {
 			problems = append(problems, notEvaluated(&stacks[i]))
 		}
 	}
+	problems = append(problems, findMissingSubnets(stacks)...)
 	manifest.SortProblems(problems)
 	updates := proposeUpdates(stacks)
 	if len(r.Files) > 0 {
@@ -154,6 +156,13 @@ func notEvaluated(s *compose.StackSurvey) manifest.Problem {
 	hint := "fix its errors"
 	if len(s.Missing) > 0 {
 		hint += ", or pass its missing variables with --var (examples were used)"
+	}
+	if len(s.Missing) > 0 && !manifest.HasErrors(withoutExampleErrors(s)) {
+		var flags []string
+		for _, v := range s.Missing {
+			flags = append(flags, "--var "+v.Name+"=VALUE")
+		}
+		hint = "pass " + strings.Join(flags, " ")
 	}
 	return manifest.Problem{
 		Severity: manifest.Warn, Rule: "init-incomplete", Stack: s.Name,

@@ -64,6 +64,9 @@ func (a *acceptance) newData(st *manifest.Stack) (out []DataNote) {
 		}
 	}
 	for _, start := range a.emptyStarts(st) {
+		if start.Data.Kind == manifest.MountBind { // only its node knows, and then the stack is held
+			continue
+		}
 		c := st.Service(start.Service).Main()
 		kind, name := manifest.MountKind("path"), start.Service+":"+start.Target
 		if m := data.MountAt(c, start.Target); m != nil && m.Source != "" {

@@ -22,6 +22,7 @@ var stackGuards = []func(a *acceptance) []hold{
 	(*acceptance).checkHiddenData,
 	(*acceptance).checkEmptyStarts,
 	(*acceptance).checkUnknownData,
+	(*acceptance).checkSplitData,
 	(*acceptance).checkReplacedFiles,
 	(*acceptance).checkFormerPaths,
 	(*acceptance).checkSecondReplicas,

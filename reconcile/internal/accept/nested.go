@@ -2,6 +2,7 @@ package accept
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -38,13 +39,39 @@ func limitNestedMounts(v *state.View, b *manifest.Bundle, format int) *manifest.
 		deployed := compat.FindDeployed(v, next.Name).Stack
 		for k := range next.Services {
 			n := nesting{v: v, stack: next, spec: &next.Services[k], canStore: format == 0 || format >= nestedFormat}
+			n.deployed = &deployed
 			out.Problems = append(out.Problems, n.limit(deployed.Service(n.spec.Name))...)
 		}
+		dropUnusedWorkCopies(v, next)
 	}
 	if out != b {
 		manifest.SortProblems(out.Problems)
 	}
 	return out
+}
+
+// dropUnusedWorkCopies turns the work copies that have lost their only writer, a nested mount, back into plain content.
+// The caller owns the stack's services and containers.
+func dropUnusedWorkCopies(v *state.View, stack *manifest.Stack) {
+	isWritable := map[string]bool{}
+	for i := range stack.Services {
+		for _, m := range data.WorkCopies(&stack.Services[i]) {
+			isWritable[m.Source] = isWritable[m.Source] || !m.ReadOnly
+		}
+	}
+	isUnused := func(m manifest.Mount) bool {
+		return m.Checkout && !isWritable[m.Source] && data.WrittenCopy(v, data.MountKey(stack.Name, m)) == nil
+	}
+	for i := range stack.Services {
+		for k := range stack.Services[i].Containers {
+			c := &stack.Services[i].Containers[k]
+			c.Nested = slices.DeleteFunc(c.Nested, isUnused)
+			c.Mounts = slices.Clone(c.Mounts)
+			for j, m := range c.Mounts {
+				c.Mounts[j].Checkout = m.Checkout && !isUnused(m)
+			}
+		}
+	}
 }
 
 func isDeployedWithNested(v *state.View, next *manifest.Stack, hasNested func(manifest.Service) bool) bool {
@@ -61,6 +88,7 @@ type nesting struct {
 	v        *state.View
 	stack    *manifest.Stack
 	spec     *manifest.Service
+	deployed *manifest.Stack
 	canStore bool
 	homes    []string // the nodes that have all of its data so far; empty if it has none
 }
@@ -90,7 +118,7 @@ func (n *nesting) limit(was *manifest.Service) (problems []manifest.Problem) {
 			}
 		}
 		if old != nil {
-			n.keepWritable(old, c)
+			problems = append(problems, n.keepWritable(old, c)...)
 		}
 	}
 	return problems
@@ -98,7 +126,7 @@ func (n *nesting) limit(was *manifest.Service) (problems []manifest.Problem) {
 
 // keepWritable keeps the data that a container can have written through a directory, when the service that mounted it
 // directly no longer does.
-func (n *nesting) keepWritable(old, c *manifest.Container) {
+func (n *nesting) keepWritable(old, c *manifest.Container) (problems []manifest.Problem) {
 	for _, m := range old.Nested {
 		was, now := data.CoveringMount(old, m.Target), data.CoveringMount(c, m.Target)
 		hasSameParent := was != nil && now != nil && was.Target == now.Target && was.Source == now.Source && now.Dir
@@ -106,9 +134,16 @@ func (n *nesting) keepWritable(old, c *manifest.Container) {
 		if hasSameParent && !isListed && !m.ReadOnly && data.WrittenCopy(n.v, data.MountKey(n.stack.Name, m)) != nil {
 			m.ReadOnly = now.ReadOnly
 			c.Nested = append(c.Nested, m)
+			if m.Checkout && m.Digest != "" {
+				frozen := n.warning(c, m, "")
+				frozen.Message = fmt.Sprintf("%s keeps what was written to ./%s, but does not see later commits to it; "+
+					"mount ./%[2]s at %s", c.Name, m.Source, m.Target)
+				problems = append(problems, frozen)
+			}
 		}
 	}
 	slices.SortStableFunc(c.Nested, func(a, b manifest.Mount) int { return strings.Compare(a.Target, b.Target) })
+	return problems
 }
 
 // obstacle says why a container does not get a nested mount, or returns "".
@@ -117,14 +152,45 @@ func (n *nesting) obstacle(old, c *manifest.Container, m manifest.Mount) string 
 	switch fits := n.addData(m); {
 	case old != nil && slices.ContainsFunc(old.Nested, func(o manifest.Mount) bool { return isSame(o, m) }):
 		return ""
-	case old != nil && slices.EqualFunc(old.Mounts, c.Mounts, isSame): // a web server must not begin to serve a database
-		return "it was deployed without that data, and its mounts have not changed"
+	case n.wasDeployedWithout(c, m): // a web server must not begin to serve a database
+		return "it was deployed without that data"
 	case !n.canStore:
 		return "some nodes run an older version of gitopsd"
 	case !fits:
 		return "the data is on a node where it cannot run"
 	}
 	return ""
+}
+
+// wasDeployedWithout reports whether the directory around a nested mount is deployed without it: in the same container,
+// in one that it may be a new name for, or in one that may have written its own files at that path.
+func (n *nesting) wasDeployedWithout(c *manifest.Container, m manifest.Mount) bool {
+	parent := data.CoveringMount(c, m.Target)
+	if parent == nil {
+		return false
+	}
+	below := strings.TrimPrefix(m.Target, parent.Target)
+	for i := range n.deployed.Services {
+		was := &n.deployed.Services[i]
+		for k := range was.Containers {
+			old := &was.Containers[k]
+			shown := &manifest.Container{Mounts: old.AllMounts()}
+			for _, dir := range old.Mounts {
+				if dir.Kind != parent.Kind || dir.Source != parent.Source {
+					continue
+				}
+				target := path.Join(dir.Target, below)
+				cover := data.CoveringMount(shown, target)
+				isLacking := cover != nil && cover.Target != target && cover.Dir
+				mayBeRenamed := n.stack.Service(was.Name) == nil && dir.Target == parent.Target
+				sharesWrites := dir.Checkout && !dir.ReadOnly && !parent.ReadOnly
+				if isLacking && (old.Name == c.Name || mayBeRenamed || sharesWrites) {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 // addData narrows the nodes of the service to those with the data of a mount, unless that leaves none.

@@ -86,7 +86,11 @@ func IsInBackupPolicy(stack string, spec *manifest.Service, vol state.Volume) bo
 		if vol.Kind == manifest.MountAnonymous && inSlot { // includes the volumes of the image
 			return !slices.Contains(spec.Backup.Exclude, "/"+target)
 		}
-		for _, m := range c.Mounts {
+		mounts := c.Mounts
+		if spec.Backup.Default && spec.Backup.Consistency != manifest.ConsistencyDump { // it may be their only writer
+			mounts = c.AllMounts()
+		}
+		for _, m := range mounts {
 			isMounted := m.VolumeKind() == vol.Kind && data.VolumeName(stack, c.Name, vol.Slot, m) == vol.Name
 			if isMounted && !slices.Contains(spec.Backup.Exclude, m.Target) {
 				return true

@@ -94,7 +94,7 @@ func OmittedFromBackup(v *state.View, stack *manifest.Stack, spec *manifest.Serv
 			paths = append(paths, m.Target)
 		}
 	}
-	for i := 0; i < len(spec.Containers) && spec.Backup != nil; i++ {
+	for i := 0; i < len(spec.Containers) && spec.Backup != nil && !spec.Backup.Default; i++ {
 		for _, m := range spec.Containers[i].Nested {
 			if !m.ReadOnly && !slices.Contains(spec.Backup.Exclude, m.Target) && !isBackedUp(v, stack.Name, m) {
 				paths = append(paths, m.Target)

@@ -1,0 +1,53 @@
+package onboard
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/compose"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// withoutExampleErrors returns the problems of a stack, except the errors about values that the survey made up.
+func withoutExampleErrors(s *compose.StackSurvey) []manifest.Problem {
+	return slices.DeleteFunc(slices.Clone(s.Problems), func(p manifest.Problem) bool {
+		for _, v := range s.Missing {
+			if p.Severity == manifest.Error && strings.HasPrefix(v.Example, "example") && strings.Contains(p.Message, `"`+v.Example) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// findMissingSubnets warns once about each external network that has a fixed address, and no subnet in any stack.
+func findMissingSubnets(surveys []compose.StackSurvey) (problems []manifest.Problem) {
+	var stacks []*manifest.Stack
+	isSettled := map[string]bool{}
+	for i := range surveys {
+		if s := surveys[i].Stack; s != nil {
+			stacks = append(stacks, s)
+			for _, n := range s.Networks {
+				isSettled[n.Name] = isSettled[n.Name] || n.Subnet != ""
+			}
+		}
+	}
+	for _, s := range stacks {
+		for i := range s.Services {
+			for _, a := range s.Services[i].Networks {
+				if a.IPv4 == "" || isSettled[a.Network] {
+					continue
+				}
+				isSettled[a.Network] = true
+				pos := s.Origin(s.Services[i].Name + ".networks[" + a.Network + "]")
+				problems = append(problems, manifest.Problem{
+					Severity: manifest.Warn, Rule: "address", Stack: s.Name, Service: s.Services[i].Name, File: pos.File, Line: pos.Line,
+					Message: fmt.Sprintf("fixed address %s needs the subnet of the external network %s; %s",
+						a.IPv4, a.Network, manifest.SubnetAdvice(s.Name, a.Network, a.IPv4)),
+				})
+			}
+		}
+	}
+	return problems
+}
