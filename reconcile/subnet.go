@@ -123,7 +123,7 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 		return plan.Reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
 			addr, where.network, holder).
 			Advise("restart that service or choose another address")
-	case !address.Contains(prefix, addr) && !hasDeclaredSubnet(s.v, where.network):
+	case !address.Contains(prefix, addr) && lacksOwner(s.v, where.network):
 		return plan.Reasonf(ReasonNoAddress, "fixed address %s needs a subnet, and no stack declares one for network %s",
 			addr, where.network).
 			Advise("%s", manifest.SubnetAdvice(s.name, where.network, addr))
@@ -135,14 +135,15 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 	return state.Reason{}
 }
 
-func hasDeclaredSubnet(v *state.View, network string) bool {
-	declares := func(n manifest.Network) bool { return n.Name == network && n.Subnet != "" }
+// lacksOwner reports whether all stacks that use a network declare it as external.
+func lacksOwner(v *state.View, network string) bool {
+	declares := func(n manifest.Network) bool { return n.Name == network && !n.External }
 	for _, e := range v.Stacks.All() {
 		if slices.ContainsFunc(v.AppliedRelease(&e.Value).Stack.Networks, declares) {
-			return true
+			return false
 		}
 	}
-	return false
+	return true
 }
 
 // replacedAddress returns the address of the slot's current task on the node. It returns "" if

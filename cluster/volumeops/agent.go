@@ -153,6 +153,9 @@ func (j *job) perform(ctx context.Context) (err error) {
 	if j.op.IsDecided() && len(j.op.Lost) > 0 && j.op.Lost[0].Node == j.ID {
 		return j.handleLostData(ctx)
 	}
+	if err := j.checkDisks(); err != nil {
+		return err
+	}
 	for i, part := range j.op.Parts {
 		if part.Node != j.ID && j.op.To != j.ID {
 			continue

@@ -59,6 +59,23 @@ func (j *job) describe(part workflow.Part) api.Snapshot {
 	}
 }
 
+// checkDisks fails a backup before its stop if a disk is missing. It would save an empty mount point, or stop a service
+// that cannot start again.
+func (j *job) checkDisks() error {
+	isBeforeStop := j.op.Phase == workflow.Preparing || j.op.Phase == workflow.Snapshotting && j.op.Cold
+	if j.op.Kind != workflow.Backup || !isBeforeStop || j.op.Trigger == workflow.Update { // that may bring the new path
+		return nil
+	}
+	v := j.View()
+	for _, key := range j.op.AffectedServices(v, j.ID) {
+		svc, _ := v.Services.Get(key)
+		if err := j.Worker.CheckHostPaths(v.ServiceSpec(svc.Value.Target)); err != nil {
+			return fmt.Errorf("%s: %w", key, err)
+		}
+	}
+	return nil
+}
+
 // backUp takes a snapshot. Before a stop, it uploads the live data, which proves that the repository
 // works and leaves only the difference to upload during the stop.
 func (j *job) backUp(ctx context.Context, index int, part workflow.Part) (taken workflow.Snapshot, err error) {

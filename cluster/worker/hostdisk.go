@@ -15,7 +15,7 @@ import (
 // awaitDisk fails while the file system that a host path was last on is not mounted, and nothing is in its place.
 // Otherwise the task would start on an empty directory of the parent's disk. real is the path with links resolved.
 func (j *job) awaitDisk(path, real string) error {
-	record := filepath.Join(j.cfg.DataRoot, "host-disks", manifest.Hash(path)[:32])
+	record := j.diskRecord(path)
 	text, _ := os.ReadFile(record) // most paths have none
 	was, now := string(text), fileinfo.MountPoint(real)
 	isUnmounted := len(was) > len(now) && strings.HasPrefix(real+"/", was+"/")
@@ -30,6 +30,16 @@ func (j *job) awaitDisk(path, real string) error {
 		_ = renameio.WriteFile(record, []byte(now), 0o600)
 	}
 	return nil
+}
+
+func (w *Worker) diskRecord(path string) string {
+	return filepath.Join(w.cfg.DataRoot, "host-disks", manifest.Hash(path)[:32])
+}
+
+// ForgetDisk ends the wait for the file system of a host path. Call it once the [DataCheck] waits for that path, so that
+// one command ends both.
+func (w *Worker) ForgetDisk(path string) {
+	_ = os.Remove(w.diskRecord(path)) // most paths have none
 }
 
 // isVacant reports whether a path is missing or an empty directory.

@@ -1,10 +1,17 @@
 package worker
 
 import (
+	"cmp"
+	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,6 +31,26 @@ func (w *Worker) ResolveHostPath(source, stack, service, path string) (string, e
 		j.stack = view.ReleaseOf(&st.Value, service, svc.Value.Target).Stack
 	}
 	return j.resolveHostPath(path, false)
+}
+
+// CheckHostPaths returns why a task with a spec would wait for the disk of a host path, or for a read-only one.
+func (w *Worker) CheckHostPaths(spec *manifest.Service) error {
+	j := job{Worker: w}
+	for i := range spec.Containers {
+		for _, m := range spec.Containers[i].Mounts {
+			if m.Kind != manifest.MountBind {
+				continue
+			}
+			real, err := resolveLinks(m.Source)
+			if err == nil {
+				err = cmp.Or(j.awaitDisk(m.Source, real), j.awaitReadOnlyPath(m, real))
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // SandboxHostPath returns where below its data root a [Sandbox] expects its copy of a writable host path.
@@ -46,4 +73,42 @@ func withHostPathCopies(spec manifest.Service, dataRoot, stack string) manifest.
 		}
 	}
 	return spec
+}
+
+// awaitReadOnlyPath fails while a host path that had files is missing. It covers those that no task on this node writes,
+// and which therefore have no volume record.
+func (j *job) awaitReadOnlyPath(m manifest.Mount, real string) error {
+	view := j.cfg.Log.View()
+	isRecorded := view.Volumes.Has(state.VolumeKey(j.cfg.Node, m.Kind, m.Source))
+	if !m.ReadOnly || isRecorded || hostpath.IsSystem(m.Source) || hostpath.IsSystem(real) {
+		return nil
+	}
+	marker := filepath.Join(j.cfg.DataRoot, "host-paths", manifest.Hash(m.Source)[:32])
+	switch info, err := os.Stat(real); {
+	case errors.Is(err, os.ErrNotExist):
+		if !hostpath.IsMissing(marker) || hadFilesOnLostNode(view, m.Source) {
+			return &reasonError{ReasonDataMissing, false, fmt.Errorf("host path %s had files, and does not exist; bring it "+
+				"back, or run `mkdir -p %[1]q` on %s to start with an empty directory", m.Source, view.NodeName(j.cfg.Node))}
+		}
+	case err != nil:
+	case isVacant(real) || hostpath.IsInMemory(real) || info.Mode().Type()&^os.ModeDir != 0:
+		_ = os.Remove(marker) // most paths have none
+	default:
+		_ = os.MkdirAll(filepath.Dir(marker), 0o700) // a full disk must not keep the task from starting
+		_ = os.WriteFile(marker, nil, 0o600)
+	}
+	return nil
+}
+
+// hadFilesOnLostNode reports whether a path is in a host path that awaits its restore, as on a rebuilt machine.
+func hadFilesOnLostNode(view *state.View, path string) bool {
+	for _, e := range view.Volumes.All() {
+		vol := e.Value
+		if vol.Kind == manifest.MountBind && hostpath.IsWithin(path, vol.Name) && reconcile.IsNodeLost(view, vol.Node) {
+			if _, hadFiles := volumeid.Get(view, vol); hadFiles {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -186,6 +186,9 @@ func (j *job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 		if err := j.awaitDisk(m.Source, h.Source); err != nil {
 			return h, err
 		}
+		if err := j.awaitReadOnlyPath(m, h.Source); err != nil {
+			return h, err
+		}
 		_, err = os.Stat(h.Source)
 		if errors.Is(err, os.ErrNotExist) && m.CreatesFile {
 			err = os.WriteFile(h.Source, nil, 0o644) //nolint:gosec // the kubelet's mode

@@ -70,7 +70,7 @@ func (c *converter) reportGitContext(in types.ServiceConfig) {
 	fix := "run `git submodule add URL " + path.Join(c.plan.Dir, dir) + "`, and write `context: ./" +
 		path.Join(dir, gitContext.FindStringSubmatch(in.Build.Context)[1]) + "`"
 	if in.Image == "" {
-		c.Refuse(in.Name, "build", "a Git URL as the context is not fetched; %s", fix)
+		c.Report(manifest.Error, "build-only", in.Name, "build", "a Git URL as the build context is not fetched; %s", fix)
 		return
 	}
 	c.Report(manifest.Warn, "build", in.Name, "build", "a Git URL as the build context is not fetched, so %s must be in "+

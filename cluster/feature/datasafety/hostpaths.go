@@ -39,7 +39,11 @@ func (w identityWatch) surveyHostPaths(ctx context.Context, v *state.View) (item
 				items = append(items, volumeid.Clear(v, vol))
 			}
 		case hadFiles || hasLastingFiles(ctx, vol.Name):
-			if id := (Identity{ID: volumeid.Arrived, Problem: w.disk.Verify(vol, e.Value)}); id != e.Value {
+			id := Identity{ID: volumeid.Arrived, Problem: w.disk.Verify(vol, e.Value)}
+			if id.Problem != "" && w.forgetDisk != nil {
+				w.forgetDisk(vol.Name)
+			}
+			if id != e.Value {
 				items = append(items, state.Item{volumeid.Put(vol, e.Version, id)})
 			}
 		}

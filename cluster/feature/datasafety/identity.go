@@ -30,8 +30,9 @@ type identityWatch struct {
 	disk volumeid.Disk
 	log  *slog.Logger
 	// processes returns the PIDs of a task's running containers. It is nil without real containers.
-	processes func(task string) []int
-	usages    map[string]*usage // by volume key; only surveys use it
+	processes  func(task string) []int
+	forgetDisk func(hostPath string) // also nil without real containers
+	usages     map[string]*usage     // by volume key; only surveys use it
 }
 
 func newIdentityWatch(node string, disk volumeid.Disk, log *slog.Logger) identityWatch {

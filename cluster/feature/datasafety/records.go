@@ -3,6 +3,7 @@ package datasafety
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -10,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file records a forgotten volume again if a task keeps running on it. Otherwise backups and standby copies
@@ -59,7 +61,9 @@ func (r *recorder) step(v *state.View) (items []state.Item) {
 	r.unrecorded = unrecorded
 	for node := range v.Removed.All() {
 		for key, e := range v.Records.Below(volumeid.Records.OnNode(node).Key("")) {
-			if v.Nodes.Ref(node) == nil {
+			vol, _ := v.Volumes.Get(node + "/" + strings.TrimPrefix(key, volumeid.Records.OnNode(node).Key("")))
+			awaitsRecovery := vol.Value.Kind == manifest.MountBind // which must know that it had files
+			if v.Nodes.Ref(node) == nil && !awaitsRecovery {
 				items = append(items, state.Item{state.Delete[state.Record](key, e.Version)})
 			}
 		}

@@ -244,7 +244,13 @@ func (c *coverage) declaredGaps(stack string, part Part, vol state.Volume) (gaps
 		}
 	}
 	slices.Sort(gaps)
-	return slices.Compact(gaps)
+	var outermost []string
+	for _, gap := range gaps {
+		if !hostpath.IsWithinAny(gap, outermost) {
+			outermost = append(outermost, gap)
+		}
+	}
+	return outermost
 }
 
 // locationOf is [HostPathOf], and also returns the place of a data directory below the data root of its stack.

@@ -174,6 +174,22 @@ func runningTasks(v *state.View, op *Operation) (tasks []state.Task) {
 	})
 }
 
+// AffectedServices returns the keys of the services on a node whose data the operation reads, or that it will stop.
+func (op *Operation) AffectedServices(v *state.View, node string) []string {
+	keys := map[string]bool{}
+	for _, part := range op.Parts {
+		if part.Node == node && len(part.HostPaths) > 0 && len(part.Volumes) > 0 {
+			keys[state.ServiceKey(op.Stack, part.Service)] = true
+		}
+	}
+	for _, t := range runningTasks(v, op) {
+		if t.Node == node {
+			keys[t.Key()] = true
+		}
+	}
+	return state.Keys(keys)
+}
+
 // runningUsers returns the running tasks that mount a volume of the operation.
 func runningUsers(v *state.View, op *Operation) []state.Task {
 	var users []string
@@ -210,7 +226,7 @@ func checkStop(v *state.View, op *Operation, now reconcile.Now) string {
 	}
 	for i := range tasks {
 		node, _ := v.Nodes.Get(tasks[i].Node)
-		if name := missingDataOf(v, tasks[i]); name != "" && op.Kind == Backup {
+		if name := missingDataOf(v, tasks[i]); name != "" && op.Kind == Backup && op.Trigger != Update {
 			return tasks[i].Key() + " could not start again, because the data of " + name + " is missing; see `gitopsctl status`"
 		}
 		keepsFiles := op.Kind != Move && v.ServiceSpec(tasks[i].Spec).ContainerFiles == manifest.KeepFiles

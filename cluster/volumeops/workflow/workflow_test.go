@@ -23,8 +23,9 @@ type world struct {
 	policy       manifest.Backup
 	fails, hangs Phase
 	slowJobs     bool
-	rehearsed    string   // the snapshot of the last rehearsal
-	trace        []string // starts of images, and phases that nodes worked on
+	sizes        map[string]Size // by volume key
+	rehearsed    string          // the snapshot of the last rehearsal
+	trace        []string        // starts of images, and phases that nodes worked on
 }
 
 type daily struct{}
@@ -81,8 +82,11 @@ func (w *world) push(commit, text string) {
 	in, err := scenario.Intake("git", commit, text)
 	w.must(err)
 	for i := range in.Bundle.Stacks {
-		if stack, policy := &in.Bundle.Stacks[i], w.policy; stack.Service("db") != nil {
-			stack.Service("db").Backup, stack.HasBackups = &policy, true
+		stack := &in.Bundle.Stacks[i]
+		for k := range stack.Services {
+			if s := &stack.Services[k]; s.Name == "db" || w.policy.Default {
+				s.Backup, stack.HasBackups = new(w.policy), true
+			}
 		}
 	}
 	src, _ := w.view().Sources.Get("git")
@@ -99,7 +103,7 @@ func (w *world) run(skip time.Duration) {
 		w.now.Log = w.now.Log.Add(time.Second)
 		w.now.Wall = w.now.Log
 		w.apply(reconcile.Decide(w.view(), w.now).Items...)
-		items, _ := Step(w.view(), w.now, "n1", []string{"shop"})
+		items, _ := Step(w.view(), w.now, "n1", []string{"shop", "wiki"})
 		w.apply(items...)
 		w.runTasks()
 		w.runAgents()
@@ -150,7 +154,10 @@ func (w *world) runAgents() {
 			}
 			snapshot := Snapshot{ID: id, Time: w.now.Wall,
 				Dump: op.Parts[0].Policy.Consistency == manifest.ConsistencyDump}
-			r := Report{Phase: op.Phase, Done: true, Snapshots: map[int]Snapshot{0: snapshot}}
+			r := Report{Phase: op.Phase, Done: true, Snapshots: map[int]Snapshot{0: snapshot}, Sizes: w.sizes}
+			for i := 1; i < len(op.Parts) && w.policy.Default; i++ {
+				r.Snapshots[i] = snapshot
+			}
 			if op.Rehearse {
 				r.Snapshots, w.rehearsed = nil, op.Parts[0].Snapshot.ID
 			}

@@ -9,15 +9,15 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// withoutExampleErrors returns the problems of a stack, except the errors about values that the survey made up.
+// withoutExampleErrors returns the problems of a stack, except the errors about addresses if the survey has made up
+// a word where one may belong.
 func withoutExampleErrors(s *compose.StackSurvey) []manifest.Problem {
+	isMadeUp := false
+	for _, v := range s.Missing {
+		isMadeUp = isMadeUp || v.Plain && strings.HasPrefix(v.Example, "example")
+	}
 	return slices.DeleteFunc(slices.Clone(s.Problems), func(p manifest.Problem) bool {
-		for _, v := range s.Missing {
-			if p.Severity == manifest.Error && strings.HasPrefix(v.Example, "example") && strings.Contains(p.Message, `"`+v.Example) {
-				return true
-			}
-		}
-		return false
+		return isMadeUp && (p.Rule == "address" || p.Rule == "network-subnet")
 	})
 }
 

@@ -5,11 +5,11 @@ export const tones = ["bad", "warn", "busy", "neutral", "good"] as const;
 export type Tone = (typeof tones)[number];
 
 const statusesByTone: Record<Tone, string> = {
-  bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired",
-  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused",
+  bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk",
+  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved",
   busy: "progressing updating monitoring starting pulling pending running joining replace update connecting open",
   neutral: "",
-  good: "healthy synced deployed following alive complete success create recovered heal live inuse valid connected enforce",
+  good: "healthy synced deployed following alive complete success create recovered heal live saved inuse valid connected enforce",
 };
 const toneByStatus = new Map(tones.flatMap((tone) => statusesByTone[tone].split(" ").map((word) => [word, tone])));
 

@@ -436,10 +436,18 @@ export interface NodeImage {
   stacks?: string[];
 }
 
-export interface VolumeSize {
-  key: string;
-  bytes: number;
-  error?: string;
+export interface DataStatus {
+  key?: string;
+  name: string;
+  kind: string;
+  stack: string;
+  node?: string;
+  bytes?: number;
+  partial?: boolean;
+  leftOut?: string[];
+  state: "saved" | "at-risk" | "unsaved" | "excluded";
+  detail?: string;
+  lastBackup?: string;
 }
 
 export interface Exemption {
@@ -477,7 +485,7 @@ export interface Responses {
   "service/origin": { file?: string; line?: number; commit?: string; url?: string };
   "usage/nodes": NodeUsage[];
   "usage/history": { node: string; error?: string; points: UsagePoint[] }[];
-  "volumes/sizes": VolumeSize[];
+  "volumes/status": DataStatus[];
   disk: { node: string; error?: string; uses: DiskUse[] }[];
   images: { node: string; error?: string; images: NodeImage[] }[];
   repositories: { name: string }[];

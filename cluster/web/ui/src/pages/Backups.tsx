@@ -58,7 +58,7 @@ export function Backups({ stack }: { stack: string }) {
   const isMissing = (b: Backup) => repositories?.every(({ name }) => name !== b.repository);
   const empty = (
     <Empty icon="audit" title="No backups configured">
-      Add <code>x-gitops: backup</code> to a service that has data.
+      Add <code>defaults: backup</code> to gitops.yaml.
     </Empty>
   );
   return (

@@ -16,7 +16,10 @@ function volumesIn(snapshot: Snapshot, backup: Backup) {
   const isSeparate =
     backup.replica === node || snapshot.replica === snapshot.nodeId || backup.rejectedNodes?.includes(snapshot.nodeId);
   if ((isSeparate && snapshot.nodeId !== node) || snapshot.repository !== backup.repository) return [];
-  return backup.volumes.filter((volume) => snapshot.volumes?.[nameInSnapshot(volume, snapshot.stack)]);
+  const hasOtherHostPaths = snapshot.nodeId !== node && snapshot.service !== backup.service;
+  return backup.volumes
+    .filter(({ kind }) => kind !== "bind" || !hasOtherHostPaths)
+    .filter((volume) => snapshot.volumes?.[nameInSnapshot(volume, snapshot.stack)]);
 }
 
 /** A button that restores a snapshot, if it fits one of the stack's backups. */

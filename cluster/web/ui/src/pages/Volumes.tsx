@@ -1,55 +1,60 @@
 import { useQuery } from "../api/query";
-import type { Volume, VolumeSize } from "../api/types";
+import type { DataStatus } from "../api/types";
 import { Card, Empty, Loaded, PageHeader, Search, Table } from "../components/layout";
-import { Badge, Dash, NodeLink, StackLink, Time } from "../components/text";
+import { Badge, Dash, Message, NodeLink, StackLink, Time } from "../components/text";
 import { formatBytes, matches } from "../format";
 import { useParameter } from "../router";
 import { Backups, VolumeOperations } from "./Backups";
 import { Standbys } from "./Standbys";
 
-function Size({ size }: { size?: VolumeSize }) {
-  if (!size) return <Dash />;
-  if (!size.error) return <>{formatBytes(size.bytes)}</>;
+function Size({ data: { bytes, partial } }: { data: DataStatus }) {
+  if (bytes === undefined) return <Dash />;
+  return <>{partial ? `At least ${formatBytes(bytes)}` : formatBytes(bytes)}</>;
+}
+
+const badges = { saved: "Saved", "at-risk": "AtRisk", unsaved: "Unsaved", excluded: "Excluded" };
+
+function BackupState({ data: { state, detail, leftOut } }: { data: DataStatus }) {
   return (
     <>
-      {size.bytes > 0 ? `At least ${formatBytes(size.bytes)}` : "Unknown"}
-      <small>{size.error}</small>
+      <Badge status={badges[state]} />
+      <small>
+        <Message text={detail ?? (leftOut && `without ${leftOut.join(", ")}`)} />
+      </small>
     </>
   );
 }
 
 function LocalData({ stack }: { stack: string }) {
   const [search] = useParameter("q");
-  const sizes = useQuery("volumes/sizes", { stack }, 60_000);
-  const isShown = (v: Volume) => (!stack || v.stack === stack) && matches(search, v.name, v.stack, v.nodeName);
+  const volumes = useQuery("volumes").data;
+  const volumeOf = (d: DataStatus) => volumes?.find(({ key }) => key === d.key);
   return (
     <Card title="Local data" tools={<Search label="Filter volumes" />}>
-      {sizes.error && sizes.error.status > 0 && <p class="banner warn">Sizes are missing: {sizes.error.message}</p>}
-      <Loaded query={useQuery("volumes")}>
-        {(volumes) => (
+      <Loaded query={useQuery("volumes/status", { stack }, 10_000)}>
+        {(all) => (
           <Table
-            rows={volumes.filter(isShown)}
-            rowKey={(v) => v.key}
+            rows={all.filter((d) => matches(search, d.name, d.stack, d.node))}
+            rowKey={(d) => d.key ?? d.name}
             empty={
               <Empty icon="volumes" title={search ? "No matching volumes" : "No volumes"}>
                 A volume appears when a task first mounts it.
               </Empty>
             }
             columns={{
-              Volume: (v) => (
+              Volume: (d) => (
                 <>
-                  <strong>{v.name}</strong>
-                  <small class="clip" title={v.path}>
-                    {v.path}
+                  <strong>{d.name}</strong>
+                  <small class="clip" title={volumeOf(d)?.path}>
+                    {d.kind === "bind" ? "host path" : volumeOf(d)?.path}
                   </small>
                 </>
               ),
-              Stack: (v) => (v.orphan ? v.stack : <StackLink name={v.stack} />),
-              Kind: (v) => v.kind,
-              Node: (v) => <NodeLink name={v.nodeName} />,
-              Size: (v) => <Size size={sizes.data?.find(({ key }) => key === v.key)} />,
-              State: (v) => <Badge status={v.orphan ? "Orphaned" : "InUse"} />,
-              Since: (v) => <Time at={v.since} />,
+              Stack: (d) => (volumeOf(d)?.orphan ? d.stack : <StackLink name={d.stack} />),
+              Node: (d) => (d.node ? <NodeLink name={d.node} /> : <Dash />),
+              Size: (d) => <Size data={d} />,
+              "Last backup": (d) => <Time at={d.lastBackup} />,
+              State: (d) => <BackupState data={d} />,
             }}
           />
         )}
