@@ -139,7 +139,7 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 func lacksOwner(v *state.View, network string) bool {
 	declares := func(n manifest.Network) bool { return n.Name == network && !n.External }
 	for _, e := range v.Stacks.All() {
-		if slices.ContainsFunc(v.AppliedRelease(&e.Value).Stack.Networks, declares) {
+		if release := v.AppliedRelease(&e.Value); release != nil && slices.ContainsFunc(release.Stack.Networks, declares) {
 			return false
 		}
 	}

@@ -89,8 +89,8 @@ func (p *place) prepare() error {
 		return err
 	}
 	defer root.Close()
-	parent, err := filepath.Rel(p.base, filepath.Dir(p.path))
-	return errors.Join(err, root.MkdirAll(parent, 0o755), os.MkdirAll(p.work, 0o700))
+	rel, err := filepath.Rel(p.base, p.path) // a host path may be the base itself
+	return errors.Join(err, root.MkdirAll(filepath.Dir(rel), 0o755), os.MkdirAll(p.work, 0o700))
 }
 
 // withLive calls f with a path to the volume that stays valid if a parent is replaced by a link.

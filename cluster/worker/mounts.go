@@ -114,7 +114,7 @@ func (j *job) hasDirectWriter(nested manifest.Mount) bool {
 			return m.Kind == nested.Kind && m.Source == nested.Source && !m.ReadOnly
 		})
 	}
-	for _, hash := range j.view.AppliedRelease(&stack.Value).Services {
+	for _, hash := range cmp.Or(j.view.AppliedRelease(&stack.Value), &state.Release{}).Services {
 		if slices.ContainsFunc(j.view.ServiceSpec(hash).Containers, writes) {
 			return true
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // recoverAll restores the backed-up volumes of all lost nodes. A stack that fails does not hold up the others.
@@ -110,11 +111,22 @@ func (c *cli) checkNoNewerStandby(ctx context.Context, choice *snapshotChoice, i
 func (c *cli) checkNoVolumesOn(ctx context.Context, nodes map[string]bool) error {
 	ctx, cancel := c.limit(ctx, readLimit)
 	defer cancel()
+	saved, err := api.ListVolumeBackups.Call(ctx, c.daemon(), api.StackQuery{})
+	if err != nil {
+		return err
+	}
 	volumes, err := c.daemon().Volumes(ctx)
 	var left []string
 	for _, vol := range volumes {
 		if nodes[vol.Node] && !vol.Orphan && !vol.Unwritten {
 			left = append(left, vol.Name)
+			isUnsaved := !slices.ContainsFunc(saved, func(b api.VolumeBackup) bool {
+				return b.Snapshot != "" && slices.Contains(volumeKeys(b.Volumes), vol.Key)
+			})
+			if isUnsaved && vol.Kind == manifest.MountBind {
+				c.note("%s has no backup; put its files on the new node, then run `gitopsctl volume forget %s --force`",
+					cleanLine(vol.Name), cleanLine(vol.Key))
+			}
 		}
 	}
 	if len(left) > 0 {

@@ -69,7 +69,7 @@ func DataStatuses(v *state.View, now reconcile.Now, items []DataItem, measured m
 	c := &coverage{v: v}
 	for _, item := range items {
 		vol := item.Volume
-		row := api.DataStatus{Key: Key(vol), Name: vol.Name, Kind: vol.Kind, Stack: item.Stack, Node: nodeName(v, vol.Node)}
+		row := api.DataStatus{Key: Key(vol), Name: vol.Name, Kind: vol.Kind, Stack: item.Stack, Node: v.NodeName(vol.Node)}
 		size := c.lastSize(item.Stack, item.Part, vol)
 		current, isMeasured := measured[Key(vol)]
 		if isMeasured && (!current.Partial || current.Bytes > size.Bytes) {

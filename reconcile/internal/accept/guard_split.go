@@ -28,7 +28,7 @@ func (a *acceptance) mountsDirectory(stack, source string) bool {
 	vol := state.Volume{Kind: manifest.MountData, Name: stack + "/" + source}
 	e, _ := a.v.Stacks.Get(stack)
 	release := a.v.AppliedRelease(&e.Value)
-	return slices.ContainsFunc(release.Names(), func(name string) bool {
+	return release != nil && slices.ContainsFunc(release.Names(), func(name string) bool {
 		return data.UsesVolume(stack, a.v.ServiceSpec(release.Services[name]), vol)
 	})
 }
