@@ -123,12 +123,27 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 		return plan.Reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
 			addr, where.network, holder).
 			Advise("restart that service or choose another address")
+	case !address.Contains(prefix, addr) && lacksOwner(s.v, where.network):
+		return plan.Reasonf(ReasonNoAddress, "fixed address %s needs a subnet, and no stack declares one for network %s",
+			addr, where.network).
+			Advise("%s", manifest.SubnetAdvice(s.name, where.network, addr))
 	case !address.Contains(prefix, addr):
 		return plan.Reasonf(ReasonNoAddress, "fixed address %s is outside subnet %s of network %s on %s",
 			addr, prefix, where.network, s.v.NodeName(where.node)).
 			Advise("scale the network's services to 0 and back to apply a new subnet")
 	}
 	return state.Reason{}
+}
+
+// lacksOwner reports whether all stacks that use a network declare it as external.
+func lacksOwner(v *state.View, network string) bool {
+	declares := func(n manifest.Network) bool { return n.Name == network && !n.External }
+	for _, e := range v.Stacks.All() {
+		if release := v.AppliedRelease(&e.Value); release != nil && slices.ContainsFunc(release.Stack.Networks, declares) {
+			return false
+		}
+	}
+	return true
 }
 
 // replacedAddress returns the address of the slot's current task on the node. It returns "" if

@@ -86,7 +86,11 @@ func IsInBackupPolicy(stack string, spec *manifest.Service, vol state.Volume) bo
 		if vol.Kind == manifest.MountAnonymous && inSlot { // includes the volumes of the image
 			return !slices.Contains(spec.Backup.Exclude, "/"+target)
 		}
-		for _, m := range c.Mounts {
+		mounts := c.Mounts
+		if spec.Backup.Default && spec.Backup.Consistency != manifest.ConsistencyDump { // it may be their only writer
+			mounts = c.AllMounts()
+		}
+		for _, m := range mounts {
 			isMounted := m.VolumeKind() == vol.Kind && data.VolumeName(stack, c.Name, vol.Slot, m) == vol.Name
 			if isMounted && !slices.Contains(spec.Backup.Exclude, m.Target) {
 				return true
@@ -144,8 +148,11 @@ func hasBackupPolicy(v *state.View, vol state.Volume) bool {
 	return slices.ContainsFunc(rel.Value.Names(), func(name string) bool {
 		e, _ := v.Specs.Get(rel.Value.Services[name])
 		spec := &e.Value.Service
-		return IsInBackupPolicy(vol.Stack, spec, vol) &&
-			(IsPortable(&rel.Value.Stack, vol) || spec.Backup.Consistency == manifest.ConsistencyDump)
+		if !IsInBackupPolicy(vol.Stack, spec, vol) {
+			return false
+		}
+		coversHostPaths := spec.Backup.MaxSize > 0 || len(spec.Backup.Include) > 0
+		return IsPortable(&rel.Value.Stack, vol) || coversHostPaths || spec.Backup.Consistency == manifest.ConsistencyDump
 	})
 }
 
