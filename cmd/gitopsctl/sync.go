@@ -359,7 +359,8 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier []str
 		}
 	}
 	for _, p := range ends {
-		if p.End == api.EndStalled || p.End == api.EndRolledBack {
+		hasFailed := p.End == api.EndStalled || p.End == api.EndRolledBack
+		if hasFailed && !slices.Contains(earlier, p.Stack) {
 			c.tellLastWords(ctx, p.Stack, p.Reason)
 		}
 	}

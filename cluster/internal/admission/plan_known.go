@@ -17,7 +17,8 @@ func knownProblems(v *state.View, p api.Preview) (known []manifest.Problem) {
 			return old.Service == problem.Service && old.Message == problem.Message
 		}
 		isChanged := changesStack(reconcile.Plan{Steps: p.Steps}, problem.Stack)
-		if problem.Severity != manifest.Error && !isChanged && slices.ContainsFunc(stack.Value.Wanted.Problems, isSame) {
+		isOld := slices.ContainsFunc(stack.Value.Wanted.Problems, isSame) || problem.Rule == "plan.out-of-sync" && len(p.Steps) > 0
+		if problem.Severity != manifest.Error && !isChanged && isOld {
 			known = append(known, problem)
 		}
 	}

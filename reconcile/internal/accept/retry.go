@@ -44,9 +44,12 @@ func (a *acceptance) mayRepair(next, failed *state.Stack, index *routes.Index) b
 	}
 	isUndoneBySite := last.Reason.ID == plan.ReasonRouteErrors && (deployment.WentBack(*failed) || last.Kind == state.RolledBack)
 	for _, e := range state.Sites.All(a.v) {
-		isOfNext := e.Value.Stack == next.Name || strings.HasPrefix(e.Value.Proxy, next.Name+"/")
-		if isUndoneBySite && last.Reason.Cause.Code == state.CauseOtherStack && e.Value.URL == last.Reason.Cause.Site && isOfNext {
-			return true // a caller that was forgotten
+		isProxy := strings.HasPrefix(e.Value.Proxy, next.Name+"/")
+		isForgottenCaller := last.Reason.Cause.Code == state.CauseOtherStack && (e.Value.Stack == next.Name || isProxy)
+		lackedRoute := isProxy && e.Value.Rejected == state.AnswerNoRoute
+		isOwnProxy := strings.HasPrefix(e.Value.Proxy, failed.Name+"/") && e.Value.Rejected == state.AnswerNoRoute
+		if isUndoneBySite && e.Value.URL == last.Reason.Cause.Site && (isForgottenCaller && !isOwnProxy || lackedRoute) {
+			return true
 		}
 	}
 	isConcurrent := !other.Ended.Before(last.Started) && !other.Started.After(last.Ended)

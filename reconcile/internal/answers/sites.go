@@ -2,6 +2,7 @@ package answers
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -52,7 +53,7 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
 	c := siteCheck{Groups: g, clock: clock{now: now}, stack: s}
 	var own, others []*state.Site
 	for _, site := range g.SitesOf(s.Name) {
-		isOwn := site.Stack == s.Name || site.AddedBy == s.Name && site.Good == ""
+		isOwn := c.ownerOf(site) == s.Name || site.AddedBy == s.Name && site.Good == ""
 		isOwn = isOwn && (site.Answer != state.AnswerErrors || !site.IsUnrelated) // a single page that broke earlier
 		mayHaveBroken := c.mayHaveBroken(site)
 		switch {
@@ -77,6 +78,19 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
 	}
 	c.out.Wake = c.wake
 	return c.out
+}
+
+// ownerOf returns the stack that goes back first for a site: its own, or that of a proxy which is being deployed, if the
+// task still answers without the proxy.
+func (c *siteCheck) ownerOf(site *state.Site) string {
+	name, _, _ := strings.Cut(site.Proxy, "/")
+	proxy := c.View.Stacks.Ref(name)
+	isBroken := site.Grade == state.SiteFailing && site.Good != "" && !site.IsUnrelated
+	answersDirectly := func(o *state.Site) bool { return o.URL == site.URL && o.Proxy == "" && o.Grade == state.SiteWorking }
+	if isBroken && proxy != nil && deployment.IsOpen(&proxy.Value) && slices.ContainsFunc(c.SitesOf(site.Stack), answersDirectly) {
+		return name
+	}
+	return site.Stack
 }
 
 // awaitsOthers reports whether a site must answer again, because another stack is going back or has removed something.
@@ -164,16 +178,15 @@ func (c *siteCheck) checkOthers(broken []*state.Site) {
 			return
 		}
 	}
+	broken = slices.DeleteFunc(broken, func(site *state.Site) bool {
+		explains := func(s *state.Stack) bool { return c.explains(s, site) }
+		return site.Stack != c.stack.Name && slices.ContainsFunc(c.StacksOf(site), explains)
+	})
 	for _, site := range broken {
-		if slices.ContainsFunc(c.StacksOf(site), func(s *state.Stack) bool { return c.explains(s, site) }) {
-			return
-		}
-	}
-	for _, site := range broken {
-		if t := c.stack.Ties; t != nil && t.IsReleased && slices.Contains(t.Awaits, site.Stack) {
+		if t := c.stack.Ties; t != nil && t.IsReleased && slices.Contains(t.Awaits, c.ownerOf(site)) {
 			break
 		}
-		owner, _ := c.View.Stacks.Get(site.Stack)
+		owner, _ := c.View.Stacks.Get(c.ownerOf(site))
 		if s := &owner.Value; deployment.IsOpen(s) && (s.Settled.IsZero() || c.runsNewVersion(s)) {
 			c.wait()
 			return
