@@ -32,8 +32,8 @@ func validateSiteCheck(op Operation, check SiteCheck) error {
 	return nil
 }
 
-// reasonSiteUnproven is given for a site that is not known to work, although its answer decides nothing.
-const reasonSiteUnproven = "site.unproven"
+// ReasonSiteUnproven is given for a site that is not known to work, although its answer decides nothing.
+const ReasonSiteUnproven = "site.unproven"
 
 // siteConcerns warns of the first such site of a stack. One that no deployment has added may have been misread, so only
 // a server error counts there.
@@ -46,7 +46,7 @@ func siteConcerns(s reconcile.StackStatus) []Concern {
 			continue
 		}
 		key := state.ServiceKey(s.Name, site.Service)
-		c := newConcern(ConcernFeature, key, SeverityWarning, state.Reason{ID: reasonSiteUnproven, Message: site.Describe()})
+		c := newConcern(ConcernFeature, key, SeverityWarning, state.Reason{ID: ReasonSiteUnproven, Message: site.Describe()})
 		c.Stack = s.Name
 		c.Message = key + ": " + site.Describe()
 		c.Action = "correct that, and run `gitopsctl check " + s.Name + "`"

@@ -137,7 +137,13 @@ func (r *Rotation) needsSuccessor(slot Slot, t *Task) bool {
 	if t.Desired != state.DesiredRun || !r.isStale(t) {
 		return false
 	}
+	isAboutToReplace := func(o *Task) bool {
+		isDelayed := o.Report.Phase == state.PhasePulling || o.Report.Phase == state.PhaseWaiting || o.Report.HasEnded()
+		return o.Gen > t.Gen && o.Desired == state.DesiredRun && !o.Report.Running() && !isDelayed
+	}
 	switch step := r.Service.Step; {
+	case findTask(slot.Tasks, isAboutToReplace) != nil:
+		return false
 	case t.Why.ID == ReasonRotated && t.Done.IsZero() && hasFailed(&t.Report):
 		return true
 	case t.Report.Phase == state.PhaseWaiting:

@@ -266,6 +266,9 @@ func Describe(site *state.Site, stack string) state.Reason {
 	} else if site.Good != "" {
 		why.Message += " (before: " + string(site.Good) + ")"
 	}
+	if site.Answer == state.AnswerNoRoute && site.Proxy != "" {
+		why.Message += ", for a reason that " + site.Proxy + " may have logged"
+	}
 	if site.Stack != stack {
 		why.Cause.Code = state.CauseOtherStack
 		return why.Restate("a site of stack %s fails: %s", site.Stack, why.Message)

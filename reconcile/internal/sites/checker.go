@@ -175,6 +175,9 @@ func (r *round) check(id string, t *target) {
 		return
 	}
 	request, answer := r.prepare(t, s)
+	if lacksPort := t.route != nil && request.Port+request.TLSPort == 0; lacksPort { // its image exposes none, or several
+		answer = cmp.Or(answer, state.AnswerIdle)
+	}
 	w.sent = r.now.Log
 	w.isOpen = true
 	w.isRetired = false
@@ -340,5 +343,6 @@ func (r *round) requestTo(t *target, task *state.Task) (request Request, isClose
 	}
 	sockets := report.Value.Sockets
 	isOpen := sockets == nil || slices.Contains(sockets.Open, fmt.Sprint(max(to.Port, to.TLSPort), "/tcp"))
-	return to.Request, t.kind == kindEntrance && !isOpen
+	isImagePort := t.route != nil && to.Port != 0
+	return to.Request, (t.kind == kindEntrance || isImagePort) && !isOpen
 }

@@ -30,7 +30,7 @@ func TestDiscovery(t *testing.T) {
 		"Traefik entry point": {
 			image: "traefik:3", file: "/traefik.yml", text: "entryPoints:\n  lan:\n    address: \":81\"\n",
 			labels: labels{rule: "Host(`a.test`)", "traefik.http.routers.blog.entrypoints": "lan"},
-			want:   "a.test at edge/proxy 81/81",
+			want:   "a.test at blog/web 0/0; a.test at edge/proxy 81/81",
 		},
 		"disabled": {image: "traefik:3", labels: labels{rule: "Host(`a.test`)", "traefik.enable": "false"}},
 		"unchecked": {
@@ -39,7 +39,7 @@ func TestDiscovery(t *testing.T) {
 		"secret host": {
 			image: "traefik:3", labels: labels{rule: "Host(`a.test`)"},
 			edit: func(s *manifest.Service) { s.Sensitive = []string{"containers[web].labels." + rule} },
-			want: "a site of blog/web at edge/proxy 80/443",
+			want: "a site of blog/web at blog/web 0/0; a site of blog/web at edge/proxy 80/443",
 		},
 		"Traefik YAML": {
 			image: "traefik:3", file: "/conf/blog.yml", want: "a.test at edge/proxy 80/443",

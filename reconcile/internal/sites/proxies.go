@@ -24,11 +24,12 @@ const (
 
 // host is a site in the settings of a proxy.
 type host struct {
-	address              // its scheme and port are those of the proxy, and may be unknown
-	program     string   // that reads the label
-	entryPoints []string // of Traefik
-	upstream    address  // a label has only its scheme and port
-	isSecret    bool
+	address                // its scheme and port are those of the proxy, and may be unknown
+	program       string   // that reads the label
+	entryPoints   []string // of Traefik
+	usesImagePort bool     // no label names a service, so Traefik takes the exposed port
+	upstream      address  // a label has only its scheme and port
+	isSecret      bool
 }
 
 func (h *host) target(of kind) target {
@@ -40,8 +41,11 @@ func (h *host) target(of kind) target {
 
 func targetsBehindLabels(spec *manifest.Service) (all []target) {
 	for _, h := range labeledHosts(spec) {
-		if h.upstream.port != 0 {
+		if h.upstream.port != 0 || h.usesImagePort {
 			t := h.target(kindBehind)
+			if h.usesImagePort {
+				t.route = &manifest.Route{ImagePort: true}
+			}
 			t.setPort(h.upstream.port, h.upstream.scheme == "https")
 			t.H2C = h.upstream.scheme == "h2c"
 			t.StopsAtRedirect = t.Path != "/"
@@ -82,6 +86,8 @@ func hostsInLabels(written map[string]string, sensitive []string) (all []host) {
 			common.program = traefik
 			common.entryPoints = words(strings.ToLower(labels[router+"entrypoints"]))
 			common.upstream = traefikUpstream(labels, strings.ToLower(labels[router+"service"]))
+			isOfService := func(label string) bool { return strings.HasPrefix(label, "traefik.http.services.") }
+			common.usesImagePort = labels[router+"service"] == "" && !slices.ContainsFunc(state.Keys(labels), isOfService)
 		case caddyLabel.MatchString(key):
 			found = caddyHosts(labels[key])
 			common.program = caddy
