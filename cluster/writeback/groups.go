@@ -137,6 +137,8 @@ func (c *controller) updateGroup(ctx context.Context, j *job, g group) {
 	case len(change.Images) == 0:
 		j.Automerge = ""
 		err = c.withdraw(ctx, j, g.src.Name, "These updates are no longer needed, or return after an automatic update of the same image.")
+	case g.isAutomatic && isScheduled && !wasWaiting && c.isOtherMerging(j, g.src) && c.fastForwards(ctx, g.src):
+		return // that merge would overtake this proposal
 	case wasWaiting && c.isOvertaken(ctx, j, g.src):
 		err = c.proposeAgain(ctx, j, g, change)
 	case isScheduled:
@@ -180,9 +182,21 @@ func (c *controller) submitGroup(ctx context.Context, j *job, g group, change Ch
 
 // isOvertaken reports whether the forge merges only by fast-forward, and the branch has moved past the job's parent.
 func (c *controller) isOvertaken(ctx context.Context, j *job, src state.Source) bool {
-	if j.Parent == "" || j.Parent == src.Accepted.Commit {
-		return false
+	return j.Parent != "" && j.Parent != src.Accepted.Commit && c.fastForwards(ctx, src)
+}
+
+// isOtherMerging reports whether another group of the source is about to move the accepted revision.
+func (c *controller) isOtherMerging(j *job, src state.Source) bool {
+	for name, other := range c.jobs {
+		isMerging := other.Automerge != "" && other.Error == "" || other.mergedOnto == src.Accepted.Commit
+		if other != j && isMerging && strings.HasPrefix(name, src.Name+"/") {
+			return true
+		}
 	}
+	return false
+}
+
+func (c *controller) fastForwards(ctx context.Context, src state.Source) bool {
 	client, _ := c.repos.Forge(src.Name) // merge reports the errors
 	signer, ok := client.(forge.MergeSigner)
 	if !ok {
@@ -234,6 +248,9 @@ func (c *controller) merge(ctx context.Context, j *job, source string) error {
 			return fmt.Errorf("%s is left for you to merge, because it is not fully checked: %s", p.URL, unknown)
 		}
 		err = merger.Merge(ctx, p.Number, p.Head)
+		if err == nil {
+			j.mergedOnto = j.Parent
+		}
 		if deleter, ok := client.(forge.BranchDeleter); ok && err == nil {
 			_ = deleter.DeleteBranch(ctx, p.Branch) // the forge may have deleted it, and a leftover does no harm
 		}

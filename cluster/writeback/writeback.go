@@ -157,6 +157,7 @@ type job struct {
 	lostRaceAt   string               // the parent of a push that another commit overtook
 	refusal      *worker.Refusal      // of a newer image that the last check passed over
 	head         string               // of the pull request that was opened last
+	mergedOnto   string               // the parent of the pull request that it merged last
 	members      string               // identifies the updates of a group, as last handled
 }
 
