@@ -35,6 +35,8 @@ const (
 	errorLimit = 4
 	// errorRetryDelay is the longest wait before retrying after an error.
 	errorRetryDelay = 10 * time.Second
+	// collectPatience is how long one measurement collects requests before the rollout asks for attention.
+	collectPatience = 15 * time.Minute
 )
 
 // Due returns the indexes of the metrics to measure now, and the time of the next measurement, or
@@ -163,7 +165,7 @@ func Analysis(svc state.Service, target *manifest.Service) (told string, waits b
 		} else if m.Sparse > 0 {
 			told += ", " + m.Last
 		}
-		isQuiet := m.Sparse > step[i].InconclusiveLimit || m.Sparse >= step[i].Count && m.Succeeded == 0
+		isQuiet := time.Duration(m.Sparse)*step[i].Interval.Std() >= collectPatience && m.Sparse > step[i].InconclusiveLimit
 		waits = waits || m.Errors > errorLimit || isQuiet || m.IsFailing
 	}
 	return told, waits
