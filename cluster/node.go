@@ -147,7 +147,7 @@ func New(cfg Config, w worker.Config) *Node {
 		Now:        cfg.Now,
 		Logger:     n.log,
 
-		CompareHostPaths: n.compareHostPaths,
+		LookAtDisks: n.lookAtDisks,
 	})
 	n.worker = n.newWorker(w)
 	n.meter = measure.New(s, measure.Config{

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostmoves"
+	"github.com/gitopsd/gitopsd/cluster/internal/disklook"
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopies"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -40,8 +40,8 @@ func (n *Node) refreshWrites(ctx context.Context, matches func(*state.Task) bool
 	}
 }
 
-func (n *Node) compareHostPaths(
+func (n *Node) lookAtDisks(
 	ctx context.Context, b *manifest.Bundle, reviews map[string]reconcile.Review,
-) func(old, next string) bool {
-	return hostmoves.Ask(ctx, n.Host(), b, reviews)
+) func(reconcile.MountChange) bool {
+	return disklook.Ask(ctx, n.Host(), b, reviews)
 }

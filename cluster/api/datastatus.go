@@ -3,6 +3,7 @@ package api
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -10,9 +11,9 @@ import (
 var (
 	ListDataStatus = newEndpoint[StackQuery, []DataStatus](
 		"GET /v1/volumes/status", RoleViewer, stackScope, "List all data with its size and its last good backup")
-	// NodeHostPaths reports for each change whether it leaves no files behind.
-	NodeHostPaths = newEndpoint[HostPathChanges, []bool](
-		"POST /v1/node/host-paths", roleNode, clusterScope, "Compare the old and new host paths of a revision")
+	// NodeMountChanges reports for each change whether it leaves no files behind.
+	NodeMountChanges = newEndpoint[MountChanges, []bool](
+		"POST /v1/node/mount-changes", roleNode, clusterScope, "Check whether changed mounts leave files behind")
 )
 
 // DataState says whether a piece of data could be restored.
@@ -43,17 +44,8 @@ type DataStatus struct {
 	LastBackup time.Time `json:"lastBackup,omitzero"`
 }
 
-// HostPathChanges is the input of [NodeHostPaths].
-type HostPathChanges struct {
-	Source  string           `json:"source"`
-	Changes []HostPathChange `json:"changes"`
-}
-
-// HostPathChange is a host path that a revision replaces or no longer mounts.
-type HostPathChange struct {
-	Old string `json:"old"`
-	// New is the path that Service of Stack mounts instead. All three are empty if the mount is removed.
-	New     string `json:"new,omitempty"`
-	Stack   string `json:"stack,omitempty"`
-	Service string `json:"service,omitempty"`
+// MountChanges is the input of [NodeMountChanges].
+type MountChanges struct {
+	Source  string                  `json:"source"`
+	Changes []reconcile.MountChange `json:"changes"`
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostmoves"
+	"github.com/gitopsd/gitopsd/cluster/internal/disklook"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -46,8 +46,8 @@ func NewIdentities(host feature.Host, dataRoot string) feature.Feature {
 			control.OnLeader("volume records", runRecorder),
 		},
 		Operations: []feature.Operation{feature.On(api.AcceptVolume, accept)},
-		Routes: []api.Route{api.NodeHostPaths.Handle(func(ctx context.Context, _ api.Reader, in api.HostPathChanges) ([]bool, error) {
-			return hostmoves.Inspect(ctx, host, in)
+		Routes: []api.Route{api.NodeMountChanges.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) ([]bool, error) {
+			return disklook.Inspect(ctx, host, in)
 		})},
 		Notices: func(v *state.View) []api.Notice {
 			now := host.Now()

@@ -52,8 +52,8 @@ type Config struct {
 	Logger     *slog.Logger
 	// AskNodes brings the records of what a source's tasks have written up to date. It may be nil.
 	AskNodes func(ctx context.Context, source string)
-	// CompareHostPaths returns [reconcile.Intake.KeepsFiles] for a revision. It may be nil.
-	CompareHostPaths func(context.Context, *manifest.Bundle, map[string]reconcile.Review) func(old, next string) bool
+	// LookAtDisks returns [reconcile.Intake.KeepsFiles] for a revision. It may be nil.
+	LookAtDisks func(context.Context, *manifest.Bundle, map[string]reconcile.Review) func(reconcile.MountChange) bool
 }
 
 // Reviewer evaluates policy and previews revisions. It is safe for concurrent use.

@@ -37,7 +37,7 @@ type revision struct {
 	relation reconcile.Relation // relation to the commit earlier
 	earlier  string             // accepted commit when relation was computed
 
-	keepsFiles func(old, next string) bool // what the nodes found at the last admission; may be nil
+	keepsFiles func(reconcile.MountChange) bool // what the nodes found at the last admission; may be nil
 
 	requestedValues *string // newer version of the stored values for which a sync was triggered
 }
@@ -123,7 +123,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 		if rev != s.Accepted {
 			p.askNodes(ctx, s.Name)
 		}
-		keepsFiles := p.compareHostPaths(ctx, cached)
+		keepsFiles := p.lookAtDisks(ctx, cached)
 		stale := false
 		err = p.Do(ctx, func() error {
 			now, ok := p.View().Sources.Get(s.Name)

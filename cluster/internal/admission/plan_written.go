@@ -17,12 +17,12 @@ func (rv *Reviewer) askNodes(ctx context.Context, source string) {
 	}
 }
 
-// compareHostPaths must not run in the decision loop.
-func (rv *Reviewer) compareHostPaths(ctx context.Context, in *revision) func(old, next string) bool {
-	if rv.cfg.CompareHostPaths == nil || in.loaded.Unsigned != nil {
+// lookAtDisks must not run in the decision loop.
+func (rv *Reviewer) lookAtDisks(ctx context.Context, in *revision) func(reconcile.MountChange) bool {
+	if rv.cfg.LookAtDisks == nil || in.loaded.Unsigned != nil {
 		return nil
 	}
-	return rv.cfg.CompareHostPaths(ctx, in.loaded.Bundle, in.reviews)
+	return rv.cfg.LookAtDisks(ctx, in.loaded.Bundle, in.reviews)
 }
 
 // addWrittenWarnings warns in each step that takes away files which its service wrote to a mount from the repository.

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -24,6 +25,12 @@ func IsMissing(name string) bool {
 func HasFiles(ctx context.Context, name string) (bool, error) {
 	files, err := listFiles(ctx, name, "", 1)
 	return len(files) > 0, err
+}
+
+// HasOnly reports whether the paths of all regular files in a directory match. They begin with a slash.
+func HasOnly(ctx context.Context, dir string, matches func(string) bool) bool {
+	files, err := listFiles(ctx, dir, "", maxCompared)
+	return err == nil && len(files) < maxCompared && len(slices.DeleteFunc(files, matches)) == 0
 }
 
 // HasFilesOf reports whether next has the files of old, apart from the few that a running program replaces.

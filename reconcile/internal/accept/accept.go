@@ -66,9 +66,8 @@ type Intake struct {
 	// ChangedFiles returns the files that a mount's next version adds or changes, by their paths from the stack's
 	// directory. Without it, or after an error, any file may have changed.
 	ChangedFiles func(was, next manifest.Mount) ([]string, error)
-	// KeepsFiles reports whether the nodes have found that no files are left behind if one host path replaces another.
-	// next is empty for a mount that is removed. Without it, any host path may have files.
-	KeepsFiles func(old, next string) bool
+	// KeepsFiles reports whether the nodes have found that one of [MountChanges] leaves no files behind. It may be nil.
+	KeepsFiles func(data.MountChange) bool
 
 	approved bool // set for a preview, which assumes approval
 }

@@ -24,19 +24,29 @@ func (a *acceptance) checkEmptyStarts() []hold {
 			if a.isHeldAsRename(start.From, next.Name) { // that has a reason of its own
 				continue
 			}
-			if start.Data.Kind == manifest.MountBind && a.in.KeepsFiles != nil && a.in.KeepsFiles(start.Data.Name, start.HostPath) {
-				continue
-			}
 			if !hasDeleted {
 				deleted, _ = a.lostVolumes(a.gone)
 				hasDeleted = true
 			}
-			if isScratchOfJob(start.Data, next.Service(start.Service)) && !slices.Contains(deleted, data.CopyKey(start.Data)) {
+			isHarmless := isScratchOfJob(start.Data, next.Service(start.Service)) ||
+				a.in.KeepsFiles != nil && a.in.KeepsFiles(start.Change)
+			if isHarmless && !slices.Contains(deleted, data.CopyKey(start.Data)) {
 				continue
 			}
 			found.add(start.Describe(deleted), start.From)
 		}
 	})
+}
+
+// MountChanges lists what the nodes should look at before some stacks of a revision are accepted.
+func MountChanges(v *state.View, b *manifest.Bundle, stacks []*manifest.Stack) (changes []data.MountChange) {
+	a := newAcceptance(v, Intake{Source: b.Source, Bundle: b}, state.Source{})
+	for _, stack := range stacks {
+		for _, start := range a.emptyStarts(stack) {
+			changes = append(changes, start.Change)
+		}
+	}
+	return changes
 }
 
 // isScratchOfJob reports whether a volume is an anonymous one of a one-time job, as the database image of a migration

@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,7 +19,7 @@ type EmptyStart struct {
 	Target         string
 	Data           state.Volume // what was there
 	Pruned         bool         // the data has been deleted, rather than left behind
-	HostPath       string       // what Target would show instead, if that is a host path
+	Change         MountChange  // zero if no look at the disk could make it harmless
 	isPod          bool
 }
 
@@ -31,8 +32,8 @@ func (e EmptyStart) Describe(deleted []string) string {
 		fate = "pruning deletes " + e.Data.Name
 	}
 	switch {
-	case e.Data.Kind == manifest.MountBind && e.HostPath != "":
-		fate = "the files of " + e.Data.Name + " were not found in " + e.HostPath + "; move them there and run `gitopsctl sync`"
+	case e.Data.Kind == manifest.MountBind && e.Change.HostPath != "" && !e.Change.IsNewPGDATA:
+		fate = "the files of " + e.Data.Name + " were not found in " + e.Change.HostPath + "; move them there and run `gitopsctl sync`"
 	case e.From == "" || e.From == e.Stack, e.Data.Kind == manifest.MountBind:
 	case e.Data.Kind == manifest.MountVolume && e.isPod: // a claim's volume is named NAMESPACE_CLAIM
 		namespace, _, _ := strings.Cut(e.Data.Name, "_")
@@ -80,20 +81,24 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 		for _, m := range l.writtenMounts(old, was) {
 			isDeclared := m.Kind == manifest.MountAnonymous || slices.Contains(imageVolumes[was.Name], m.Target)
 			paths := l.emptiedPaths(old, next, was, now, m.Mount, isDeclared)
-			hostPath := ""
+			postgres, rabbit := movedPostgresData(old, next, was, now, m.Mount), l.movedRabbitData(old, next, m.Mount)
+			canLook := len(postgres)+len(rabbit) == 0
 			if m.data.Node != "" && l.leavesCopies(old.Spec, next.Spec, m.data) {
-				paths = []string{m.Target}
-			} else if slices.Contains(paths, m.Target) && len(movedPostgresData(old, next, was, now, m.Mount)) == 0 {
-				hostPath = now.HostPathAt(m.Target)
-			}
-			if len(paths) == 0 {
-				paths = append(movedPostgresData(old, next, was, now, m.Mount), l.movedRabbitData(old, next, m.Mount)...)
+				paths, canLook = []string{m.Target}, false
+			} else if len(paths) == 0 {
+				paths = slices.Concat(postgres, rabbit)
+				canLook = len(postgres) > 0 && *cmp.Or(CoveringMount(now, postgres[0]), &manifest.Mount{}) == m.Mount
 			}
 			for _, target := range paths {
-				out = append(out, EmptyStart{
+				start := EmptyStart{
 					Stack: next.Stack, Service: next.Spec.Name, From: old.Stack, Target: target, Data: m.data,
-					HostPath: hostPath, isPod: next.Spec.IsPod(),
-				})
+					isPod: next.Spec.IsPod(),
+				}
+				if canLook {
+					start.Change = describeChange(next, now, m, target)
+					start.Change.IsNewPGDATA = len(postgres) > 0
+				}
+				out = append(out, start)
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package hostmoves
+package disklook
 
 import (
 	"io/fs"
@@ -16,7 +16,7 @@ func TestKeepsFiles(t *testing.T) {
 	t.Chdir(dir)
 	for change, want := range map[[2]string]bool{
 		{"data", "copy"}: true, {"gone", "data"}: true, {"empty", "typo"}: true, {"empty", ""}: true,
-		{"parent", "parent/inner"}: true, {"data/db", "copy/db"}: true, {"/etc/hosts", ""}: true,
+		{"parent", "parent/inner"}: true, {"data/db", "copy/db"}: true,
 		{"data", "other"}: false, {"data", "typo"}: false, {"data", "empty"}: false, {"data", ""}: false,
 		{"gone", "typo"}: false, {"parent/inner", "parent"}: false, {"parent", "parent/typo"}: false,
 	} {

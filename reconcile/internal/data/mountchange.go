@@ -1,0 +1,29 @@
+package data
+
+import (
+	"path"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// MountChange describes an [EmptyStart] to the nodes that have the data, which may find that it leaves no files behind.
+type MountChange struct {
+	Stack   string             `json:"stack"`
+	Service string             `json:"service"`
+	Target  string             `json:"target"` // in the container
+	Kind    manifest.MountKind `json:"kind"`
+	Volume  string             `json:"volume"`
+	Below   string             `json:"below,omitempty"` // the directory in the volume that was at Target
+	// HostPath is what Target shows instead, if that is a host path.
+	HostPath string `json:"hostPath,omitempty"`
+	// IsNewPGDATA says that the mount stays, and PostgreSQL now looks for its data at Target.
+	IsNewPGDATA bool `json:"isNewPgdata,omitempty"`
+}
+
+func describeChange(next User, now *manifest.Container, m writtenMount, target string) MountChange {
+	return MountChange{
+		Stack: next.Stack, Service: next.Spec.Name, Target: target, Kind: m.data.Kind, Volume: m.data.Name,
+		Below: path.Join(".", m.Subpath, strings.TrimPrefix(target, m.Target)), HostPath: now.HostPathAt(target),
+	}
+}

@@ -1,0 +1,16 @@
+package reconcile
+
+import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// MountChange is a change that would start a service empty, unless its node finds that no files are left behind.
+type MountChange = data.MountChange
+
+// MountChanges lists those of some stacks of a revision, for [Intake.KeepsFiles].
+func MountChanges(v *state.View, b *manifest.Bundle, stacks []*manifest.Stack) []MountChange {
+	return accept.MountChanges(v, b, stacks)
+}
