@@ -73,7 +73,7 @@ func (j *job) Run(ctx context.Context) {
 	if repeatable := j.op.IsDecided() || j.op.Phase == workflow.Reverting || isState; repeatable || !j.interrupted {
 		err = j.performWithProgress(ctx)
 	}
-	r := workflow.Report{Done: true, Snapshots: j.snapshots, Sizes: j.sizes}
+	r := workflow.Report{Done: true, Snapshots: j.snapshots, Sizes: j.sizes, IsRefusal: errors.Is(err, errNoCheck)}
 	if err != nil && ctx.Err() == nil {
 		j.Logger.Warn("volume operation failed", "operation", j.op.ID, "phase", string(j.op.Phase), "err", err)
 		r.Error = fmt.Sprintf("%.1000s", err)

@@ -100,6 +100,8 @@ func (p *place) planExchange(plan *journal, rel string) error {
 	holdsGap := slices.ContainsFunc(p.leftOut, func(gap string) bool { return rel == "." || hostpath.IsWithin(gap, rel) })
 	stays := isDir && (holdsGap || rel == "." && isStagedDir)
 	switch {
+	case p.skips(rel) && exists(live): // the whole place
+		return nil
 	case !stays:
 		plan.Entries = append(plan.Entries, exchanged{rel, exists(staged)})
 		return nil

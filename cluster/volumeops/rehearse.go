@@ -20,6 +20,9 @@ import (
 
 // This file rehearses a restore. The snapshot goes into a scratch data root, on which a sandbox runs.
 
+var errNoCheck = errors.New("has no health check, so nothing would show that the restore works; add one, " +
+	"set backup.verify.command, or pass a command after --")
+
 // rehearse restores a part's snapshot into scratch volumes, and checks the service on them.
 func (j *job) rehearse(ctx context.Context, part workflow.Part) (err error) {
 	repo, s, err := j.openRestorable(ctx, part)
@@ -72,7 +75,7 @@ func (j *job) fillScratch(
 		if err == nil {
 			err = j.stageFiles(ctx, repo, s, &place{vol: vol, work: root}, dir)
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, errNotInParent) {
 			return fmt.Errorf("volume %s: %w", vol.Name, err)
 		}
 	}
@@ -94,8 +97,7 @@ func (j *job) checkInSandbox(ctx context.Context, part workflow.Part, root strin
 		return fmt.Errorf("start the isolated task: %w", err)
 	}
 	if !box.HasHealthCheck() && len(part.CheckCommand()) == 0 {
-		return fmt.Errorf("%s has no health check, so nothing would show that the restore works; add one, "+
-			"set backup.verify.command, or pass a command after --", part.Service)
+		return fmt.Errorf("%s %w", part.Service, errNoCheck)
 	}
 	if err := box.AwaitHealthy(ctx, readyTimeout); err != nil {
 		return err

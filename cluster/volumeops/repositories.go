@@ -248,6 +248,9 @@ func (s *service) readSnapshots(ctx context.Context, node string, q api.Snapshot
 	})
 	for i := range found {
 		found[i].Foreign = isForeign(s.View(), &found[i])
+		for _, part := range parts {
+			workflow.AddFormerPaths(s.View(), q.Stack, part, &found[i])
+		}
 	}
 	return slices.DeleteFunc(append([]api.Snapshot{}, found...), isPreupload), nil
 }

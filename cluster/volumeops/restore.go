@@ -50,6 +50,7 @@ func (j *job) openSnapshot(
 	if s.Trigger == workflow.Preupload {
 		return nil, s, fmt.Errorf("snapshot %.8s is temporary and inconsistent; choose another", s.ID)
 	}
+	workflow.AddFormerPaths(j.View(), j.op.Stack, part, &s)
 	j.setProgress(0, s.Bytes)
 	return repo, s, nil
 }
@@ -112,10 +113,14 @@ func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflo
 			err = j.stageFiles(ctx, repo, s, p, p.file(stagedName))
 		}
 		gaps := s.LeftOut[s.NameOf(p.vol)]
+		if errors.Is(err, errNotInParent) {
+			gaps, err = []string{"."}, os.Mkdir(p.file(stagedName), 0o755)
+			staged.Suspect = joinWarnings(staged.Suspect, p.vol.Name+" is newer than the snapshot, and is not restored")
+		}
 		if keepsDirectory := p.view != "" || len(gaps)+len(p.leftOut) > 0; err == nil && keepsDirectory && !staged.Dump {
 			err = p.store(gapsName, gaps)
 		}
-		if p.view != "" && exists(p.path) {
+		if p.view != "" && exists(p.path) && !slices.Contains(gaps, ".") {
 			staged.OldPaths = strings.TrimPrefix(staged.OldPaths+", "+p.outside(p.file(replacedName)), ", ")
 		}
 		if err == nil {
@@ -137,6 +142,9 @@ func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflo
 	return staged, err
 }
 
+// errNotInParent is for a host path that did not exist when the directory around it was saved.
+var errNotInParent = errors.New("the snapshot of its parent does not contain it")
+
 // stageFiles restores a volume as to, by way of the work directory of its place.
 func (j *job) stageFiles(
 	ctx context.Context, repo *restic.Repository, s api.Snapshot, p *place, to string,
@@ -146,6 +154,11 @@ func (j *job) stageFiles(
 	path := s.Volumes[name]
 	if !filepath.IsAbs(path) || filepath.Clean(path) != path || path == "/" {
 		return fmt.Errorf("snapshot %.8s does not contain it", s.ID)
+	}
+	if _, isOwn := s.DiskBytes[name]; !isOwn && vol.Kind == manifest.MountBind {
+		if found, err := repo.HasPath(ctx, s.ID, path); !found {
+			return cmp.Or(err, errNotInParent)
+		}
 	}
 	if err := checkSpace(disk, s.DiskBytes[name]); err != nil {
 		return err

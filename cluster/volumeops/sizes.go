@@ -224,7 +224,10 @@ func (s *service) listDataStatus(ctx context.Context, r api.Reader, q api.StackQ
 	}
 	for _, stack := range stacks {
 		for _, row := range workflow.UntrackedData(v, stack) {
-			at := slices.IndexFunc(rows, func(o api.DataStatus) bool { return o.Name == row.Name })
+			at := slices.IndexFunc(rows, func(o api.DataStatus) bool {
+				isPartOfIt := o.Key != "" && row.State == api.DataExcluded && hostpath.IsWithin(row.Name, o.Name) && !hostpath.IsSystem(o.Name)
+				return o.Name == row.Name || isPartOfIt
+			})
 			if at < 0 {
 				rows = append(rows, row)
 			} else if rows[at].Key == "" && row.State == api.DataUnsaved {

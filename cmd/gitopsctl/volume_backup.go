@@ -221,7 +221,7 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 		}
 	}
 	if len(choice.described) == 0 {
-		return fmt.Errorf("%s has no snapshot %s: see `gitopsctl volume snapshots %[1]s`", args[0], id)
+		return fmt.Errorf("%s has no %s: see `gitopsctl volume snapshots %[1]s`", args[0], strings.TrimSpace("snapshot "+id))
 	}
 	if choice.nodeLost {
 		return c.checkNoNewerStandby(ctx, choice, id != "")
@@ -267,7 +267,11 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 		}
 		var names []string
 		for _, vol := range volumes {
-			names = append(names, vol.Name)
+			name := vol.Name
+			if bytes, isKnown := s.DiskBytes[s.NameOf(vol)]; isKnown && bytes == 0 && b.Default {
+				name += " (empty in the snapshot)"
+			}
+			names = append(names, name)
 			choice.taken[vol.Name] = s.Time
 		}
 		if s.Consistency == manifest.ConsistencyDump && len(names) > 1 {

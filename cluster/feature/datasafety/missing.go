@@ -71,7 +71,11 @@ func waysBack(v *state.View, now reconcile.Now, vol state.Volume, restoreFlags s
 	}
 	for _, b := range workflow.Backups(v, now, vol.Stack) {
 		if b.Snapshot != "" && isAmong(vol, b.Volumes) {
-			return ways + ", or run `gitopsctl volume restore " + state.ServiceKey(b.Stack, b.Service) + restoreFlags + "`" +
+			target := state.ServiceKey(b.Stack, b.Service)
+			if vol.Kind == manifest.MountBind && !b.InPlace && restoreFlags == "" { // the other paths are intact
+				target = workflow.Key(vol)
+			}
+			return ways + ", or run `gitopsctl volume restore " + target + restoreFlags + "`" +
 				" for the backup of " + b.LastSuccess.UTC().Format(time.RFC3339)
 		}
 	}

@@ -205,6 +205,20 @@ func (r *Repository) listMarked(ctx context.Context, marker, filter string) (all
 	return all, nil
 }
 
+// HasPath reports whether a snapshot has a file or directory.
+func (r *Repository) HasPath(ctx context.Context, id, path string) (found bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	out := &lineWriter{handle: func(line []byte) {
+		var node struct {
+			Path string `json:"path"`
+		}
+		found = found || json.Unmarshal(line, &node) == nil && node.Path == path
+	}}
+	err = r.run(ctx, nil, out, "ls", "--json", "--no-lock", id, path)
+	return found, err
+}
+
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
 // Restore writes one path of a snapshot into dir, under its base name, and verifies the files.

@@ -466,7 +466,7 @@ func (p *planner) recordBackup(op *Operation) (item state.Item) {
 	if op.Trigger == Prune {
 		return p.recordFinalSnapshot(op)
 	}
-	item = append(p.renewStateBackups(op), p.followWithState(op)...)
+	item = slices.Concat(p.renewStateBackups(op), p.followWithState(op), recordContent(p.v, op))
 	current := PartsOf(p.v, op.Stack)
 	for key, e := range histories.Below(p.v, op.Stack+"/") {
 		if h := e.Value; h.addResults(op, key[len(op.Stack)+1:], current) {

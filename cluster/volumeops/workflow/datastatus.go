@@ -40,6 +40,10 @@ func DataItems(v *state.View, matches func(stack string) bool) (items []DataItem
 		if !isCovered {
 			item = c.uncoveredItem(e.Value, matches)
 		}
+		isGone := e.Value.Kind == manifest.MountBind && (volumeid.IsMissing(v, e.Value) || !v.Nodes.Has(e.Value.Node))
+		if isGone && !reconcile.IsVolumeUsed(v, e.Value) { // as after a move
+			continue
+		}
 		if matches(item.Stack) && !e.Value.Unwritten {
 			items = append(items, item)
 		}
@@ -106,7 +110,13 @@ func (c *coverage) describeBackup(row *api.DataStatus, now reconcile.Now, item D
 	isLost := isAbsent(c.v, part.Policy.Repository, result.Snapshot)
 	if isSaved && !isLost && result.Suspect == "" {
 		row.LastBackup = result.LastSuccess
+	} else if !isLost && result.Snapshot != "" {
+		row.LastBackup = size.Saved.LastGood
 	}
+	if !size.Saved.LastGood.IsZero() {
+		row.LeftOut = size.Saved.Gaps
+	}
+	doubt := c.doubtContent(item.Stack, part, item.Volume, now.Wall)
 	gap, fix := c.explainGap(item.Stack, part, item.Volume, size)
 	row.State = api.DataAtRisk
 	switch err := CheckRepository(c.v, part.Policy.Repository, item.Stack); {
@@ -120,8 +130,12 @@ func (c *coverage) describeBackup(row *api.DataStatus, now reconcile.Now, item D
 		row.Detail = "repository " + part.Policy.Repository + " lacks the last snapshot"
 	case result.Suspect != "":
 		row.Detail = "the last backup may be unusable: " + result.Suspect
-	case row.LastBackup.IsZero():
+	case row.LastBackup.IsZero() || !isSaved:
 		row.State, row.Detail = api.DataUnsaved, "none yet; run `gitopsctl volume backup "+item.Stack+"`"
+	case doubt.ID != "":
+		row.Detail = doubt.Message
+	case part.isJointDump() && part.InPlace:
+		row.Detail = part.explainDumpOnly()
 	case result.VerifyError != "":
 		row.Detail = "the rehearsed restore failed: " + result.VerifyError
 	case e.Value.problem(key, now).ID == ReasonOverdue:

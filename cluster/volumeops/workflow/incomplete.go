@@ -29,11 +29,19 @@ func (h history) incompleteness(p Part, result api.BackupResult) string {
 	switch {
 	case len(unsaved) > 0:
 		return "it has no snapshot of " + state.ListSome(unsaved) + "; take one with `gitopsctl volume backup " + p.Volumes[0].Stack + "`"
+	case p.isJointDump() && p.InPlace && p.Policy.Default:
+		return p.explainDumpOnly()
 	case p.isJointDump() && !p.InPlace && !result.VerifiedByCommand:
 		return "one dump stands for " + state.ListSome(all) + ", which a restore all empties; exclude the mounts that the " +
 			"dump does not contain, or confirm it with `gitopsctl volume verify --restore` and a command"
 	}
 	return ""
+}
+
+// explainDumpOnly describes one dump for several host paths.
+func (p Part) explainDumpOnly() string {
+	return "only the dump of " + p.Service + " is saved, not the files of its host paths; remove dump and restore to save " +
+		"the files, or exclude the mounts that the dump does not contain"
 }
 
 // findFormerPath returns the path at which the service's data is no longer mounted, but which it still writes to on

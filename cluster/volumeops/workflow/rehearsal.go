@@ -96,7 +96,11 @@ func (p *planner) changes(key string) bool {
 // recordRehearsal stores the result of a rehearsal of the last backup. An interrupted rehearsal, or one
 // of an older snapshot, says nothing about it.
 func (p *planner) recordRehearsal(op *Operation) state.Item {
-	if op.Abort != "" {
+	isRefused := slices.ContainsFunc(op.Nodes(), func(node string) bool {
+		e, _ := Reports.OnNode(node).Get(p.v, op.ID)
+		return e.Value.IsRefusal
+	})
+	if op.Abort != "" || isRefused && op.Trigger == Manual {
 		return nil
 	}
 	return p.updateResults(op, func(h *history, r *api.BackupResult, part Part) {

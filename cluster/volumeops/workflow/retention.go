@@ -56,6 +56,11 @@ func NeededSnapshots(v *state.View, stack string) (ids []string) {
 			parts = append(parts, op.Parts...)
 		}
 	}
+	for _, e := range sizes.All(v) { // the last one with the files of a directory that is empty now
+		if !e.Value.Saved.Emptied.IsZero() {
+			parts = append(parts, Part{Snapshot: e.Value.Saved.Filled})
+		}
+	}
 	for _, part := range parts {
 		if part.Snapshot.ID != "" {
 			ids = append(ids, part.Snapshot.ID)

@@ -37,6 +37,7 @@ type sizeRecord struct {
 	// Accepted is the last size that was not too large for Limit.
 	Accepted int64          `json:"accepted,omitempty"`
 	Limit    manifest.Bytes `json:"limit,omitzero"`
+	Saved    savedContent   `json:"saved,omitzero"`
 }
 
 // allowance returns the largest size that is backed up unasked. A directory that grows past the limit keeps its

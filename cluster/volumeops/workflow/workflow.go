@@ -180,6 +180,8 @@ type Report struct {
 	Snapshots map[int]Snapshot `json:"snapshots,omitempty"` // by index of the part
 	Waiting   string           `json:"waiting,omitempty"`   // why the work makes no progress
 	Sizes     map[string]Size  `json:"sizes,omitempty"`     // by volume key
+	// IsRefusal marks the error of a rehearsal that had nothing to check the data with.
+	IsRefusal bool `json:"refusal,omitempty"`
 }
 
 // Key returns the key of a volume's record.
