@@ -234,6 +234,8 @@ type VolumeBackup struct {
 	Incomplete string `json:"incomplete,omitempty"`
 	// Default is set if the policy comes from the defaults of the source.
 	Default bool `json:"default,omitempty"`
+	// TooLarge has the names of those Volumes that only earlier snapshots contain. Restore one only if a user names it.
+	TooLarge []string `json:"tooLarge,omitempty"`
 	BackupResult
 }
 

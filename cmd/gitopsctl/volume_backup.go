@@ -63,6 +63,7 @@ func (c *cli) findBackups(ctx context.Context, target string) ([]api.VolumeBacku
 	}
 	b := owners[vol.Key]
 	b.Volumes = []state.Volume{vol.Volume}
+	b.TooLarge = nil // the user has named it
 	return []api.VolumeBackup{b}, err
 }
 
@@ -197,6 +198,9 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 				"or restore without --node-lost", args[0])
 		}
 	}
+	if backups = c.skipTooLarge(backups); len(backups) == 0 {
+		return fmt.Errorf("%s has no other backed-up data", args[0])
+	}
 	choice.stack = backups[0].Stack
 	choice.taken = map[string]time.Time{}
 	if choice.from != "" || choice.repository != "" {
@@ -227,6 +231,28 @@ func (c *cli) chooseSnapshots(ctx context.Context, args []string, choice *snapsh
 		return c.checkNoNewerStandby(ctx, choice, id != "")
 	}
 	return nil
+}
+
+// skipTooLarge removes the volumes that have outgrown their backups, and says how to restore them anyway.
+func (c *cli) skipTooLarge(all []api.VolumeBackup) (backups []api.VolumeBackup) {
+	for _, b := range all {
+		flags := ""
+		if b.NodeLost {
+			flags = " --node-lost"
+		}
+		b.Volumes = slices.DeleteFunc(slices.Clone(b.Volumes), func(vol state.Volume) bool {
+			isSkipped := slices.Contains(b.TooLarge, vol.Name)
+			if isSkipped {
+				c.note("WARNING: left out, because it has become too large for backups: %s; for its last snapshot, run "+
+					"`gitopsctl volume restore %[1]s%s`", cleanLine(vol.Name), flags)
+			}
+			return isSkipped
+		})
+		if len(b.Volumes) > 0 {
+			backups = append(backups, b)
+		}
+	}
+	return backups
 }
 
 // addNewest selects the newest snapshot of each volume, and returns the volumes without one. Unless
@@ -274,7 +300,7 @@ func (choice *snapshotChoice) addNewest(all []api.Snapshot, b api.VolumeBackup, 
 			names = append(names, name)
 			choice.taken[vol.Name] = s.Time
 		}
-		if s.Consistency == manifest.ConsistencyDump && len(names) > 1 {
+		if s.Consistency == manifest.ConsistencyDump && len(names) > 1 && !b.InPlace {
 			names = []string{strings.Join(names, " and ") + " are emptied, and what the dump contains"}
 		}
 		for _, name := range names {

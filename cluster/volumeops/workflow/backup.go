@@ -109,7 +109,7 @@ func (c *coverage) stackCandidates(stack string) (parts []Part) {
 }
 
 func (c *coverage) serviceParts(m member) []Part {
-	return c.withoutLeftOut(m.stack.Name, c.candidates(m))
+	return withoutTooLarge(c.withoutLeftOut(m.stack.Name, c.candidates(m)))
 }
 
 // hasNothingToSave reports whether a service has the default policy, and no data that it would back up.
@@ -399,7 +399,7 @@ func (p *planner) startScheduled(name string) {
 
 // awaitsJob reports whether a due backup would stop a running job, and then schedules the next check.
 func (p *planner) awaitsJob(stack string, parts []Part) bool {
-	op := &Operation{Kind: Backup, Stack: stack, Parts: p.coverage.withoutLeftOut(stack, parts)}
+	op := &Operation{Kind: Backup, Stack: stack, Parts: withoutTooLarge(p.coverage.withoutLeftOut(stack, parts))}
 	return wouldInterruptJob(p.v, op) && !p.hasPassed(p.now.Log.Add(jobPollInterval))
 }
 

@@ -71,8 +71,8 @@ func TestLargeDirectoryIsLeftOutUntilIncluded(t *testing.T) {
 	night(9000, "measuring snapshotting", ReasonLeftOut)
 	night(9000, "measuring snapshotting", ReasonLeftOut)
 	w.expectData("/srv/media=unsaved")
-	if parts := PartsOf(w.view(), "shop"); len(parts) > 0 {
-		t.Errorf("a restore could select %+v", parts)
+	if parts := PartsOf(w.view(), "shop"); len(parts) != 1 || len(withoutTooLarge(parts)) > 0 {
+		t.Errorf("only its earlier snapshots must remain available: %+v", parts)
 	}
 	w.policy.Include = []string{"/data"}
 	w.push("b", text)

@@ -27,6 +27,8 @@ func (h history) incompleteness(p Part, result api.BackupResult) string {
 		all = append(all, vol.Name)
 	}
 	switch {
+	case len(p.tooLarge) > 0:
+		return "it no longer covers " + state.ListSome(p.tooLarge) + "; see `gitopsctl volume status`"
 	case len(unsaved) > 0:
 		return "it has no snapshot of " + state.ListSome(unsaved) + "; take one with `gitopsctl volume backup " + p.Volumes[0].Stack + "`"
 	case p.isJointDump() && p.InPlace && p.Policy.Default:

@@ -83,9 +83,9 @@ func recoveryRules(v *state.View, stack string) (group func(state.Volume) []stat
 	for name := range v.Stacks.All() {
 		candidates = append(candidates, c.stackCandidates(name)...)
 		if name == stack {
-			own = c.partsOf(name)
+			own = withoutTooLarge(c.partsOf(name))
 		} else {
-			others = append(others, slices.DeleteFunc(c.partsOf(name), func(p Part) bool { return !p.needsSizes() })...)
+			others = append(others, slices.DeleteFunc(withoutTooLarge(c.partsOf(name)), func(p Part) bool { return !p.needsSizes() })...)
 		}
 	}
 	isIn := func(parts []Part, vol state.Volume) bool {

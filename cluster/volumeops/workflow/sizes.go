@@ -84,12 +84,33 @@ func (c *coverage) lastSize(stack string, part Part, vol state.Volume) sizeRecor
 	return size
 }
 
-// withoutLeftOut removes the volumes that the last backup has left out, and the parts that have no others.
+// withoutLeftOut removes the volumes that the last backup has left out, and the parts that have no others. One
+// that has become too large stays if an earlier snapshot has its data, so that it can be restored.
 func (c *coverage) withoutLeftOut(stack string, candidates []Part) (parts []Part) {
 	for _, part := range candidates {
 		part.Volumes = slices.DeleteFunc(slices.Clone(part.Volumes), func(vol state.Volume) bool {
 			size := c.lastSize(stack, part, vol)
-			return size.NoData != "" || c.isTooLarge(stack, part, vol, size)
+			if !c.isTooLarge(stack, part, vol, size) {
+				return size.NoData != ""
+			}
+			if size.Saved.Filled.ID == "" {
+				return true
+			}
+			part.tooLarge = append(part.tooLarge, vol.Name)
+			return false
+		})
+		if len(part.Volumes) > 0 {
+			parts = append(parts, part)
+		}
+	}
+	return parts
+}
+
+// withoutTooLarge removes those too.
+func withoutTooLarge(all []Part) (parts []Part) {
+	for _, part := range all {
+		part.Volumes = slices.DeleteFunc(slices.Clone(part.Volumes), func(vol state.Volume) bool {
+			return slices.Contains(part.tooLarge, vol.Name)
 		})
 		if len(part.Volumes) > 0 {
 			parts = append(parts, part)

@@ -63,7 +63,7 @@ func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBa
 			Repository: p.Policy.Repository, Consistency: p.Policy.Consistency,
 			Next: e.Value.next(now, e.Value.Tick), BackupResult: result,
 			InPlace: p.InPlace, NodeLost: !IsReachable(v, p.Node), RejectedNodes: rejected, SnapshotMissing: isMissing,
-			Incomplete: e.Value.incompleteness(p, result), Default: p.Policy.Default,
+			Incomplete: e.Value.incompleteness(p, result), Default: p.Policy.Default, TooLarge: p.tooLarge,
 		})
 	}
 	return all

@@ -113,7 +113,8 @@ type Part struct {
 	// LeftOut has the relative paths that are neither saved nor restored, by the name of their volume.
 	LeftOut map[string][]string `json:"leftOut,omitempty"`
 
-	isUnreachable bool // its node was, when the part was planned; its failure must not be that of others
+	tooLarge      []string // the names of the volumes that new backups leave out
+	isUnreachable bool     // its node was, when the part was planned; its failure must not be that of others
 }
 
 // Snapshot is the snapshot that a part produced or uses.

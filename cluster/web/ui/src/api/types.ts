@@ -234,6 +234,7 @@ export interface Backup {
   inPlace?: boolean;
   nodeLost?: boolean;
   rejectedNodes?: string[];
+  tooLarge?: string[];
   repository: string;
   consistency: string;
   next?: string;

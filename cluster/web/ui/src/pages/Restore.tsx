@@ -18,6 +18,7 @@ function volumesIn(snapshot: Snapshot, backup: Backup) {
   if ((isSeparate && snapshot.nodeId !== node) || snapshot.repository !== backup.repository) return [];
   const hasOtherHostPaths = snapshot.nodeId !== node && snapshot.service !== backup.service;
   return backup.volumes
+    .filter(({ name }) => !backup.tooLarge?.includes(name))
     .filter(({ kind }) => kind !== "bind" || !hasOtherHostPaths)
     .filter((volume) => snapshot.volumes?.[nameInSnapshot(volume, snapshot.stack)]);
 }
