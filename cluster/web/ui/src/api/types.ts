@@ -243,6 +243,7 @@ export interface Backup {
   inPlace?: boolean;
   nodeLost?: boolean;
   rejectedNodes?: string[];
+  tooLarge?: string[];
   repository: string;
   consistency: string;
   next?: string;
