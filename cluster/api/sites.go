@@ -35,13 +35,13 @@ func validateSiteCheck(op Operation, check SiteCheck) error {
 // ReasonSiteUnproven is given for a site that is not known to work, although its answer decides nothing.
 const ReasonSiteUnproven = "site.unproven"
 
-// siteConcerns warns of the first such site of a stack. One that no deployment has added may have been misread, so only
-// a server error counts there.
+// siteConcerns warns of the first such site of a stack. One that has never worked and that no deployment has added may
+// have been misread, so only a server error counts there.
 func siteConcerns(s reconcile.StackStatus) []Concern {
 	for _, site := range s.Sites {
 		isServerError := strings.HasPrefix(string(site.Answer), "5")
 		isWrong := site.Answer == state.AnswerNoRoute || site.Answer == state.AnswerLoop
-		isDoubted := site.Grade == state.SiteDoubted && (isServerError || isWrong && site.AddedBy != "")
+		isDoubted := site.Grade == state.SiteDoubted && (isServerError || isWrong && site.AddedBy != "" || site.Good != "")
 		if s.Outcome.Kind == "" || !isDoubted && site.Answer != state.AnswerUnknown {
 			continue
 		}

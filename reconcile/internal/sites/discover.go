@@ -87,6 +87,7 @@ func (s source) nearest(m *member, h *host) *member {
 func (m *member) through(h *host, owner *member) target {
 	t := h.target(kindProxied)
 	t.service = owner.key
+	t.isDisabled = h.lacksEnable && m.needsEnable
 	if owner != m {
 		t.proxy = m.key
 	}

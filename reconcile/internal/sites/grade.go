@@ -49,6 +49,8 @@ func (t *target) grade(s *state.Site, isChanging bool) state.SiteGrade {
 		return state.SiteWorking
 	case t.kind == kindDeclared && status != 0 && (status == t.status || t.status == 0 && status < 400):
 		return state.SiteWorking
+	case t.isDisabled && t.kind == kindProxied && (isError || hasLostPage):
+		return state.SiteDoubted
 	case t.kind == kindDeclared, t.kind == kindClients, hasLostPage:
 		return state.SiteFailing
 	case !isError:

@@ -27,6 +27,7 @@ type host struct {
 	address                // its scheme and port are those of the proxy, and may be unknown
 	program       string   // that reads the label
 	entryPoints   []string // of Traefik
+	lacksEnable   bool     // its container has no label traefik.enable
 	usesImagePort bool     // no label names a service, so Traefik takes the exposed port
 	upstream      address  // a label has only its scheme and port
 	isSecret      bool
@@ -84,6 +85,7 @@ func hostsInLabels(written map[string]string, sensitive []string) (all []host) {
 			router := strings.TrimSuffix(key, "rule")
 			found = hostsInRule(labels[key])
 			common.program = traefik
+			common.lacksEnable = labels["traefik.enable"] == ""
 			common.entryPoints = words(strings.ToLower(labels[router+"entrypoints"]))
 			common.upstream = traefikUpstream(labels, strings.ToLower(labels[router+"service"]))
 			isOfService := func(label string) bool { return strings.HasPrefix(label, "traefik.http.services.") }
@@ -169,6 +171,7 @@ func submatch(pattern *regexp.Regexp, text string) string {
 
 // proxyFiles is what a service's command and mounted files say about it as a proxy.
 type proxyFiles struct {
+	needsEnable bool // Traefik ignores containers without traefik.enable
 	hosts       []host
 	entryPoints map[string]uint16 // of Traefik
 }
@@ -237,6 +240,7 @@ func expand(text string, spec *manifest.Service, c *manifest.Container) string {
 }
 
 var (
+	notExposed     = regexp.MustCompile(`(?i)exposedByDefault\W+false`)
 	ruleLine       = regexp.MustCompile(`\brule\s*[:=](.*)`)
 	serviceSetting = regexp.MustCompile(`\bservice\s*[:=]\s*["']?([\w-]+)`)
 )
@@ -259,6 +263,7 @@ func (p *proxyFiles) readTraefik(c *manifest.Container, settings []string) {
 	for _, name := range state.Keys(c.Env) {
 		settings = append(settings, name+"="+c.Env[name])
 	}
+	p.needsEnable = slices.ContainsFunc(settings, notExposed.MatchString)
 	for _, m := range entryPoint.FindAllStringSubmatch(strings.Join(settings, "\n"), -1) {
 		p.entryPoints[strings.ToLower(m[1])] = parsePort(m[2])
 	}

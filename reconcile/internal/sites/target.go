@@ -52,14 +52,15 @@ const (
 // target is one site.
 type target struct {
 	Request
-	kind     kind
-	url      string
-	isSecret bool   // the URL has the value of a secret variable
-	service  string // the key of the site's service
-	proxy    string // the key of the service that gets the request, if that is another one
-	status   int    // as declared
-	route    *manifest.Route
-	fault    state.Entry[state.RouteFault]
+	kind       kind
+	url        string
+	isSecret   bool   // the URL has the value of a secret variable
+	service    string // the key of the site's service
+	proxy      string // the key of the service that gets the request, if that is another one
+	status     int    // as declared
+	isDisabled bool   // its labels tell the proxy not to serve it, which may be intended
+	route      *manifest.Route
+	fault      state.Entry[state.RouteFault]
 }
 
 // id identifies a site across renames and moves of its service.
