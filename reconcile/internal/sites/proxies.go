@@ -257,6 +257,9 @@ func (p *proxyFiles) readTraefik(c *manifest.Container, settings []string) {
 			p.hosts = append(p.hosts, h)
 		}
 	}
+	if c.Entrypoint != nil {
+		settings = append(settings, *c.Entrypoint...)
+	}
 	if c.Command != nil {
 		settings = append(settings, *c.Command...)
 	}
