@@ -124,6 +124,19 @@ func TestIdleSitesDecideDeployments(t *testing.T) {
 	}
 }
 
+func TestSlowFailureHoldsNoLaterCommit(t *testing.T) {
+	w, run := idleSite(t)
+	edits := map[string]string{"wiki": "sick:2"}
+	run("commit c2", siteStacks(edits))
+	w.settleFor(time.Second, false)
+	run("advance 1m", "")
+	edits["blog"] = "on-80:2"
+	run("commit c3", siteStacks(edits))
+	if w.settleFor(10*time.Second, false); w.failures() != "wiki open" {
+		t.Errorf("got %q:\n%s", w.failures(), run("status", ""))
+	}
+}
+
 func TestNewTaskGetsNoTrafficUntilItAnswers(t *testing.T) {
 	w, run := idleSite(t)
 	for i := range 40 { // a second commit keeps the baseline

@@ -133,7 +133,8 @@ func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
 	if site.Good == "" {
 		return false
 	}
-	if site.Grade != state.SiteFailing || !site.IsUnrelated && (deployment.IsOpen(c.stack) || c.stack.Removing) {
+	isChanging := c.stack.Removing || deployment.IsOpen(c.stack) && !c.hadFailedBefore(site)
+	if site.Grade != state.SiteFailing || !site.IsUnrelated && isChanging {
 		return true
 	}
 	for _, o := range append([]state.Outcome{c.stack.Outcome}, c.stack.History...) {
@@ -145,6 +146,27 @@ func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
 		}
 	}
 	return false
+}
+
+// hadFailedBefore reports whether a site of another stack was failing when this deployment began, too long after the
+// start of its own deployment for an ordinary restart.
+func (c *siteCheck) hadFailedBefore(site *state.Site) bool {
+	began := startOf(c.stack)
+	owner, _ := c.View.Stacks.Get(site.Stack)
+	isOverdue := owner.Value.Outcome.Kind != state.Deployed && startOf(&owner.Value).Add(normalStartTime).Before(began)
+	return isOverdue && site.FailingSince.Before(began.Add(undoTime))
+}
+
+// startOf returns the start of a stack's deployment, or of those that it supersedes or undoes.
+func startOf(s *state.Stack) time.Time {
+	start := s.Outcome.Started
+	for i, o := range s.History {
+		if isUndone := i == 0 && deployment.WentBack(*s); !isUndone && o.Kind != state.Superseded {
+			break
+		}
+		start = o.Started
+	}
+	return start
 }
 
 func isStalledBySite(o *state.Outcome) bool {

@@ -21,9 +21,9 @@ func RequireServing(t *rollout.Task, svc *state.Service, target *manifest.Servic
 	requireEntrances(t, svc, target)
 	if !isDryRun {
 		requireListener(t, svc, target, &c)
+		requireReloaded(t, svc, target)
 	}
 	requirePublished(t, svc)
-	requireReloaded(t, svc, target)
 	requireRunning(t, svc, target)
 	return c.wake
 }
@@ -130,10 +130,14 @@ func requirePublished(t *rollout.Task, svc *state.Service) {
 	}
 }
 
-// requireReloaded fails a task of an update whose program rejects its new files, because its next start would fail.
+// requireReloaded makes a task count as starting until it has its new files. It fails if the program rejects them,
+// because its next start would.
 func requireReloaded(t *rollout.Task, svc *state.Service, target *manifest.Service) {
-	isRejected := t.Report.Spec == svc.Target && t.Report.Reason.ID == converge.ReasonReload
-	if isRejected && svc.Bad == "" && reloads(target) {
+	switch {
+	case !t.Current || !t.Report.Running() || t.Report.Spec == "" || !reloads(target):
+	case t.Report.Spec != svc.Target:
+		t.Report.Health = state.HealthStarting
+	case t.Report.Reason.ID == converge.ReasonReload && svc.Bad == "":
 		t.Report.Health = state.HealthStarting
 		t.FailAt = svc.Started.Add(misplacedGrace) // its node tries again, since a new name may not have resolved yet
 	}

@@ -43,6 +43,7 @@ type watch struct {
 	wasBusy    bool      // tasks were changing then
 	answer     state.SiteAnswer
 	busy       time.Time // when the site's networks were last seen to change
+	unserved   time.Time // when its service was last seen without a ready task
 	unknown    time.Time // since when its node does not answer
 }
 

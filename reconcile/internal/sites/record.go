@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -96,6 +97,9 @@ func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
 	if a.isBusy {
 		w.busy = now
 	}
+	if own := endpoints.Find(r.v, endpoints.Observer{}, t.service); len(endpoints.Ready(own.Tasks)) == 0 {
+		w.unserved = now // the service reports that itself
+	}
 	quiet := later(later(s.FailingSince, w.busy), a.changed)
 	failed := now
 	isStarting := s.Answer == unavailable || s.Answer == state.AnswerTimeout && r.hasNewImage(s)
@@ -114,7 +118,7 @@ func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
 		s.Confirmed = time.Time{}
 	}
 	isConfirmed := !s.Confirmed.IsZero()
-	s.IsDown = s.IsDown || isConfirmed || s.Good != "" && failed.Sub(s.FailingSince) >= normalStart
+	s.IsDown = s.IsDown || isConfirmed || s.Good != "" && failed.Sub(later(s.FailingSince, w.unserved)) >= normalStart
 	isOlder := !w.isChanging && !w.wasBusy && t.kind != kindClients
 	s.IsUnrelated = s.IsUnrelated || isOlder || isConfirmed && (a.hasOutage || !w.isChanging)
 	if a.hasRestart && !a.hasOutage && !s.IsDown && a.isDuring(s.FailingSince) { // that explains the first failure
