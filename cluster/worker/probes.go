@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
+	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -202,6 +203,7 @@ func probeTCP(ctx context.Context, at string) error {
 // probeClient follows no redirects and keeps no connections, so each probe is one new request.
 var probeClient = outbound.NewClient(outbound.Options{
 	Direct: true,
+	Dial:   network.DialCheck,
 	TLS:    &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // as in Kubernetes; a probe sends no secret
 })
 

@@ -2,8 +2,10 @@
 package outbound
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"net"
 	"net/http"
 	"time"
 )
@@ -15,6 +17,8 @@ type Options struct {
 	Direct      bool          // ignore HTTPS_PROXY and HTTP_PROXY
 	KeepAlive   bool          // reuse connections
 	IdleTimeout time.Duration // of a kept connection; 0 is no limit
+	// Dial, if set, opens the connections.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // NewClient returns a client that follows no redirect, which could pass credentials on or turn a POST into a GET.
@@ -29,6 +33,7 @@ func NewClient(o Options) *http.Client {
 // NewTransport returns the transport of [NewClient]. It does not apply o.Timeout.
 func NewTransport(o Options) *http.Transport {
 	t := &http.Transport{TLSClientConfig: o.TLS, DisableKeepAlives: !o.KeepAlive, IdleConnTimeout: o.IdleTimeout}
+	t.DialContext = o.Dial
 	if !o.Direct {
 		t.Proxy = http.ProxyFromEnvironment
 	}

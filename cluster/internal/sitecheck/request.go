@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
+	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -83,7 +84,7 @@ func (f fetcher) RoundTrip(in *http.Request) (*http.Response, error) {
 	}
 	// Answers are compared, and nothing secret is sent, so a private authority or a pending certificate does not matter.
 	config := &tls.Config{ServerName: in.URL.Hostname(), InsecureSkipVerify: true}
-	transport := outbound.NewTransport(outbound.Options{TLS: config, Direct: true})
+	transport := outbound.NewTransport(outbound.Options{TLS: config, Direct: true, Dial: network.DialCheck})
 	transport.MaxResponseHeaderBytes = maxHeader
 	if f.H2C {
 		transport.Protocols = new(http.Protocols)
