@@ -102,7 +102,7 @@ type index struct {
 	OwnerService string `json:"ownerService,omitempty"`
 	// MountPoints are the paths that the runtime may have created. It is nil in a copy of release 0.4.0.
 	MountPoints map[string]bool `json:"mountPoints"`
-	// Displaced locates the binary files that a commit has replaced, so that they return with the committed file that
+	// Displaced locates the written files that a commit has replaced, so that they return with the committed file that
 	// they began as, whatever else has changed. It maps the path, and then the sum of that file, to the version.
 	Displaced map[string]map[string]string `json:"displaced,omitempty"`
 }

@@ -183,7 +183,7 @@ func (c *workCopy) replace(root *os.Root, name string, was, want entry, src sour
 		return nil
 	case info.IsDir() || len(c.journalsOf(root, name)) > 0 ||
 		!was.matches(root, name) && !want.matches(root, name) && !isBlank(root, name):
-		if was.Sum != "" && v.Digest != c.Digest && isBinary(root, name) {
+		if was.Sum != "" && v.Digest != c.Digest {
 			c.noteDisplaced(name, was)
 		}
 		if err := c.setAside(root, name, slices.Contains(v.MountPoints, name)); err != nil {
