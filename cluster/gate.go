@@ -45,7 +45,7 @@ var (
 		api.OpNodeDrain, api.OpNodeResume, api.OpNodeLabel, api.OpNodeRemove, api.OpNodeConfirmGone, api.OpVolumeForget,
 		api.BackUpVolumes.Kind, api.RestoreVolumes.Kind, api.RecoverVolumes.Kind, api.ImportVolumes.Kind,
 		api.MoveVolume.Kind, api.CancelVolumeOperation.Kind, api.ChooseVolume.Kind, api.AcceptVolume.Kind,
-		api.ResetVolume.Kind, api.FailOver.Kind,
+		api.ResetVolume.Kind, api.FailOver.Kind, api.RecoverCopy.Kind,
 	}
 	startNothing = []api.OperationKind{
 		api.OpSuspend, api.OpPause, api.OpRunEnd, api.OpSecretRemove, api.OpRegistryLogin, api.OpRegistryLogout,
@@ -56,6 +56,7 @@ var (
 		api.DiscardOldData.Kind, api.AddressAdd.Kind, api.AddressRemove.Kind, api.AddressMove.Kind, api.AddressSet.Kind,
 		api.HookSet.Kind, api.HookRemove.Kind, api.ShowGenerated.Kind, api.IngressSet.Kind, api.IngressRenew.Kind,
 		api.IdentitySet.Kind, api.IdentityRemove.Kind, api.DiscardStandby.Kind, api.DismissUndoneJob.Kind,
+		api.DiscardCopy.Kind,
 		api.CheckSites.Kind,
 	}
 )

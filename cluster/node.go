@@ -143,6 +143,7 @@ func New(cfg Config, w worker.Config) *Node {
 		Policy:     cfg.Policy,
 		Harden:     cfg.Harden,
 		Initial:    cfg.Initial,
+		UndoNotes:  n.undoNotes,
 		AskNodes:   n.refreshWritesOf,
 		Now:        cfg.Now,
 		Logger:     n.log,

@@ -98,6 +98,7 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	if next.Applied != nil {
 		undone = reconcile.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
 	}
+	undone += warnOfNewerData(v, op.Stack, to)
 	if rendered == nil && next.Outcome.Trigger.IsValue() {
 		undone += "; this also undoes " + next.Outcome.Change()
 	}

@@ -84,7 +84,11 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 		api.OpPause:   "paused the rollout of %s",
 		api.OpAbort:   "aborted the rollout of %s; rolling back",
 	}[op.Kind]
-	return l.commitRevision(ctx, op, rev, fmt.Sprintf(message, op.Stack+"/"+strings.Join(changed, ", ")), items...)
+	message = fmt.Sprintf(message, op.Stack+"/"+strings.Join(changed, ", "))
+	if stack, _ := v.Stacks.Get(op.Stack); op.Kind == api.OpAbort && stack.Value.Stable != nil {
+		message += warnOfNewerData(v, op.Stack, *stack.Value.Stable)
+	}
+	return l.commitRevision(ctx, op, rev, message, items...)
 }
 
 // retry tries again whatever has failed in a stack or service.

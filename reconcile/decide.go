@@ -135,6 +135,7 @@ func (s *stackRun) decideStack() {
 
 // conclude draws the consequences of the services' rollouts. After a rollback, the next plan continues.
 func (s *stackRun) conclude() {
+	s.requestUndos()
 	if s.rollBackStack(nil) {
 		return
 	}

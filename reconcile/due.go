@@ -98,7 +98,7 @@ func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 	for _, key := range keys {
 		kind, name, _ := strings.Cut(key, "/")
 		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) ||
-			kind == string(StandbyCovers) || volumes.IsSnapshotRecord(kind) {
+			kind == string(StandbyCovers) || kind == string(state.Undos) || volumes.IsSnapshotRecord(kind) {
 			stack, _, _ := strings.Cut(name, "/")
 			stacks = append(stacks, stack)
 		}

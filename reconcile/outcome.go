@@ -61,6 +61,8 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		case s.isFailureHook(name):
 		case turn == turnNever:
 			isHeldBack = true
+		case deployment.HasFailed(svc) && migration.IsUndoing(s.v, state.ServiceKey(s.name, name), svc):
+			return serviceResults{pending: true}
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
 				r.stalled = attributed(migration.ExplainPause(s.v, state.ServiceKey(s.name, name), svc))
@@ -265,7 +267,7 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 	}
 	if stable := s.rollbackRelease(); routes.MustUndo && stable != nil {
 		if obstacle := s.rollbackObstacle(s.changeSince(stable)); obstacle != "" {
-			why.Message += "; not rolled back, because " + obstacle
+			why.Message += "; not rolled back, because " + obstacle + migration.OfferData(s.v, s.name, "")
 		}
 	}
 	return why.Advise("%s%s", deployment.AdviseOnErrors(&s.next), deployment.AdviseAccepting(why))

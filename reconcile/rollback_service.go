@@ -139,7 +139,7 @@ func (s *stackRun) rollbackTrigger(spec string) string {
 // rollback makes the stable spec the target again and remembers the bad one, so that it is not
 // tried again until Git changes.
 func (s *serviceRun) rollback(svc *state.Service) {
-	if !svc.Along {
+	if !svc.Along && state.UndoOf(s.v, s.key, svc).SetAside == "" {
 		svc.Reason.Message += migration.WarnOfChangedData(s.v, s.key, svc)
 	}
 	why := svc.Reason
@@ -153,8 +153,11 @@ func (s *serviceRun) rollback(svc *state.Service) {
 	s.plan.WakeAt(s.name, s.now.Log)
 }
 
-// rollBackWithOthers rolls the service back if another service's failure requires it.
+// rollBackWithOthers rolls the service back if another service's failure requires it, or if its data has gone back.
 func (s *serviceRun) rollBackWithOthers(svc *state.Service) bool {
+	if s.rollBackAfterUndo(svc) {
+		return true
+	}
 	if !s.prepareJointRollback(svc) {
 		return false
 	}

@@ -171,7 +171,7 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 			at := indexOfOutage(out, state.ServiceKey(s.Name, why.Cause.Service))
 			if at < 0 || reconcile.AwaitsData(why) && !slices.ContainsFunc(stated, hasID) {
 				add(ConcernDeployment, SeverityError, why)
-			} else if !slices.ContainsFunc(stated, hasID) || out[at].Reason != why.ID {
+			} else if !slices.ContainsFunc(stated, hasID) || out[at].Reason != why.ID || why.Cause.Code == reconcile.CauseMigrated {
 				_, out[at].Next = SplitReason(why)
 			}
 		case (s.Outcome.Kind == state.RolledBack || s.Outcome.Kind == state.Aborted) && isOutcome,

@@ -297,6 +297,8 @@ type Preview struct {
 	IsPolicy bool `json:"policy,omitempty"`
 	// Unchecked lists the changed services that have neither a health check nor a site in their stack.
 	Unchecked []string `json:"unchecked,omitempty"`
+	// Checkpoints has sentences that say whether the new images can be undone with their data.
+	Checkpoints []string `json:"checkpoints,omitempty"`
 	// Known lists those Problems and Findings that the deployed revision has too, in stacks that the plan leaves alone.
 	Known []manifest.Problem `json:"known,omitempty"`
 }

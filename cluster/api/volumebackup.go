@@ -348,6 +348,8 @@ type VolumeOperation struct {
 	// Downtime is the time from the request to stop the services until they were ready again.
 	Downtime manifest.Duration `json:"downtime,omitzero"`
 	OldData  bool              `json:"oldData,omitempty"` // replaced data is kept; see DiscardOldData
+	// SetAside is set if the old data is a [DataCopy] with the ID of the operation.
+	SetAside bool `json:"setAside,omitempty"`
 	// OldPaths says where on its node a restore keeps the replaced files of host paths.
 	OldPaths string `json:"oldPaths,omitempty"`
 	// Waiting says what delays the operation now: an earlier one, a lock, or a repository that fails.
@@ -380,6 +382,8 @@ type DataRollback struct {
 	Time      time.Time         `json:"time"` // later writes are discarded
 	Volumes   []string          `json:"volumes"`
 	Untouched []string          `json:"untouched,omitempty"` // the stack's other volumes
+	// From is the revision to which another rollback with data can return, if there is one.
+	From manifest.Revision `json:"from,omitzero"`
 }
 
 // VolumeCopyRequest asks the old node of a moving volume for the next pass of the copy.

@@ -55,6 +55,19 @@ func (r *Runtime) prepareLayer(ctx context.Context, spec *worker.ContainerSpec, 
 	return rootfs, nil
 }
 
+// LayerDir returns the directory with the files that containers have written to a layer. It is empty for a missing
+// layer, and with a snapshotter other than overlayfs.
+func (r *Runtime) LayerDir(ctx context.Context, layer string) (string, error) {
+	mounts, err := r.client.SnapshotService(r.o.Snapshotter).Mounts(r.in(ctx), layer)
+	switch {
+	case err != nil && !errdefs.IsNotFound(err):
+		return "", wrap(err, "locate the writable layer %s", layer)
+	case len(mounts) != 1:
+		return "", nil
+	}
+	return overlayOption(mounts, "upperdir"), nil
+}
+
 // RemoveLayer implements [worker.LayerKeeper].
 func (r *Runtime) RemoveLayer(ctx context.Context, layer string) error {
 	if err := r.client.SnapshotService(r.o.Snapshotter).Remove(r.in(ctx), layer); !errdefs.IsNotFound(err) {

@@ -154,3 +154,8 @@ func (b *Book) forgetPause(groups []string) error {
 	}
 	return b.write()
 }
+
+// ExpectPause has the keeper started and kept for a while, even if no task has a lease. It reports whether one runs.
+func (b *Book) ExpectPause(within time.Duration) bool {
+	return b.Renew([]string{"pause"}, Now()+within) == nil && b.kept()
+}

@@ -220,6 +220,7 @@ func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 	})
 	plan.Compose = slices.DeleteFunc(plan.Compose, isOther)
 	plan.Charts = slices.DeleteFunc(plan.Charts, func(c api.ChartChange) bool { return isOther(c.Stack) })
+	plan.Checkpoints = slices.DeleteFunc(plan.Checkpoints, func(note string) bool { return slices.Contains(base.Checkpoints, note) })
 	plan.MaskSecrets()
 	plan.Summary = api.Summarize(plan.Steps)
 	for i, step := range plan.Steps {

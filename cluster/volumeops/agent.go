@@ -153,6 +153,9 @@ func (j *job) perform(ctx context.Context) (err error) {
 	if j.op.IsDecided() && len(j.op.Lost) > 0 && j.op.Lost[0].Node == j.ID {
 		return j.handleLostData(ctx)
 	}
+	if err := j.checkUndo(ctx); err != nil {
+		return err
+	}
 	if err := j.checkDisks(); err != nil {
 		return err
 	}
@@ -170,7 +173,7 @@ func (j *job) perform(ctx context.Context) (err error) {
 func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (err error) {
 	switch kind, phase := j.op.Kind, j.op.Phase; {
 	case phase == workflow.Discarding:
-		return j.eachPlace(part, (*place).discard)
+		return j.eachPlace(part, j.discardOldData)
 	case phase == workflow.Cleaning:
 		return j.clean(ctx, part)
 	case phase == workflow.Swapping:
@@ -191,6 +194,8 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 		return j.rehearse(ctx, part)
 	case kind == workflow.Verify:
 		return j.verify(ctx, part)
+	case part.Copy != "":
+		j.snapshots[index], err = j.stageCopy(ctx, part)
 	case kind == workflow.Restore:
 		j.snapshots[index], err = j.stage(ctx, index, part)
 	default:
@@ -208,9 +213,9 @@ func (j *job) clean(ctx context.Context, part workflow.Part) error {
 	case kind == workflow.Backup:
 		return errors.Join(j.dropHeadStart(part), j.expire(ctx, part))
 	case kind == workflow.Move:
-		return j.eachPlace(part, j.finishMove)
+		return errors.Join(j.eachPlace(part, j.finishMove), j.listOldData(ctx, part))
 	case kind == workflow.Restore:
-		return j.finishRestore(part)
+		return errors.Join(j.finishRestore(part), j.listOldData(ctx, part))
 	case j.op.Rehearse:
 		return j.removeRehearsal(ctx, part)
 	default:

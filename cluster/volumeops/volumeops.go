@@ -33,6 +33,7 @@ type Config struct {
 type service struct {
 	feature.Host
 	cfg     Config
+	keeper  *keeper
 	queries chan struct{} // limits the restic processes that API requests start
 	senders sync.Map      // *sender by senderKey
 
@@ -46,11 +47,13 @@ const maxQueries = 2
 // New returns the feature.
 func New(host feature.Host, cfg Config) feature.Feature {
 	s := &service{Host: host, cfg: cfg, queries: make(chan struct{}, maxQueries), walks: make(chan struct{}, maxWalks)}
+	s.keeper = newKeeper(s)
 	return feature.Feature{
 		Controllers: []control.Controller{
 			control.OnLeader("volume operations", s.runLeader),
 			control.OnNode("volume agent", s.runAgent),
 			control.OnNode("snapshot presence", s.runPresenceLoop),
+			control.OnNode("copies of data", s.keeper.runSweeper),
 		},
 		Operations: []feature.Operation{
 			feature.On(api.AddRepository, s.addRepository),
@@ -65,6 +68,8 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			feature.On(api.MoveVolume, s.startMove),
 			feature.On(api.CancelVolumeOperation, s.cancel),
 			feature.On(api.DiscardOldData, s.discard),
+			feature.On(api.RecoverCopy, s.recoverCopy),
+			feature.On(api.DiscardCopy, s.discardCopy),
 		},
 		Routes: []api.Route{
 			api.ListRepositories.Handle(s.listRepositories),
@@ -76,6 +81,9 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			api.ListDataStatus.Handle(s.listDataStatus),
 			api.ListVolumeOperations.Handle(s.listOperations),
 			api.PlanDataRollback.Handle(s.planRollback),
+			api.ListCopies.Handle(s.listCopies),
+			api.NodeCheckpoint.Handle(s.keeper.serveCheckpoint),
+			api.NodeCheckpointObstacles.Handle(s.serveObstacles),
 			api.NodeVolumeCopy.HandleStream(s.sendVolume),
 		},
 		Metrics: func(emit api.Emit) { workflow.Metrics(s.View(), emit) },
@@ -122,7 +130,7 @@ func (w *watcher) observe(v *state.View) bool {
 		due = true
 	}
 	requested := state.FinalSnapshots.Changed(v, w.seen) || state.PendingImages.Changed(v, w.seen)
-	due = due || w.active || requested
+	due = due || w.active || requested || workflow.HaveCopiesChanged(v, w.seen)
 	w.seen = v.Index
 	return due
 }

@@ -187,9 +187,9 @@ func (j *job) perform(ctx context.Context) actionResult {
 	}
 	switch j.action.Verb {
 	case converge.Pull:
-		return j.pull(ctx)
+		return j.prepareData(ctx, j.pull(ctx))
 	case converge.Create:
-		return j.create(ctx)
+		return j.prepareData(ctx, j.create(ctx))
 	case converge.Renew:
 		return j.renew(ctx)
 	case converge.Start:

@@ -220,6 +220,9 @@ func netSysctls(all map[string]string) map[string]string {
 
 // start runs the created containers, in order.
 func (j *job) start(ctx context.Context) error {
+	if err := j.keepDataBeforeStart(ctx); err != nil {
+		return err
+	}
 	if j.task.Spec.Exclusive {
 		if err := j.guardContainers(ctx); err != nil {
 			return &reasonError{converge.ReasonLease, false, fmt.Errorf("acquire exclusive lease: %w", err)}

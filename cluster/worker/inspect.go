@@ -71,6 +71,10 @@ func (w *Worker) Container(ctx context.Context, task, name string) (Container, e
 
 // Exec runs a command in a container.
 func (w *Worker) Exec(ctx context.Context, id string, req ExecRequest) (int, error) {
+	if req.ByOperator {
+		c, _ := w.cfg.Runtime.Get(ctx, id) // the command reports a missing container
+		w.NoteAccess(c.Labels[labelTask])
+	}
 	for {
 		began := time.Now()
 		w.pauses.await(ctx, id)

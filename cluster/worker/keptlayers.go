@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -61,7 +62,7 @@ func (j *job) claimLayer(ctx context.Context, spec *ContainerSpec) (string, erro
 		if rec.Container != mine.Container || rec.Inputs != mine.Inputs || rec.Task.Gen <= newest {
 			continue
 		}
-		isFree, err := j.canTakeOver(ctx, &rec)
+		isFree, err := j.canTakeOver(ctx, name, &rec)
 		if err != nil {
 			return "", err
 		}
@@ -90,7 +91,7 @@ func (w *Worker) writeLayerRecord(file string, record []byte) error {
 }
 
 // canTakeOver reports whether the task may use a layer of its slot that has the right image and environment.
-func (j *job) canTakeOver(ctx context.Context, rec *layerRecord) (bool, error) {
+func (j *job) canTakeOver(ctx context.Context, layer string, rec *layerRecord) (bool, error) {
 	if rec.Task.ID == j.task.ID {
 		return true, nil
 	}
@@ -99,8 +100,14 @@ func (j *job) canTakeOver(ctx context.Context, rec *layerRecord) (bool, error) {
 	last, isKnown := view.Tasks.Get(rec.Task.ID)
 	isWanted := isKnown && last.Value.Desired == state.DesiredRun
 	isReset := rec.Task.Restart < svc.Value.Fresh
-	if isWanted || isReset || rec.Task.Gen >= j.task.Gen || j.task.Spec.Job() ||
-		manifest.EffectOf(&rec.Spec, &j.task.Spec) == manifest.Replace {
+	isRestart := manifest.EffectOf(&rec.Spec, &j.task.Spec) != manifest.Replace
+	hasNewContent := !isRestart && view.Format >= state.CopiesFormat && manifest.KeepsContainers(&rec.Spec, &j.task.Spec)
+	switch {
+	case isReset || rec.Task.Gen >= j.task.Gen || j.task.Spec.Job() || !isRestart && !hasNewContent:
+		return false, nil
+	case isWanted && hasNewContent && j.needsFilesOf(ctx, layer, rec): // the leader then stops the old task first
+		return false, &reasonError{rollout.ReasonDataAwaited, false, fmt.Errorf("waiting for %s to release its files", rec.Task.ID)}
+	case isWanted:
 		return false, nil
 	}
 	if _, err := j.cfg.Runtime.Get(ctx, rec.ID); !errors.Is(err, ErrNotFound) {
@@ -143,11 +150,14 @@ func (w *Worker) removeUnneededLayers(ctx context.Context, dir, leaving string) 
 	}
 	for _, layer := range w.findUnneededLayers(dir, leaving) {
 		// Such a layer matches no task, so the lock is not needed.
-		_, err := w.cfg.Runtime.Get(ctx, layer.container)
-		if layer.container != "" && !errors.Is(err, ErrNotFound) {
+		_, err := w.cfg.Runtime.Get(ctx, layer.ID)
+		if layer.ID != "" && !errors.Is(err, ErrNotFound) {
 			continue
 		}
-		if err = keeper.RemoveLayer(ctx, layer.name); err == nil {
+		if err = w.keepLayer(ctx, layer); err == nil {
+			err = keeper.RemoveLayer(ctx, layer.name)
+		}
+		if err == nil {
 			err = os.RemoveAll(filepath.Join(dir, layer.name))
 		}
 		if err != nil && ctx.Err() == nil {
@@ -159,19 +169,23 @@ func (w *Worker) removeUnneededLayers(ctx context.Context, dir, leaving string) 
 	_ = os.Remove(dir) // only if it is empty
 }
 
-type unneededLayer struct{ name, container string }
+type unneededLayer struct {
+	name string
+	layerRecord
+}
 
-// findUnneededLayers also empties their records, so that no task takes them over any more.
+// findUnneededLayers also clears the inputs in their records, so that no task takes them over any more.
 func (w *Worker) findUnneededLayers(dir, leaving string) (layers []unneededLayer) {
 	w.layerLock.Lock()
 	defer w.layerLock.Unlock()
 	view := w.cfg.Log.View()
 	for name, rec := range readLayers(dir) {
-		if isLayerNeeded(view, &rec, leaving) {
+		if rec.Inputs != "" && isLayerNeeded(view, &rec, leaving) {
 			continue
 		}
-		if os.WriteFile(filepath.Join(dir, name), manifest.Canonical(layerRecord{ID: rec.ID}), 0o600) == nil {
-			layers = append(layers, unneededLayer{name, rec.ID})
+		rec.Inputs = ""
+		if w.writeLayerRecord(filepath.Join(dir, name), manifest.Canonical(rec)) == nil {
+			layers = append(layers, unneededLayer{name, rec})
 		}
 	}
 	return layers

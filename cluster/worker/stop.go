@@ -108,6 +108,9 @@ func (j *job) remove(ctx context.Context) error {
 	if err := j.forEach(j.action.Containers, func(id string) error { return j.cfg.Runtime.Remove(ctx, id) }); err != nil {
 		return fmt.Errorf("remove: %w", err)
 	}
+	if j.dataKeeper != nil {
+		j.dataKeeper.AfterStop(j.task.ID)
+	}
 	if j.task.Spec.NetworkMode != "host" {
 		if err := j.cfg.Network.Detach(ctx, j.task.ID); err != nil {
 			return fmt.Errorf("detach networks: %w", err)

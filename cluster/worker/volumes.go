@@ -124,7 +124,14 @@ func (w *Worker) removeVolume(ctx context.Context, key string, e state.Entry[sta
 			Reason: state.Reason{ID: id, Message: fmt.Sprintf(format, args...)},
 		}
 	}
-	kept, err := volume.Remove(w.cfg.DataRoot, vol)
+	var kept bool
+	var err error
+	if w.dataKeeper != nil {
+		err = w.dataKeeper.KeepVolume(ctx, vol)
+	}
+	if err == nil {
+		kept, err = volume.Remove(w.cfg.DataRoot, vol)
+	}
 	if err == nil {
 		err = volumeid.RemoveMarker(w.cfg.DataRoot, vol)
 	}

@@ -25,6 +25,7 @@ type Worker struct {
 	dockerAPI     DockerAPI
 	writeIdentity IdentityWriter
 	dataCheck     DataCheck
+	dataKeeper    DataKeeper
 	// observingSince is when the oldest unanswered observation of the containers started, or nil if the last one
 	// succeeded.
 	observingSince atomic.Pointer[time.Time]

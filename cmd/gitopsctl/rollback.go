@@ -20,8 +20,9 @@ earlier commit gets the current ones.
 A revision that the current policy denies is not started. One that would need approval as a commit,
 such as one that puts data at risk, needs --force. It then runs with the values that it had.
 
-With --with-data, also restore the snapshots that beforeUpdate took when the stack left that
-revision. The command states which writes this discards, and stops the stack for the swap.
+With --with-data, also restore the data that the images of that revision last wrote, from a checkpoint
+or a beforeUpdate snapshot. The default revision is then the one before the last change of an image.
+The command states which writes it gives up, sets them aside, and stops the stack for the swap.
 
 ` + waitExitCodes,
 		Example: "  gitopsctl rollback shop --wait\n" +

@@ -19,7 +19,7 @@ unless gitops.yaml sets prune: {volumes: true}.`,
 		c.volumeListCmd(), c.volumeForgetCmd(), c.volumeRemoveCmd(), c.volumeChooseCmd(), c.repositoryCmd(),
 		c.volumeBackupCmd(), c.volumeSnapshotsCmd(), c.volumeVerifyCmd(), c.volumeRestoreCmd(), c.volumeMoveCmd(),
 		c.volumeOperationsCmd(), c.volumeCancelCmd(), c.volumeDiscardCmd(), c.volumeAcceptCmd(), c.volumeResetCmd(),
-		c.volumeStatusCmd())
+		c.volumeStatusCmd(), c.volumeCopiesCmd(), c.volumeRecoverCmd())
 }
 
 func (c *cli) volumeListCmd() *cobra.Command {

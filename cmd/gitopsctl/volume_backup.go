@@ -372,7 +372,7 @@ func (c *cli) volumeRestoreCmd() *cobra.Command {
 		Short: "Restore volumes from a snapshot",
 		Long: `Download a snapshot, by default the newest one that is not suspect, into a new directory. Then stop
 the services that use the volumes, swap the directories, and start the services. The old data is kept
-until you run volume discard. A dump of a host path is loaded over the current data instead.
+for seven days; see volume copies. A dump of a host path is loaded over the current data instead.
 
 With --node-lost, an admin restores the volumes of a lost node on another node. The services start
 only after their data is in place. --all instead of TARGET does so for every stack.` + backupTargetHelp,
@@ -454,6 +454,9 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes bool) 
 		return err
 	}
 	c.note("%s stays pinned until you run `gitopsctl unpin %[1]s`", op.Stack)
+	if plan.From.Commit != "" {
+		c.note("to undo this rollback, run `gitopsctl rollback %s %.8s --with-data`", op.Stack, plan.From.Commit)
+	}
 	return nil
 }
 

@@ -17,7 +17,7 @@ func (c *cli) volumeMoveCmd() *cobra.Command {
 		Short: "Move a volume and its services to another node",
 		Long: `Copy a volume while its services run, stop them, copy and verify the difference, and start them
 on the new node. Volumes that the same tasks use move together. If a step fails, the services
-continue on the old node. The old data is kept until you run volume discard.
+continue on the old node. The old data is kept for seven days; see volume copies.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl volume move shop_data n2",

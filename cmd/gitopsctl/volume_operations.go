@@ -92,14 +92,17 @@ Exit codes: 0 success, 2 error.`,
 func (c *cli) volumeDiscardCmd() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use:   "discard OPERATION",
-		Short: "Delete the old data that a restore or move kept",
-		Long: `Delete the data that a restore replaced, or that a move left on the old node.
+		Use:   "discard COPY|OPERATION",
+		Short: "Delete a checkpoint or old data at once",
+		Long: `Delete a copy from volume copies, or the old data that an operation has kept.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl volume discard 7c01d2e94b3a",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if found, _ := c.findCopies(cmd.Context(), api.CopyRef{ID: args[0]}); len(found) > 0 { // an older agent has none
+				return c.discardCopy(cmd.Context(), found, yes)
+			}
 			op, err := c.findVolumeOperation(cmd.Context(), args[0])
 			if err == nil && !yes {
 				err = c.ask(cmd.Context(), "the data from before the "+op.Summary+" will be deleted", "--yes")
@@ -199,9 +202,12 @@ func describeVolumeResult(op api.VolumeOperation) string {
 	if op.OldPaths != "" {
 		parts = append(parts, "the replaced files are in "+op.OldPaths)
 	}
-	if op.OldData && op.Warning != "" {
+	switch {
+	case op.SetAside:
+		parts = append(parts, "the old data is set aside for 7 days, or until `gitopsctl volume discard "+op.ID+"`")
+	case op.OldData && op.Warning != "":
 		parts = append(parts, "the old data is kept; check the service before you discard it")
-	} else if op.OldData {
+	case op.OldData:
 		parts = append(parts, "delete the old data with `gitopsctl volume discard "+op.ID+"`")
 	}
 	return strings.Join(parts, "; ")

@@ -102,7 +102,7 @@ func (p *taskPlanner) awaitsFiles() bool {
 		mayBeCreating := p.in.Memory[old.ID].Busy
 		holdsFiles := old.Desired == state.DesiredRun || mayBeCreating ||
 			slices.ContainsFunc(p.in.Containers, func(c Container) bool { return c.Task == old.ID })
-		if holdsFiles && !runsBeside && manifest.EffectOf(&old.Spec, &p.a.Spec) != manifest.Replace {
+		if holdsFiles && !runsBeside && manifest.KeepsContainers(&old.Spec, &p.a.Spec) {
 			return true
 		}
 	}

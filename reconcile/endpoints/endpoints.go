@@ -128,7 +128,7 @@ func Find(v *state.View, o Observer, key string) Service {
 	}
 	s.addFormer(v)
 	s.IsReplaced = change.WasHandedOver(s.Service) && s.isLeaving(v)
-	s.withhold()
+	s.withhold(v)
 	s.withdraw(v)
 	hasListener := slices.ContainsFunc(s.Tasks, func(t Task) bool { return t.fitness == ready && !t.listensNowhere })
 	for i, t := range s.Tasks {
@@ -151,9 +151,10 @@ func (s Service) withdraw(v *state.View) {
 }
 
 // withhold keeps traffic from the new tasks that have not answered, unless their rollout has stalled and no other serves.
-func (s Service) withhold() {
+func (s Service) withhold(v *state.View) {
 	isAdmitted := func(t Task) bool { return t.fitness == ready && !slices.Contains(s.Withheld, t.Gen) }
-	if len(s.Withheld) == 0 || s.Step == state.StepPaused && !slices.ContainsFunc(s.Tasks, isAdmitted) {
+	isStalled := s.Step == state.StepPaused && !state.UndoOf(v, s.Key, s.Service).IsPending()
+	if len(s.Withheld) == 0 || isStalled && !slices.ContainsFunc(s.Tasks, isAdmitted) {
 		return
 	}
 	for i, t := range s.Tasks {

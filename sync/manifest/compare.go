@@ -40,7 +40,7 @@ type Change struct {
 // task. The same goes for less memory; see lowersMemoryLimit. A cpuset may name CPUs that the node lacks, and the CPU
 // shares of a running cgroup cannot be unset.
 var inPlacePaths = []string{
-	"backup", "standby", "kind", "definition", "dns.aliases", "containers[].mustComplete",
+	"backup", "skipsCheckpoints", "standby", "kind", "definition", "dns.aliases", "containers[].mustComplete",
 	"replicas", "update", "rollback", "canary", "blueGreen", "restart", "placement", "labels", "stopGrace", "dependsOn",
 	"ports", "endpoint", "disconnect", "jobLimit", "stateful", "partition", "autoscale", "disruption", "drain",
 	"rolloutDeadline", "checks", "appProtocols", "containers[].reloadCheck",

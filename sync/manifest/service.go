@@ -98,6 +98,8 @@ type Service struct {
 	// ContainerFiles says whether a restart keeps what the containers wrote outside their mounts (x-gitops: keepFiles).
 	// Empty means [DiscardFiles].
 	ContainerFiles ContainerFiles `json:"containerFiles,omitempty" since:"7"`
+	// SkipsCheckpoints keeps nodes from copying its data for a new image (x-gitops: rollout: checkpoint: false).
+	SkipsCheckpoints bool `json:"skipsCheckpoints,omitzero" since:"10"`
 	// KeepUnhealthy leaves a task running when it turns unhealthy (x-gitops: restartUnhealthy: false).
 	KeepUnhealthy bool `json:"keepUnhealthy,omitzero"`
 	// IgnoresAnswers leaves its ports and sites out of the outcome (x-gitops: rollout: checkAnswers: false).

@@ -165,6 +165,9 @@ func (j *job) perform(ctx context.Context, r *plan.Report) error {
 			return err
 		}
 	}
+	if err := j.setAsideCopy(ctx, dirs); err != nil {
+		return err
+	}
 	volumes := j.sb.Volumes.Outermost()
 	for i, d := range dirs {
 		switch {

@@ -50,6 +50,8 @@ type Config struct {
 	Initial    []Source // sources that the first leader adds
 	Now        func() time.Time
 	Logger     *slog.Logger
+	// UndoNotes returns [api.Preview.Checkpoints]. It may be nil.
+	UndoNotes func(context.Context, *manifest.Bundle, []reconcile.Step) []string
 	// AskNodes brings the records of what a source's tasks have written up to date. It may be nil.
 	AskNodes func(ctx context.Context, source string)
 	// LookAtDisks returns [reconcile.Intake.KeepsFiles] for a revision. It may be nil.

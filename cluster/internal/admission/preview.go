@@ -137,6 +137,9 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	rv.addImageWarnings(ctx, v, in, plan.Steps)
 	out := api.PreviewOf(v, b, plan.Steps)
 	out.Unchecked = reconcile.UncheckedServices(input, plan)
+	if rv.cfg.UndoNotes != nil {
+		out.Checkpoints = rv.cfg.UndoNotes(ctx, b, plan.Steps)
+	}
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
 		out.Problems = append(slices.Concat(out.Problems, unsetSecretWarnings(v, st)), networkChangeWarnings(v, st)...)

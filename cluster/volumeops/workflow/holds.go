@@ -239,7 +239,7 @@ func checkStop(v *state.View, op *Operation, now reconcile.Now) string {
 	if op.Kind == Move {
 		changes = reassignVolumes(v, op)
 	}
-	if len(tasks) == 0 || op.Rollback != nil { // other specs will start
+	if len(tasks) == 0 || op.Rollback != nil || op.Undoes != "" { // other specs will start
 		return ""
 	}
 	if why := reconcile.CheckRestart(v, tasks, changes, now); why != "" {

@@ -60,19 +60,22 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 	stack, _ := applied(v, name)
 	target, found := rollbackTarget(v, stack, revision)
 	if !found {
-		return op, plan, api.Conflictf("%s has no such earlier revision; see `gitopsctl history %[1]s`", name)
+		return op, plan, api.Conflictf("%s has deployed no such earlier revision; leave it out to undo the last change of "+
+			"an image, or see `gitopsctl history %[1]s`", name)
 	}
 	point := findPoint(v, name, target)
 	parts := withoutDuplicates(slices.DeleteFunc(point.Parts, func(p Part) bool { return p.Snapshot.ID == "" }))
-	if len(parts) == 0 {
-		return op, plan, api.Conflictf("%s has no beforeUpdate snapshot of %s; roll back without --with-data, "+
-			"then use `gitopsctl volume restore`", name, target.Revision)
-	}
 	relocate(v, parts)
-	op = Operation{Kind: Restore, Trigger: Manual, Stack: name, Parts: parts}
+	if parts = withCopies(v, parts, copiesFor(v, stack, target)); len(parts) == 0 {
+		return op, plan, explainNoData(v, name, target)
+	}
+	op = Operation{Kind: Restore, Trigger: Manual, Stack: name, Parts: parts, Images: targetImages(v, name)}
 	op.Rollback = &state.Applied{Revision: target.Revision, Release: target.Release}
 	oldest := slices.MinFunc(parts, func(a, b Part) int { return a.Snapshot.Time.Compare(b.Snapshot.Time) })
-	plan = api.DataRollback{Backup: point.ID, Revision: target.Revision, Time: oldest.Snapshot.Time}
+	plan = api.DataRollback{Backup: cmp.Or(oldest.Copy, point.ID), Revision: target.Revision, Time: oldest.Snapshot.Time}
+	if v.Format >= state.CopiesFormat && stack.Outcome.Kind == state.Deployed && !hasImages(v, &v.Releases.Ref(target.Release).Value, op.Images) {
+		plan.From = stack.Applied.Revision
+	}
 	for _, e := range v.Volumes.All() {
 		if slices.ContainsFunc(op.volumes(), func(vol state.Volume) bool { return Contains(vol, e.Value) }) {
 			plan.Volumes = append(plan.Volumes, e.Value.Name)
@@ -119,7 +122,13 @@ func neededPoint(v *state.View, name string) Operation {
 }
 
 func rollbackTarget(v *state.View, stack *state.Stack, revision string) (state.Outcome, bool) {
-	if revision == "" && stack.Pinned != nil { // the code is back already
+	if revision == "" && stack.Pinned != nil && stack.Pinned.ID != reconcile.ReasonRolledBack { // the code is back already
+		revision = stack.Applied.Revision.Commit
+	}
+	if bump, found := lastBump(v, stack); revision == "" && found {
+		return bump, true
+	}
+	if revision == "" && stack.Pinned != nil {
 		revision = stack.Applied.Revision.Commit
 	}
 	return reconcile.RollbackTarget(v, *stack, revision)

@@ -20,6 +20,7 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 		Phase: string(op.Phase), Finished: op.isFinished(v), Error: op.Error, Warning: op.Warning,
 		Started: op.Started, Downtime: manifest.Duration(op.Downtime), OldData: op.OldData,
 	}
+	st.SetAside = op.OldData && len(op.Lost) == 0 && slices.ContainsFunc(state.CopiesOf(v, op.Stack), op.hasSetAside)
 	if op.Phase != Queued && !op.IsDecided() {
 		st.Nodes = op.Nodes()
 	}
@@ -173,7 +174,7 @@ func failedRestores(v *state.View, now reconcile.Now) (notices []api.Notice) {
 	seen := map[string]bool{}
 	for _, e := range slices.Backward(All(v)) {
 		op := &e.Value
-		if op.Kind != Restore || seen[op.Stack] {
+		if op.Kind != Restore || op.Undoes != "" || seen[op.Stack] {
 			continue
 		}
 		seen[op.Stack] = true

@@ -56,6 +56,8 @@ func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (ite
 	}
 	p.items = append(p.items, reconcile.ResolvePendingImages(v, now.Log)...)
 	p.startFinalSnapshots()
+	p.startUndos()
+	p.followCopies()
 	p.collectOperations()
 	p.collectRecords()
 	p.collectHistories()
@@ -146,7 +148,7 @@ func (p *planner) findFailure(op *Operation) string {
 			return "volume " + vol.Name + " is no longer on " + nodeName(p.v, vol.Node)
 		}
 	}
-	return cmp.Or(checkLoadable(p.v, op), p.checkDeadlines(op))
+	return cmp.Or(checkLoadable(p.v, op), p.checkUndo(op), p.checkDeadlines(op))
 }
 
 func (p *planner) checkDeadlines(op *Operation) string {
@@ -263,6 +265,7 @@ func (p *planner) completePhase(op *Operation) (item state.Item, failure string)
 		item, failure = commitMove(p.v, op)
 	case Swapping:
 		item, failure = takeOver(p.v, op)
+		item = append(item, forgetFailures(p.v, op)...)
 	case Reverting:
 		item = undoTakeover(p.v, op)
 	case Cleaning:
@@ -314,6 +317,9 @@ func (p *planner) admit(op *Operation) string {
 	}
 	for i := range op.Parts {
 		part := &op.Parts[i]
+		if part.Copy != "" {
+			continue
+		}
 		if err := CheckRepository(p.v, part.Policy.Repository, op.Stack); err != nil && !op.Foreign {
 			return err.Error()
 		}
@@ -387,7 +393,7 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	case op.Kind == Backup:
 		item = p.recordBackup(op)
 	case op.Kind == Restore:
-		item = append(p.recordRollback(op), renewIdentities(p.v, op)...)
+		item = slices.Concat(p.recordRollback(op), recordUndo(p.v, op), renewIdentities(p.v, op))
 	case op.Rehearse:
 		item = p.recordRehearsal(op)
 	}

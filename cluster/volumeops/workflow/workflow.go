@@ -104,6 +104,8 @@ type Part struct {
 	Replica  string         `json:"replica,omitempty"`
 	Volumes  []state.Volume `json:"volumes,omitempty"`
 	Snapshot Snapshot       `json:"snapshot,omitzero"`
+	// Copy is the ID of the [state.Copy] that is restored instead of a snapshot.
+	Copy string `json:"copy,omitempty"`
 	// InPlace marks the dump of host paths and devices, which are never swapped or emptied.
 	InPlace bool `json:"inPlace,omitempty"`
 	// FormerPath is where the service wrote its data instead of the volumes when the backup began.
@@ -148,6 +150,8 @@ type Operation struct {
 	Rollback *state.Applied    `json:"rollback,omitempty"`
 	Gate     *state.UpdateGate `json:"gate,omitempty"`   // opens after the backup
 	Images   map[string]string `json:"images,omitempty"` // of the stack before the update, by service
+	// Undoes is the key of the service whose [state.Undo] a restore carries out.
+	Undoes string `json:"undoes,omitempty"`
 	// Rehearse makes a verification restore the snapshots and check an isolated task on them.
 	Rehearse bool `json:"rehearse,omitempty"`
 	// Lost lists the volumes of a lost node that a restore takes over. Its parts are on the new node.
@@ -164,6 +168,8 @@ type Operation struct {
 	Error    string        `json:"error,omitempty"`
 	Warning  string        `json:"warning,omitempty"`
 	OldData  bool          `json:"oldData,omitempty"`
+	// IsListed is set while the old data is among [state.Copies].
+	IsListed bool `json:"listed,omitempty"`
 	// Unretired is set from the success of a recovery until its lost node has looked for its data. Retired is set if
 	// that node has set some aside.
 	Unretired bool `json:"unretired,omitempty"`

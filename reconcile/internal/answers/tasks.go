@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -161,12 +162,14 @@ func isUnpassed(trial state.Site) bool {
 }
 
 // RequireAnswers makes a withheld task count as starting. It fails once the failure of a trial is confirmed.
-func RequireAnswers(t *rollout.Task, trials []state.Site) {
-	if !t.Report.Running() || !t.Report.Ready() {
+func RequireAnswers(t *rollout.Task, svc *state.Service, trials []state.Site) {
+	if !sites.IsDueForTrial(svc, &t.Report) {
 		return
 	}
-	t.Report.Health = state.HealthStarting
-	t.Report.Reason = plan.Reasonf(converge.ReasonStarting, "has not answered a request yet")
+	if t.Report.Ready() {
+		t.Report.Health = state.HealthStarting
+		t.Report.Reason = plan.Reasonf(converge.ReasonStarting, "has not answered a request yet")
+	}
 	for _, trial := range trials {
 		if trial.Grade == state.SiteFailing && t.FailAt.IsZero() {
 			t.Report.Reason = Describe(&trial, t.Stack)

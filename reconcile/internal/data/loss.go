@@ -20,6 +20,7 @@ type EmptyStart struct {
 	Data           state.Volume // what was there
 	Pruned         bool         // the data has been deleted, rather than left behind
 	Change         MountChange  // zero if no look at the disk could make it harmless
+	setAside       string       // the ID of the copy of pruned data
 	isPod          bool
 }
 
@@ -28,6 +29,9 @@ func (e EmptyStart) Describe(deleted []string) string {
 	fate := "its data stays in " + e.Data.Name
 	if e.Pruned {
 		fate = e.Data.Name + " was deleted by pruning"
+		if e.setAside != "" {
+			fate += ", but `gitopsctl volume recover " + e.setAside + "` brings it back"
+		}
 	} else if slices.Contains(deleted, CopyKey(e.Data)) {
 		fate = "pruning deletes " + e.Data.Name
 	}

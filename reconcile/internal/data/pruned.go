@@ -25,7 +25,9 @@ func (l *Locator) Pruned(old *manifest.Service, next User) (out []EmptyStart) {
 			isNewUse := old == nil || old.Name != next.Spec.Name || !UsesVolume(next.Stack, old, vol)
 			if isNewUse && !l.IsIntact(HomeKey(vol)) {
 				target = cmp.Or(target, strings.TrimPrefix(Key(vol.Kind, vol.Name), strings.TrimSuffix(prefix, "/")))
-				out = append(out, EmptyStart{Stack: next.Stack, Service: next.Spec.Name, Target: target, Data: vol, Pruned: true})
+				out = append(out, EmptyStart{
+					Stack: next.Stack, Service: next.Spec.Name, Target: target, Data: vol, Pruned: true, setAside: l.prunedCopy(e.Value),
+				})
 			}
 			return
 		}
@@ -39,6 +41,16 @@ func (l *Locator) Pruned(old *manifest.Service, next User) (out []EmptyStart) {
 		}
 	}
 	return out
+}
+
+// prunedCopy returns the ID under which a pruned volume is set aside, or "".
+func (l *Locator) prunedCopy(key string) string {
+	for _, c := range state.CopiesOf(l.v, "") {
+		if c.Kind == state.CopyPruned && c.IsUsable() && CopyKey(c.Volume) == key {
+			return c.ID
+		}
+	}
+	return ""
 }
 
 // IsIntact reports whether some node has the data and has not been told to delete it.

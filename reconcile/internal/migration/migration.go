@@ -3,6 +3,7 @@
 package migration
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 	"strings"
@@ -177,7 +178,7 @@ func WarnOfChangedData(v *state.View, key string, svc *state.Service) string {
 	for _, t := range deployment.TasksOf(v, key) {
 		if t.Spec == svc.Target && hasStarted(&t) {
 			if what := dataAtRisk(v, t.Task, svc.Stable); what != "" {
-				return "; the new version ran and may have changed " + what
+				return "; the new version ran and may have changed " + what + OfferData(v, t.Stack, t.Service)
 			}
 		}
 	}
@@ -196,11 +197,18 @@ func MustNotDowngrade(v *state.View, key string, svc *state.Service, target *man
 // ExplainPause adds the context and the next command to the reason of a paused rollout.
 func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	why, target := svc.Reason, v.Specs.Ref(svc.Target)
+	undo := state.UndoOf(v, key, svc)
 	failed := len(svc.Failed) > 0 || why.ID == rollout.ReasonDeadline || why.ID == rollout.ReasonAnalysis
 	switch {
 	case svc.Step != state.StepPaused || !failed || target == nil:
+	case IsUndoing(v, key, svc):
+		why = cmp.Or(NeededUndo(v, key, svc), &undo).Why
+		why = why.Restate("%s; its data returns to the checkpoint if no client has reached it", why.Message)
+	case undo.Refusal != "":
+		why = undo.Why.Restate("%s; not rolled back, because the new image may have migrated local data, and %s",
+			undo.Why.Message, undo.Refusal).Advise("%s", adviseRollback(rollbackCommand(v, key)))
 	case why.ID == rollout.ReasonMigrating:
-		why = why.Advise("wait, push a fix, or run `gitopsctl %s` to roll back anyway", rollbackCommand(v, key))
+		why = why.Advise("wait, %s", adviseRollback(rollbackCommand(v, key)))
 	case svc.Bad != "":
 		cause := ""
 		if svc.BadReason.Message != "" {
@@ -220,6 +228,16 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 				"`gitopsctl volume restore %s` loads the last dump, without the writes since", key)
 		}
 	}
+	if !deployment.HasFailed(svc) || !canRestoreData(v, key) {
+		return why
+	}
+	why.Cause.Code = cmp.Or(why.Cause.Code, CauseMigrated)
+	if stack, _, _ := strings.Cut(key, "/"); svc.Bad != "" {
+		why = why.Advise("if it cannot read the newer data, run `gitopsctl rollback %s%s`", stack, withData)
+	}
+	if gap := findGap(v, key, svc); gap != nil {
+		why = why.Advise("the checkpoint lacks %s, which %s", gap.Volume.Name, gap.Skipped)
+	}
 	return why
 }
 
@@ -231,14 +249,26 @@ func rollbackCommand(v *state.View, key string) string {
 	stack := &e.Value
 	hasEarlierCommit := stack.Stable != nil && stack.Stable.Revision != stack.Outcome.Revision
 	if hasEarlierCommit && stack.Pinned == nil && stack.Outcome.Trigger.Kind == "" {
+		if canRestoreData(v, key) {
+			return "rollback " + name + withData
+		}
 		return "rollback " + name
 	}
 	return "abort " + key
 }
 
+const withData = " --with-data"
+
+func adviseRollback(command string) string {
+	if strings.HasSuffix(command, withData) {
+		return "push a fix, or run `gitopsctl " + command + "` to take code and data back"
+	}
+	return "push a fix, or run `gitopsctl " + command + "` to roll back anyway"
+}
+
 // NotRolledBack adds why a failure was not rolled back, and the command that does it anyway.
 func NotRolledBack(why state.Reason, command string) state.Reason {
-	next := "push a fix, or run `gitopsctl " + command + "` to roll back anyway"
+	next := adviseRollback(command)
 	if _, earlier := why.Split(); earlier == "" {
 		why.Next = next
 	}

@@ -88,7 +88,7 @@ func (a *activity) addService(v *state.View, now time.Time, s *state.Stack, key 
 			isWaiting = isWaiting || converge.Gated(r.Value.Reason)
 			continue
 		}
-		awaitsCheck := r.Value.Ready() && slices.Contains(svc.Withheld, t.Value.Gen)
+		awaitsCheck := (r.Value.Ready() || IsDueForTrial(svc, &r.Value)) && slices.Contains(svc.Withheld, t.Value.Gen)
 		isWaiting = isWaiting || awaitsCheck || converge.Gated(r.Value.Reason)
 		if isNew := deployment.IsOpen(s) && !t.Value.Made.Before(s.Outcome.Started); isNew && !spec.Job() {
 			a.deadline = later(a.deadline, t.Value.Made.Add(spec.Update.Deadline.Std()))

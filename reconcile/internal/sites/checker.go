@@ -225,12 +225,19 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 	return s
 }
 
-// canAnswer reports whether the task of a trial is ready, and has opened its port as far as that is known.
+// canAnswer reports whether the task of a trial is due, and has opened its port as far as that is known.
 func (r *round) canAnswer(t *target) bool {
 	task, _ := r.v.Tasks.Get(t.Task)
 	report, _ := r.v.Reports.Get(t.Task)
 	_, isClosed := r.requestTo(t, &task.Value)
-	return task.Value.Desired == state.DesiredRun && report.Value.Running() && report.Value.Ready() && !isClosed
+	svc, _ := r.v.Services.Get(task.Value.Key())
+	return task.Value.Desired == state.DesiredRun && IsDueForTrial(&svc.Value, &report.Value) && !isClosed
+}
+
+// IsDueForTrial reports whether a withheld task is ready, or is left running on local data although its health check has
+// failed. Only its answer can tell a broken version from a migration.
+func IsDueForTrial(svc *state.Service, r *state.Report) bool {
+	return r.Running() && (r.Ready() || svc.Migrated && r.Reason.Cause.Code == state.CauseNeverPassed)
 }
 
 // askAfter returns the time after which a deployment or a user needs an answer of a site.

@@ -17,6 +17,7 @@ type Rollout struct {
 	// ProgressDeadline is Kubernetes' progressDeadlineSeconds, but for each task.
 	ProgressDeadline string `yaml:"progressDeadline" doc:"Time that each new task has to become healthy. Default 5m."`
 	CheckAnswers     *bool  `yaml:"checkAnswers" doc:"Request the service's sites, and fail a deployment that breaks one or a published port. Default true."`
+	Checkpoint       *bool  `yaml:"checkpoint" doc:"Copy the service's data before a new image starts on it. Default true."`
 }
 
 type blueGreen struct {
@@ -75,6 +76,7 @@ func (c *Converter) applyRollout(s *manifest.Service, x *Rollout) {
 	s.Update.Deadline = cmp.Or(duration("progressDeadline", x.ProgressDeadline), s.Update.Deadline)
 	s.Rollback.Deadline = s.Update.Deadline
 	s.IgnoresAnswers = x.CheckAnswers != nil && !*x.CheckAnswers
+	s.SkipsCheckpoints = x.Checkpoint != nil && !*x.Checkpoint
 	switch {
 	case x.Canary != nil && x.BlueGreen != nil, *x == Rollout{} && (s.Name == "" || c.defaultRollout == nil):
 		c.Add(manifest.Error, "rollout", c.rolloutPos(s.Name), s.Name,
@@ -90,6 +92,9 @@ func (c *Converter) applyRollout(s *manifest.Service, x *Rollout) {
 func (c *Converter) completeRollouts() {
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
+		if own := c.keysOf(s).Rollout; c.defaultRollout != nil && (own == nil || own.Checkpoint == nil) {
+			s.SkipsCheckpoints = c.defaultRollout.SkipsCheckpoints
+		}
 		if c.defaultRollout != nil && c.keysOf(s).Rollout == nil {
 			c.applyDefaultRollout(s)
 		}

@@ -1,0 +1,360 @@
+package workflow
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file decides when a checkpoint is due, and of which data.
+
+// keptCheckpoints is how many checkpoints a volume has at most.
+const keptCheckpoints = 2
+
+// CheckpointTarget is one volume that a new image may migrate.
+type CheckpointTarget struct {
+	state.Copy
+	Request api.CheckpointRequest
+	// Part locates the volume.
+	Part Part
+	// Writers has the keys of the stack's services that write to it. They pause during the last pass.
+	Writers []string
+	// IsShared is set if another service can write to it.
+	IsShared bool
+}
+
+// CheckpointFor returns the request for a task that has not started, or false if it brings no new image.
+func CheckpointFor(v *state.View, t state.Task, digests map[string]string) (api.CheckpointRequest, bool) {
+	request := api.CheckpointRequest{Task: t.ID}
+	stack, rel := applied(v, t.Stack)
+	svc, _ := v.Services.Get(t.Key())
+	spec, stable := v.ServiceSpec(t.Spec), v.ServiceSpec(svc.Value.Stable)
+	isUpdate := svc.Value.Step != state.StepDone && svc.Value.Bad == "" && t.Spec == svc.Value.Target
+	if !isUpdate || !hasCheckpoints(v, stack, spec) || converge.IsOneOff(&t) {
+		return request, false
+	}
+	if spec.Job() { // whatever its own image, it may migrate for another service
+		before := stableRelease(v, stack)
+		request.Previous = imagesOf(v.ServiceSpec(before.Services[t.Service]))
+		return request, stack.Pinned == nil && !hasImages(v, rel, releaseImages(v, before))
+	}
+
+	previous := predecessorOf(v, t)
+	if previous == nil { // it was stopped; after a failure or a rollback, the data may not be the stable version's
+		request.Previous = imagesOf(stable)
+		isKnown := request.Previous != "" && !svc.Value.Migrated && stack.Pinned == nil
+		return request, isKnown && request.Previous != imagesOf(spec)
+	}
+	request.Previous = imagesOf(v.ServiceSpec(previous.Spec))
+	request.IsInterim = request.Previous != imagesOf(stable)
+	if request.Previous != imagesOf(spec) {
+		return request, true
+	}
+	report, _ := v.Reports.Get(previous.ID)
+	for _, name := range state.Keys(digests) {
+		if was := report.Value.Images[name]; was != "" && was != digests[name] { // a tag has moved
+			request.Previous += "@" + was
+			return request, true
+		}
+	}
+	return request, false
+}
+
+func hasCheckpoints(v *state.View, stack *state.Stack, spec *manifest.Service) bool {
+	_, isPreview := state.ParentSource(stack.Source)
+	return v.Format >= state.CopiesFormat && !isPreview && !spec.SkipsCheckpoints && spec.Schedule == nil
+}
+
+func stableRelease(v *state.View, stack *state.Stack) *state.Release {
+	rel, _ := v.Releases.Get(cmp.Or(stack.Stable, &state.Applied{}).Release)
+	return &rel.Value
+}
+
+// predecessorOf returns the last task that has run in a task's slot, or nil.
+func predecessorOf(v *state.View, t state.Task) (last *state.Task) {
+	for _, e := range v.TasksIn(state.SlotKey(t.Key(), t.Slot)) {
+		isLater := e.Value.Gen < t.Gen && (last == nil || e.Value.Gen > last.Gen)
+		if isLater && reconcile.HasStarted(v, e.Value) {
+			last = &e.Value
+		}
+	}
+	return last
+}
+
+func releaseImages(v *state.View, rel *state.Release) map[string]string {
+	images := map[string]string{}
+	for name, hash := range rel.Services {
+		images[name] = imagesOf(v.ServiceSpec(hash))
+	}
+	return images
+}
+
+// hasImages reports whether those of the services that a release has use the given images.
+func hasImages(v *state.View, rel *state.Release, images map[string]string) bool {
+	for name, want := range images {
+		if hash := rel.Services[name]; hash != "" && imagesOf(v.ServiceSpec(hash)) != want {
+			return false
+		}
+	}
+	return true
+}
+
+// CheckpointTargets returns what to copy before a task starts: its own data, and its stack's databases on any node.
+func CheckpointTargets(v *state.View, request api.CheckpointRequest) (targets []CheckpointTarget) {
+	e, _ := v.Tasks.Get(request.Task)
+	t := e.Value
+	stack, _ := applied(v, t.Stack)
+	spec := v.ServiceSpec(t.Spec)
+	isInterim := request.IsInterim || reconcile.CheckpointLeftBy(v, t.Stack, spec) != nil
+	for _, target := range targetsOf(v, t.Stack, spec) {
+		isOwn := target.Volume.Node == t.Node && reconcile.MountsVolume(t, spec, target.Volume)
+		if !isOwn && !target.IsIndirect {
+			continue
+		}
+		target.ID = manifest.Hash([]any{t.Stack, stack.Outcome.Started})[:12]
+		target.Created = stack.Outcome.Started
+		target.Task = t.ID
+		target.Request = request
+		target.IsInterim = isInterim
+		target.Images = lastImages(v, t.Stack, target.Writers)
+		if request.Previous != "" {
+			target.Images[t.Service] = request.Previous
+		}
+		targets = append(targets, target)
+	}
+	return targets
+}
+
+// lastImages returns the deployed images of some services of a stack, and of their clients.
+func lastImages(v *state.View, name string, writers []string) map[string]string {
+	images := map[string]string{}
+	isWriter := func(key string) bool { return slices.Contains(writers, key) }
+	for _, m := range membersOf(v, name) {
+		svc, _ := v.Services.Get(m.key())
+		hash := svc.Value.Stable
+		if m.spec.Job() {
+			hash = stableRelease(v, m.stack).Services[m.spec.Name]
+		}
+		if hash != "" && (isWriter(m.key()) || slices.ContainsFunc(reconcile.DatabasesOf(v, name, m.spec), isWriter)) {
+			images[m.spec.Name] = imagesOf(v.ServiceSpec(hash))
+		}
+	}
+	return images
+}
+
+// targetsOf returns the volumes on all nodes that a service writes, itself or through a database of its stack.
+func targetsOf(v *state.View, name string, spec *manifest.Service) (targets []CheckpointTarget) {
+	stack, rel := applied(v, name)
+	members := []member{{stack, rel, spec}}
+	databases := reconcile.DatabasesOf(v, name, spec)
+	for _, m := range membersOf(v, name) {
+		if slices.Contains(databases, m.key()) {
+			members = append(members, m)
+		}
+	}
+	c := &coverage{v: v}
+	for i, m := range members {
+		var written Group
+		for _, e := range v.Volumes.All() {
+			if c.mayMigrate(m, e.Value) {
+				written = append(written, e.Value)
+			}
+		}
+		for _, vol := range written {
+			isOuter := func(o state.Volume) bool { return o.Node == vol.Node && Contains(o, vol) && !Contains(vol, o) }
+			isListed := func(t CheckpointTarget) bool { return Key(t.Volume) == Key(vol) }
+			if !slices.ContainsFunc(written, isOuter) && !slices.ContainsFunc(targets, isListed) {
+				target := c.targetOf(m, vol)
+				target.IsIndirect = i > 0
+				targets = append(targets, target)
+			}
+		}
+	}
+	return targets
+}
+
+// mayMigrate reports whether a service writes to a volume that is more than logs or a cache.
+func (c *coverage) mayMigrate(m member, vol state.Volume) bool {
+	isOfImage := vol.Kind == manifest.MountAnonymous && vol.Stack == m.stack.Name && vol.Service == m.spec.Name
+	if !isOfImage && !m.writes(vol) || vol.Removing != nil || vol.Unwritten {
+		return false
+	}
+	isDisposable := hostpath.IsWithinAny(HostPathOf(c.v, vol), []string{"/var/log", "/var/cache"})
+	return !isDisposable && c.usesCopy(m, vol)
+}
+
+func (c *coverage) targetOf(m member, vol state.Volume) CheckpointTarget {
+	t := CheckpointTarget{Copy: state.Copy{
+		Kind: state.CopyCheckpoint, Source: m.stack.Source, Stack: m.stack.Name, Service: m.spec.Name, Volume: vol,
+	}}
+	t.Part = CopyPart(c.v, &t.Copy)
+	host := t.Part.HostPaths[vol.Name]
+	for _, key := range (&Operation{Kind: Restore}).usersIn(c.v, t.Part, vol) {
+		svc, _ := c.v.Services.Get(key)
+		name, _, _ := strings.Cut(key, "/")
+		stack, rel := applied(c.v, name)
+		mayWrite := func(hash string) bool { return member{stack, rel, c.v.ServiceSpec(hash)}.mayWrite(vol, host) }
+		if key != m.key() && !mayWrite(svc.Value.Target) && !mayWrite(svc.Value.Stable) {
+			continue
+		}
+		t.IsShared = t.IsShared || key != m.key()
+		if name == t.Stack {
+			t.Writers = append(t.Writers, key)
+		}
+	}
+	writers := c.writersOf(vol)
+	foreign := slices.IndexFunc(writers, func(w member) bool { return w.stack.Name != m.stack.Name })
+	switch {
+	case strings.HasPrefix(host, "/tmp/"):
+		t.Skipped = "is in /tmp"
+	case host != "" && hostpath.IsSystem(host):
+		t.Skipped = state.SkippedSystemPath
+	case host == "" && !reconcile.IsPortable(&m.rel.Stack, vol):
+		t.Skipped = "is provided by a volume driver"
+	case foreign >= 0:
+		t.Skipped = "is also written by another stack"
+	case m.spec.SkipsCheckpoints:
+		t.Skipped = "has checkpoint: false"
+	}
+	return t
+}
+
+// mayWrite reports whether a service that mounts a volume, or a path in or around it, may do more than read.
+func (m member) mayWrite(vol state.Volume, host string) bool {
+	for container, mount := range mountsOf(m.spec) {
+		own := state.Volume{Kind: mount.VolumeKind(), Name: reconcile.VolumeName(m.stack.Name, container, vol.Slot, mount)}
+		path := m.rel.Stack.HostPathOf(mount.Kind, mount.Source)
+		isOnPath := host != "" && path != "" && (hostpath.IsWithin(path, host) || hostpath.IsWithin(host, path))
+		if !mount.ReadOnly && (isOnPath || Contains(own, vol) || Contains(vol, own)) {
+			return true
+		}
+	}
+	return vol.Kind == manifest.MountAnonymous // volumes_from has no mount of its own
+}
+
+// CopyPart returns the part that reads or restores the volume of a copy. It leaves out the data in a host path that has
+// a record of its own.
+func CopyPart(v *state.View, c *state.Copy) Part {
+	stack, rel := applied(v, c.Stack)
+	vol := c.Volume
+	part := Part{Node: vol.Node, Slot: vol.Slot, Volumes: []state.Volume{vol}, Copy: c.ID}
+	part.BackupOrigin = state.BackupOrigin{Source: stack.Source, Service: c.Service, DataRoot: rel.Stack.DataRoot}
+	part.Snapshot.Time = c.Taken
+	if host := HostPathOf(v, vol); host != "" {
+		part.HostPaths = map[string]string{vol.Name: host}
+		cover := &coverage{v: v}
+		for _, e := range v.Volumes.Below(vol.Node + "/") {
+			if inner, isInside := hostpath.Inside(cover.locationOf(e.Value), host); isInside && len(cover.writersOf(e.Value)) > 0 {
+				part.leaveOut(vol, []string{inner})
+			}
+		}
+	}
+	return part
+}
+
+// ObsoleteCheckpoints returns those of a volume's checkpoints that give way to a new one. They are oldest first. The
+// last one of a version that worked stays, however many fail after it.
+func ObsoleteCheckpoints(all []state.Copy) []state.Copy {
+	rank := func(c state.Copy) int {
+		if c.IsInterim || !c.IsUsable() {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(all, func(a, b state.Copy) int { return cmp.Compare(rank(a), rank(b)) })
+	return all[:max(0, len(all)-keptCheckpoints+1)]
+}
+
+// UndoNotes says whether the new images of a revision can be undone with their data. findObstacles returns, by volume
+// key, why a node would take no checkpoint.
+func UndoNotes(
+	v *state.View, b *manifest.Bundle, steps []reconcile.Step, findObstacles func([]state.Volume) map[string]string,
+) (notes []string) {
+	specs, targets := map[string]*manifest.Service{}, map[string][]CheckpointTarget{}
+	var volumes []state.Volume
+	for _, step := range steps {
+		key := state.ServiceKey(step.Stack, step.Service)
+		if spec := bumpedSpec(v, b, step); spec != nil && specs[key] == nil {
+			specs[key] = spec
+			targets[key] = slices.DeleteFunc(targetsOf(v, step.Stack, spec), func(t CheckpointTarget) bool {
+				return t.Skipped == state.SkippedSystemPath
+			})
+			for _, t := range targets[key] {
+				if t.Skipped == "" {
+					volumes = append(volumes, t.Volume)
+				}
+			}
+		}
+	}
+	obstacles := findObstacles(volumes)
+	var covered []string
+	for _, key := range state.Keys(specs) {
+		stack, _, _ := strings.Cut(key, "/")
+		switch gaps, old := checkpointGaps(v, stack, specs[key], targets[key], obstacles), reconcile.CheckpointLeftBy(v, stack, specs[key]); {
+		case old != nil:
+			notes = append(notes, fmt.Sprintf("%s returns to an older image, on data that a newer one has used. "+
+				"To take the data back too, first run `%s`.", key, rollbackCommandFor(v, old)))
+		case len(gaps) > 0:
+			notes = append(notes, fmt.Sprintf("No checkpoint can undo all changes of %s: %s.", key, state.ListSome(gaps)))
+		case len(targets[key]) > 0:
+			covered = append(covered, key)
+		}
+	}
+	if len(covered) > 0 {
+		notes = append(notes, "A checkpoint can undo these with their data: "+state.ListSome(covered)+".")
+	}
+	return notes
+}
+
+// bumpedSpec returns the next spec of a step's service if that has other images, or nil.
+func bumpedSpec(v *state.View, b *manifest.Bundle, step reconcile.Step) *manifest.Service {
+	at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == step.Stack })
+	svc, isKnown := v.Services.Get(state.ServiceKey(step.Stack, step.Service))
+	if at < 0 || !isKnown || step.Action != reconcile.ActReplace {
+		return nil
+	}
+	stack, _ := applied(v, step.Stack)
+	spec := b.Stacks[at].Service(step.Service)
+	if spec == nil || !hasCheckpoints(v, stack, spec) || imagesOf(spec) == imagesOf(v.ServiceSpec(svc.Value.Target)) {
+		return nil
+	}
+	return spec
+}
+
+func checkpointGaps(
+	v *state.View, stack string, spec *manifest.Service, targets []CheckpointTarget, obstacles map[string]string,
+) (gaps []string) {
+	for _, t := range targets {
+		if why := cmp.Or(t.Skipped, obstacles[Key(t.Volume)]); why != "" {
+			gaps = append(gaps, t.Volume.Name+" "+why)
+		}
+	}
+	for _, key := range reconcile.DatabasesOf(v, stack, spec) {
+		if !strings.HasPrefix(key, stack+"/") {
+			gaps = append(gaps, "its database "+key+" is in another stack")
+		}
+	}
+	if target := SharedStorageOf(v, stack, spec); target != "" {
+		gaps = append(gaps, target+" is on shared storage")
+	}
+	return gaps
+}
+
+// SharedStorageOf returns a container path at which a service writes to a file server, or "".
+func SharedStorageOf(v *state.View, stack string, spec *manifest.Service) string {
+	_, rel := applied(v, stack)
+	for _, m := range mountsOf(spec) {
+		if !m.ReadOnly && rel.Stack.KindOfMount(m) == manifest.DataShared {
+			return m.Target
+		}
+	}
+	return ""
+}

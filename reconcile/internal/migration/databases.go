@@ -1,0 +1,88 @@
+package migration
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file guesses which databases a new image may migrate over the network. The guess only adds a checkpoint or a
+// note.
+
+// databasePorts are those of PostgreSQL, MySQL, MongoDB and Redis. They identify images with other names.
+var databasePorts = []string{"5432/tcp", "3306/tcp", "27017/tcp", "6379/tcp"}
+
+// HasStarted reports whether a container of a task has ever run.
+func HasStarted(v *state.View, t state.Task) bool {
+	r, _ := v.Reports.Get(t.ID)
+	return hasStarted(&rollout.Task{Task: t, Report: r.Value})
+}
+
+// DatabasesOf returns the keys of the databases that a service depends on or names in a variable. A database of its
+// own stack that no service names counts for all that can reach it.
+func DatabasesOf(v *state.View, stack string, client *manifest.Service) (keys []string) {
+	if isDatabase(v, state.ServiceKey(stack, client.Name), client) {
+		return nil
+	}
+	for key, e := range v.Services.All() {
+		server := v.ServiceSpec(e.Value.Target)
+		var isUsed bool
+		if key == state.ServiceKey(stack, server.Name) {
+			isUsed = refersTo(client, server) || mayUse(client, server) && !hasReferrer(v, stack, server)
+		} else {
+			isShadowed := v.Services.Has(state.ServiceKey(stack, server.Name))
+			isUsed = !isShadowed && sharesNetwork(client, server) && refersTo(client, server)
+		}
+		if isUsed && isDatabase(v, key, server) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+func isDatabase(v *state.View, key string, spec *manifest.Service) bool {
+	isDatabasePort := func(port string) bool { return slices.Contains(databasePorts, port) }
+	for id := range v.TasksOf(key) {
+		if r, _ := v.Reports.Get(id); r.Value.Sockets != nil && slices.ContainsFunc(r.Value.Sockets.Open, isDatabasePort) {
+			return true
+		}
+	}
+	return len(spec.Containers) > 0 && !spec.Job() && change.RunsDatabase(spec.Main())
+}
+
+func hasReferrer(v *state.View, stack string, server *manifest.Service) bool {
+	for _, e := range v.Services.Below(stack + "/") {
+		if other := v.ServiceSpec(e.Value.Target); other.Name != server.Name && refersTo(other, server) {
+			return true
+		}
+	}
+	return false
+}
+
+func refersTo(client, server *manifest.Service) bool {
+	isSeparator := func(r rune) bool { return strings.ContainsRune(" /:@=,;()", r) }
+	isName := func(word string) bool {
+		hasAlias := func(at manifest.Attachment) bool { return slices.Contains(at.Aliases, word) }
+		return word == server.Name || slices.ContainsFunc(server.Networks, hasAlias)
+	}
+	for i := range client.Containers {
+		env := client.Containers[i].Env
+		for _, name := range state.Keys(env) {
+			parts := strings.SplitN(env[name], "://", 2) // the scheme postgres is no host
+			if slices.ContainsFunc(strings.FieldsFunc(parts[len(parts)-1], isSeparator), isName) {
+				return true
+			}
+		}
+	}
+	return slices.ContainsFunc(client.DependsOn, func(d manifest.Dependency) bool { return d.Service == server.Name })
+}
+
+func sharesNetwork(a, b *manifest.Service) bool {
+	return slices.ContainsFunc(a.Networks, func(at manifest.Attachment) bool {
+		return slices.ContainsFunc(b.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network })
+	})
+}

@@ -1,0 +1,55 @@
+package reconcile
+
+import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file returns a failed service to its stable spec after its data has gone back to a checkpoint.
+
+// CauseMigrated marks a failure whose next step can take the data back too.
+const CauseMigrated = migration.CauseMigrated
+
+// DatabasesOf returns the keys of the databases that a service of a stack uses, including those of other stacks.
+func DatabasesOf(v *state.View, stack string, client *manifest.Service) []string {
+	return migration.DatabasesOf(v, stack, client)
+}
+
+// HasStarted reports whether a container of a task has ever run.
+func HasStarted(v *state.View, t state.Task) bool { return migration.HasStarted(v, t) }
+
+// CheckpointLeftBy returns the unrestored checkpoint with which a service left the images of a spec, or nil.
+func CheckpointLeftBy(v *state.View, stack string, spec *manifest.Service) *state.Copy {
+	return migration.CheckpointLeftBy(v, stack, spec)
+}
+
+// requestUndos asks for the checkpoints of failed services. It is in the plan that pauses them, so that their new tasks
+// get no traffic in between.
+func (s *stackRun) requestUndos() {
+	for _, name := range s.names {
+		svc := s.plannedService(name)
+		if s.dry != nil || !deployment.HasFailed(svc) {
+			continue
+		}
+		key := state.ServiceKey(s.name, name)
+		if undo := migration.NeededUndo(s.v, key, svc); undo != nil {
+			old, _ := state.Undos.Get(s.v, key)
+			s.plan.Items = append(s.plan.Items, state.Item{state.Undos.Put(key, old.Version, *undo)})
+		}
+	}
+}
+
+// rollBackAfterUndo rolls the service back if its data has been restored, and reports whether it did.
+func (s *serviceRun) rollBackAfterUndo(svc *state.Service) bool {
+	undo := state.UndoOf(s.v, s.key, svc)
+	if undo.SetAside == "" || !s.canRollBack(*svc) {
+		return false
+	}
+	svc.Reason = undo.Why.Restate("%s; no client had reached the new version, so its data went back too, "+
+		"and what it wrote is set aside as copy %s", undo.Why.Message, undo.SetAside)
+	svc.Reason.Message += migration.ExplainUndone(s.v, s.name, s.v.ServiceSpec(svc.Target))
+	s.rollback(svc)
+	return true
+}
