@@ -169,6 +169,7 @@ export interface PlanStep {
 }
 
 export interface Preview {
+  checkpoints?: string[];
   revision?: Revision;
   steps: PlanStep[];
   compose?: string[];
@@ -446,6 +447,19 @@ export interface NodeImage {
   stacks?: string[];
 }
 
+export interface DataCopy {
+  id: string;
+  kind: string;
+  stack: string;
+  data: string;
+  node: string;
+  taken: string;
+  bytes: number;
+  images?: string[];
+  path?: string;
+  skipped?: string;
+}
+
 export interface DataStatus {
   key?: string;
   name: string;
@@ -495,6 +509,7 @@ export interface Responses {
   "service/origin": { file?: string; line?: number; commit?: string; url?: string };
   "usage/nodes": NodeUsage[];
   "usage/history": { node: string; error?: string; points: UsagePoint[] }[];
+  "volumes/copies": DataCopy[];
   "volumes/status": DataStatus[];
   disk: { node: string; error?: string; uses: DiskUse[] }[];
   images: { node: string; error?: string; images: NodeImage[] }[];

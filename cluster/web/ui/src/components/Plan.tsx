@@ -84,6 +84,11 @@ export function Plan({ preview, stack }: { preview: Preview; stack?: string }) {
         </div>
       ))}
       {more}
+      {preview.checkpoints?.map((note) => (
+        <p class="muted">
+          <Message text={note} />
+        </p>
+      ))}
     </div>
   );
 }

@@ -62,10 +62,7 @@ export function Restore({ snapshot, backups }: { snapshot: Snapshot; backups: Ba
                 </p>
               </>
             ) : (
-              <p>
-                Services that use the data stop briefly. The current data is kept aside until{" "}
-                <code>gitopsctl volume discard</code>.
-              </p>
+              <p>Services that use the data stop briefly. The current data is set aside for seven days.</p>
             )}
           </>
         )}

@@ -5,6 +5,7 @@ import { Badge, Dash, Message, NodeLink, StackLink, Time } from "../components/t
 import { formatBytes, matches } from "../format";
 import { useParameter } from "../router";
 import { Backups, VolumeOperations } from "./Backups";
+import { Copies } from "./Copies";
 import { Standbys } from "./Standbys";
 
 function Size({ data: { bytes, partial } }: { data: DataStatus }) {
@@ -68,6 +69,7 @@ export function Volumes({ stack = "" }: { stack?: string }) {
     <>
       <LocalData stack={stack} />
       <Backups stack={stack} />
+      <Copies stack={stack} />
       <Standbys stack={stack} />
       <VolumeOperations stack={stack} />
     </>
