@@ -73,7 +73,9 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 	op.Rollback = &state.Applied{Revision: target.Revision, Release: target.Release}
 	oldest := slices.MinFunc(parts, func(a, b Part) int { return a.Snapshot.Time.Compare(b.Snapshot.Time) })
 	plan = api.DataRollback{Backup: cmp.Or(oldest.Copy, point.ID), Revision: target.Revision, Time: oldest.Snapshot.Time}
-	if v.Format >= state.CopiesFormat && stack.Outcome.Kind == state.Deployed && !hasImages(v, &v.Releases.Ref(target.Release).Value, op.Images) {
+	changesImages := !hasImages(v, &v.Releases.Ref(target.Release).Value, op.Images)
+	runsApplied := hasImages(v, v.AppliedRelease(stack), op.Images)
+	if v.Format >= state.CopiesFormat && changesImages && runsApplied {
 		plan.From = stack.Applied.Revision
 	}
 	for _, e := range v.Volumes.All() {
