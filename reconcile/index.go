@@ -14,7 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/tally"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
-	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -43,7 +42,6 @@ type Index struct {
 	tied      map[string]bool // stacks
 	services  *servicesIndex
 	volumes   *data.Index
-	routed    routes.Index
 }
 
 // NewIndex makes an index of a view.

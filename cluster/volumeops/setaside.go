@@ -226,7 +226,7 @@ func (k *keeper) overlayFiles(ctx context.Context, c state.Copy, container strin
 		if err != nil {
 			return err
 		}
-		defer root.Close()
+		defer root.Close() //nolint:gocritic // all are used until the end
 		roots = append(roots, root)
 	}
 	kept, live, aside := roots[0], roots[1], roots[2]

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file retries the stacks that a revision leaves as they are, if it may remove the cause of their failure.
@@ -43,19 +44,42 @@ func (a *acceptance) mayRepair(next, failed *state.Stack, index *routes.Index) b
 		return false
 	}
 	isUndoneBySite := last.Reason.ID == plan.ReasonRouteErrors && (deployment.WentBack(*failed) || last.Kind == state.RolledBack)
-	for _, e := range state.Sites.All(a.v) {
-		isProxy := strings.HasPrefix(e.Value.Proxy, next.Name+"/")
-		isForgottenCaller := last.Reason.Cause.Code == state.CauseOtherStack && (e.Value.Stack == next.Name || isProxy)
-		lackedRoute := isProxy && e.Value.Rejected == state.AnswerNoRoute
-		isOwnProxy := strings.HasPrefix(e.Value.Proxy, failed.Name+"/") && e.Value.Rejected == state.AnswerNoRoute
-		if isUndoneBySite && e.Value.URL == last.Reason.Cause.Site && (isForgottenCaller && !isOwnProxy || lackedRoute) {
-			return true
-		}
+	if isUndoneBySite && a.mayRepairSite(next.Name, failed, last.Reason.Cause) {
+		return true
 	}
 	isConcurrent := !other.Ended.Before(last.Started) && !other.Started.After(last.Ended)
 	failedWithIt := wasWithheld && next.Wanted.Revision == last.Revision || hasFailed(next) && isConcurrent
 	isApart := next.Stable != nil && failed.Ties == nil && next.Ties == nil && !index.IsBehind(a.v, next, failed)
 	return failedWithIt && !isApart && last.Reason.ID != plan.ReasonTied && (isUndoneBySite || a.movesNames(next))
+}
+
+// mayRepairSite reports whether a stack is the one that could not work with a failed version: the caller whose site
+// broke, or a proxy in front of a task that answered. A new image is not tried again for a change of its caller.
+func (a *acceptance) mayRepairSite(stack string, failed *state.Stack, cause state.Cause) bool {
+	var isCaller, isProxy, hasTaskFailed bool
+	isOfOther := cause.Code == state.CauseOtherStack
+	for _, e := range state.Sites.All(a.v) {
+		site := &e.Value
+		switch {
+		case site.URL != cause.Site:
+		case strings.HasPrefix(site.Proxy, failed.Name+"/"):
+			return false
+		case strings.HasPrefix(site.Proxy, stack+"/"):
+			isProxy = isOfOther || site.Rejected == state.AnswerNoRoute
+		default:
+			isCaller = isCaller || isOfOther && site.Stack == stack
+			hasTaskFailed = hasTaskFailed || site.Proxy == "" && site.Rejected != ""
+		}
+	}
+	return isCaller && !a.wantsNewImage(failed) || isProxy && !hasTaskFailed
+}
+
+func (a *acceptance) wantsNewImage(s *state.Stack) bool {
+	wanted, _ := a.v.Rendered(s.Wanted.Release)
+	return slices.ContainsFunc(wanted.Services, func(next manifest.Service) bool {
+		e := a.v.Services.Ref(state.ServiceKey(s.Name, next.Name))
+		return e != nil && a.v.ServiceSpec(e.Value.Target).Main().Image != next.Main().Image
+	})
 }
 
 // movesNames reports whether the revision removes a service of a stack, or a stack that waits for it.

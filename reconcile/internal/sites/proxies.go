@@ -111,7 +111,7 @@ func hostsInLabels(written map[string]string, sensitive []string) (all []host) {
 func traefikUpstream(labels map[string]string, service string) address {
 	service = strings.TrimSuffix(service, "@docker")
 	for _, key := range state.Keys(labels) {
-		if m := traefikPort.FindStringSubmatch(key); m != nil && cmp.Or(service, m[1]) == m[1] {
+		if m := traefikPort.FindStringSubmatch(key); len(m) > 1 && cmp.Or(service, m[1]) == m[1] {
 			return address{scheme: labels[strings.TrimSuffix(key, "port")+"scheme"], port: parsePort(labels[key])}
 		}
 	}

@@ -175,7 +175,7 @@ func schemeOf(spec *manifest.Service, p manifest.Port) string {
 		if c.Health == nil {
 			continue
 		}
-		if m := localURL.FindStringSubmatch(strings.Join(c.Health.Test, " ")); m != nil && parsePort(m[2]) == p.Target {
+		if m := localURL.FindStringSubmatch(strings.Join(c.Health.Test, " ")); len(m) > 2 && parsePort(m[2]) == p.Target {
 			return m[1]
 		}
 	}

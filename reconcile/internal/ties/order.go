@@ -238,7 +238,7 @@ func (c *Checker) isUndeployed(stack string) bool { return c.stack(stack).Stable
 func (c *Checker) isChanging(s *state.Stack, applied *state.Release, service string) bool {
 	e, _ := c.View.Services.Get(state.ServiceKey(s.Name, service))
 	svc, want := &e.Value, applied.Services[service]
-	hasNotBegun := svc.Target != want && svc.Bad != want
+	hasNotBegun := svc.Target != want && svc.Bad != want || change.WasHandedOver(svc)
 	return (hasNotBegun || deployment.IsRollingOut(svc.Step)) && !c.awaitsOperator(s, svc)
 }
 

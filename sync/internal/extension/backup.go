@@ -40,15 +40,15 @@ type backup struct {
 }
 
 // UnmarshalYAML also accepts true and false.
-func (b *backup) UnmarshalYAML(n *yaml.Node) error {
+func (x *backup) UnmarshalYAML(n *yaml.Node) error {
 	if n = yamlfile.Deref(n); n.Kind == yaml.ScalarNode {
 		var isOn bool
 		err := n.Decode(&isOn)
-		b.IsOff = !isOn
+		x.IsOff = !isOn
 		return err
 	}
 	type keys backup
-	return n.Decode((*keys)(b))
+	return n.Decode((*keys)(x))
 }
 
 // ExampleMapping implements [yamlfile.Toggle].
