@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -69,7 +70,7 @@ func (l *leader) createOneOff(
 	op.Task = reconcile.OneOffID(op.Stack, originalID(op))
 	message := "created for a command of " + state.ServiceKey(op.Stack, op.Service)
 	res, err := l.commitRevision(ctx, op, version.Revision, message, slices.Concat(stored, item))
-	res.MissingDependencies = oneoff.MissingDependencies(v, op.Stack, v.ServiceSpec(version.Spec))
+	res.MissingDependencies = strings.Join(oneoff.MissingDependencies(v, op.Stack, v.ServiceSpec(version.Spec)), ", ")
 	return res, err
 }
 

@@ -73,7 +73,12 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 	for _, name := range answers.ChangedStacks(v, decided) {
 		set[name] = true
 	}
-	if len(tasks)+len(volumes)+len(networks)+len(stacks) > 0 && !all {
+	reports, _ := v.Since(decided, "reports")
+	hasTaskGone := slices.ContainsFunc(reports, func(id string) bool { // a successor may be waiting for that
+		r := v.Reports.Ref(id)
+		return r != nil && r.Value.Phase == state.PhaseGone
+	})
+	if (hasTaskGone || len(tasks)+len(volumes)+len(networks)+len(stacks) > 0) && !all {
 		for _, stack := range ix.serviceIndex().watch {
 			set[stack.Name] = true
 		}

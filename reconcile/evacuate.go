@@ -181,7 +181,7 @@ func (s *serviceRun) stopDrained(tasks []rollout.Task, spare *int, why string) s
 		if s.displaced[t.ID] == "" || !s.isDraining(t.Node) || volumes.SwitchTarget(s.v, t.Task) != "" {
 			continue
 		}
-		if t.Report.Ready() {
+		if t.Report.Ready() || t.IsUnheard { // that one may still serve
 			if *spare <= 0 {
 				continue
 			}

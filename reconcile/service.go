@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
@@ -245,7 +246,8 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	out := s.stepRollout(svc, target, slots, migrated)
 	*svc = out.Service
 	out.Moves = s.holdForImageData(svc, out.Moves)
-	svc.Watches = target.Placement.Rebalance || s.portConflict || s.hasMovablePorts(svc.Ports)
+	awaitsPredecessor := slices.ContainsFunc(slots, func(slot rollout.Slot) bool { return slot.Behind != nil })
+	svc.Watches = target.Placement.Rebalance || s.portConflict || s.hasMovablePorts(svc.Ports) || awaitsPredecessor
 	s.plan.WakeAt(s.name, out.Wake)
 	if out.Rollback {
 		s.rollback(svc)

@@ -166,8 +166,8 @@ type Result struct {
 	Secret   Word              `json:"secret,omitempty"`  // token.create: what the new machine shows; told this once
 	Address  string            `json:"address,omitempty"` // token.create: where it joins, host:port
 	Overlay  string            `json:"overlay,omitempty"` // token.create: as in "vxlan on port 7442"
-	// MissingDependencies are the services that a one-off task depends on, and that do not run.
-	MissingDependencies []string `json:"missingDependencies,omitempty"`
+	// MissingDependencies lists, with commas, the services that a one-off task depends on and that do not run.
+	MissingDependencies string `json:"missingDependencies,omitempty"`
 }
 
 // Word is a secret that a person is told once. Only JSON has it in clear.

@@ -72,8 +72,8 @@ func (c *cli) runOneOff(ctx context.Context, o runOptions) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if missing := res.MissingDependencies; len(missing) > 0 && !o.noDeps {
-		c.note("warning: these dependencies are not running, and run does not start them: %s", strings.Join(missing, ", "))
+	if missing := res.MissingDependencies; missing != "" && !o.noDeps {
+		c.note("warning: these dependencies are not running, and run does not start them: %s", missing)
 	}
 	o.req.Task = reconcile.OneOffID(stack, begin.ID)
 	limited, cancel := c.limit(ctx, readLimit)

@@ -81,13 +81,16 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
 }
 
 // ownerOf returns the stack that goes back first for a site: its own, or that of a proxy which is being deployed, if the
-// task still answers without the proxy.
+// proxy has no task or the site's own task still answers.
 func (c *siteCheck) ownerOf(site *state.Site) string {
 	name, _, _ := strings.Cut(site.Proxy, "/")
 	proxy := c.View.Stacks.Ref(name)
 	isBroken := site.Grade == state.SiteFailing && site.Good != "" && !site.IsUnrelated
 	answersDirectly := func(o *state.Site) bool { return o.URL == site.URL && o.Proxy == "" && o.Grade == state.SiteWorking }
-	if isBroken && proxy != nil && deployment.IsOpen(&proxy.Value) && slices.ContainsFunc(c.SitesOf(site.Stack), answersDirectly) {
+	if !isBroken || proxy == nil || !deployment.IsOpen(&proxy.Value) {
+		return site.Stack
+	}
+	if site.Answer == state.AnswerNoTask || slices.ContainsFunc(c.SitesOf(site.Stack), answersDirectly) {
 		return name
 	}
 	return site.Stack

@@ -72,11 +72,12 @@ func (s Stack) check(svc *state.Service, name string, dep manifest.Dependency) s
 	isUpdating := up.Step == state.StepUpdating && !s.isScaledToZero(up)
 	isMonitored := up.Step == state.StepMonitoring && !s.needsOnlyStart(dep, up)
 	isBlocked := s.Blocked[dep.Service].ID != "" && svc.Target != svc.Stable
+	isStuck := up.Step == state.StepPaused && s.Stack.Outcome.Kind == "" && !s.isMet(dep) // the deployment must end
 	isSettled := s.isParked(up) || up.Step == state.StepDone && dep.Condition != manifest.Completed
 	switch {
 	case isBlocked && !isRollingBack:
 		return waitf("waiting for %s to be updated", dep.Service)
-	case isSettled && s.isOnlyRestarting(svc, name):
+	case isSettled && s.isOnlyRestarting(svc, name) && !isStuck:
 		if !s.isMet(dep) { // the new task could not start
 			return waitf("waiting for %s to be ready", dep.Service)
 		}
