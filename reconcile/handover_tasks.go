@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -132,11 +133,41 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 	if s.next.Pinned == nil && !s.isKept { // no guard has checked what a rollback starts
 		return state.Reason{}
 	}
-	if w := change.HeirWriting(s.v, s.name, target, mounts, node); w != nil && (s.isKept || !s.goes(w.Task.Key())) {
+	w := change.HeirWriting(s.v, s.name, target, mounts, node)
+	if w == nil && s.isKept { // its successor may have started while it had no task
+		heir := change.HeirWriting(s.v, s.name, target, data.Mounts(s.declarations, target, nil), node)
+		if heir != nil && heir.Task.Desired == state.DesiredRun && heir.Task.Made.After(svc.Started) && heir.Task.Stack != s.name {
+			w = heir
+		}
+	}
+	if w != nil && (s.isKept || !s.goes(w.Task.Key())) {
 		return plan.Reasonf(ReasonDataInUse, "%s now uses the data mounted at %s", w.Task.Key(), w.Target).
 			Advise("run `gitopsctl stop %s` to return the data to this service", w.Task.Key())
 	}
 	return state.Reason{}
+}
+
+// plannedWriter is a task that this plan creates in a tied stack.
+type plannedWriter struct {
+	node   string
+	mounts []data.Mount
+	isKept bool
+}
+
+// claimData reports whether a task may be created in this plan. A kept service and its successor do not see each other's
+// new tasks, so the second one waits for the next plan.
+func (s *serviceRun) claimData(node string, target *manifest.Service) bool {
+	if s.next.Ties == nil {
+		return true
+	}
+	mounts := data.Mounts(s.declarations, target, nil)
+	for _, other := range s.plannedWriters {
+		if _, isShared := data.SharedMount(mounts, other.mounts, other.node == node); isShared && other.isKept != s.isKept {
+			return false
+		}
+	}
+	s.plannedWriters = append(s.plannedWriters, plannedWriter{node, mounts, s.isKept})
+	return true
 }
 
 // goes reports whether a service is waiting to be pruned.

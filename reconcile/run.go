@@ -47,6 +47,7 @@ type decision struct {
 	// handedOver has the tasks and services that this plan stops for a successor. written has the leaving services
 	// that it changes otherwise. A plan can write each object only once.
 	handedOver, written map[string]bool
+	plannedWriters      []plannedWriter     // see claimData
 	keptTasks           []evictionCandidate // see outgoingTasks; built on first use
 	dry                 *dryRun             // nil unless this is a dry run
 }

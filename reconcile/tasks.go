@@ -190,6 +190,9 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		}
 		m.Ready = true
 	}
+	if !s.claimData(place.Node, target) {
+		return nil
+	}
 	item, why := s.assignTask(svc, target, m, place.Node)
 	if why.ID != "" && urgent && !m.Ready { // wait for the address of a stopping task
 		m.Ready = true

@@ -149,7 +149,11 @@ func validateRepository(_ Operation, r RepositorySpec) error { return r.Check() 
 func requireVolumeStack[P any](op Operation, _ P) error { return requireStack(op) }
 
 // NoBackupHint is the fix for a request about data that no backup policy covers.
-const NoBackupHint = "the service needs `x-gitops: backup` or a default in gitops.yaml; " +
+const NoBackupHint = "the service needs `x-gitops: backup`, and a named volume, a data directory, or a dump " +
+	"command for data on a host path"
+
+// UnsavedDataHint replaces [NoBackupHint], now that host paths can be backed up.
+const UnsavedDataHint = "the service needs `x-gitops: backup` or a default in gitops.yaml; " +
 	"`gitopsctl volume status` says why data has no backup"
 
 // VolumeSelection limits a backup to the replicas that use some volumes.

@@ -196,7 +196,7 @@ func (k *keeper) commit(ctx context.Context, drafts []*draft) (err error) {
 		d.Taken = time.Now().UTC()
 		err = errors.Join(err, k.store.Put(copies.Entry{Copy: d.Copy}))
 		if d.IsGap() {
-			events = append(events, copyEvent(&d.Copy, reasonSkipped, "%s has no checkpoint: it %s", d.Volume.Name, d.Skipped))
+			events = append(events, copyEvent(&d.Copy, ReasonCheckpointSkipped, "%s has no checkpoint: it %s", d.Volume.Name, d.Skipped))
 		}
 	}
 	return errors.Join(err, k.publish(context.WithoutCancel(ctx), events...))

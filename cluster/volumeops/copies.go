@@ -26,9 +26,9 @@ import (
 
 // Reasons of events.
 const (
-	reasonSkipped  = "checkpoint.skipped"
-	reasonSetAside = "copy.kept"
-	reasonEvicted  = "copy.evicted"
+	ReasonCheckpointSkipped = "checkpoint.skipped"
+	ReasonSetAside          = "copy.kept"
+	ReasonCopyEvicted       = "copy.evicted"
 )
 
 const (
@@ -114,7 +114,7 @@ func (k *keeper) sweep(v *state.View) (events []state.Event) {
 				k.Logger.Warn("failed to delete a copy; retrying", "path", e.Path, "err", err)
 			} else if !isOver {
 				_, _ = filetree.Flush(filepath.Dir(filepath.Dir(e.Path))) // btrfs frees the space only then
-				events = append(events, copyEvent(&e.Copy, reasonEvicted,
+				events = append(events, copyEvent(&e.Copy, ReasonCopyEvicted,
 					"copy %s of %s was deleted early, to make room on its node", e.ID, e.Volume.Name))
 			}
 		}

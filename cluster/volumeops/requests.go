@@ -41,7 +41,7 @@ func (s *service) startBackup(ctx context.Context, r feature.Request, in api.Vol
 		return !slices.ContainsFunc(p.Volumes, isSelected)
 	})
 	if len(parts) == 0 {
-		return api.Result{}, api.Conflictf("%s has no such volume that is backed up; %s", r.Stack, api.NoBackupHint)
+		return api.Result{}, api.Conflictf("%s has no such volume that is backed up; %s", r.Stack, api.UnsavedDataHint)
 	}
 	base := workflow.Operation{ID: api.VolumeOperationID(r.ID), Trigger: workflow.Manual, Actor: r.Actor,
 		Stack: r.Stack}

@@ -76,9 +76,9 @@ func (k *keeper) KeepVolume(ctx context.Context, vol state.Volume) error {
 
 // announce reports the result of setting data aside. A full disk must not prevent the deletion that relieves it.
 func (k *keeper) announce(ctx context.Context, c *state.Copy, what string, err error) error {
-	event := copyEvent(c, reasonSetAside, "%s is set aside for 7 days; `gitopsctl volume recover %s` brings it back", what, c.ID)
+	event := copyEvent(c, ReasonSetAside, "%s is set aside for 7 days; `gitopsctl volume recover %s` brings it back", what, c.ID)
 	if errors.Is(err, syscall.ENOSPC) {
-		event = copyEvent(c, reasonEvicted, "%s was not set aside, because the disk is full", what)
+		event = copyEvent(c, ReasonCopyEvicted, "%s was not set aside, because the disk is full", what)
 	} else if err != nil {
 		return err
 	}

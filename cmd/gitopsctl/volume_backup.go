@@ -59,7 +59,7 @@ func (c *cli) findBackups(ctx context.Context, target string) ([]api.VolumeBacku
 	}
 	vol, err := api.FindVolume(volumes, target)
 	if api.KindOf(err) == api.NotFound {
-		return nil, fmt.Errorf("%s has %w: check the name; %s", target, errNoBackup, api.NoBackupHint)
+		return nil, fmt.Errorf("%s has %w: check the name; %s", target, errNoBackup, api.UnsavedDataHint)
 	}
 	b := owners[vol.Key]
 	b.Volumes = []state.Volume{vol.Volume}

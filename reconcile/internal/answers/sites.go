@@ -1,6 +1,7 @@
 package answers
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -154,10 +155,24 @@ func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
 // hadFailedBefore reports whether a site of another stack was failing when this deployment began, too long after the
 // start of its own deployment for an ordinary restart.
 func (c *siteCheck) hadFailedBefore(site *state.Site) bool {
-	began := startOf(c.stack)
-	owner, _ := c.View.Stacks.Get(site.Stack)
-	isOverdue := owner.Value.Outcome.Kind != state.Deployed && startOf(&owner.Value).Add(normalStartTime).Before(began)
+	e, _ := c.View.Stacks.Get(site.Stack)
+	owner := &e.Value
+	if owner.Outcome.Kind == state.Deployed || !startOf(owner).Before(startOf(c.stack)) {
+		return false
+	}
+	began := c.firstRollout(c.stack)
+	isOverdue := c.firstRollout(owner).Add(normalStartTime).Before(began) || c.hasRolledBack(owner) || deployment.WentBack(*owner)
 	return isOverdue && site.FailingSince.Before(began.Add(undoTime))
+}
+
+// firstRollout returns when a deployment began to change a service.
+func (c *siteCheck) firstRollout(s *state.Stack) (first time.Time) {
+	for _, e := range c.View.Services.Below(s.Name + "/") {
+		if at := e.Value.Started; at.After(s.Outcome.Started) && (first.IsZero() || at.Before(first)) {
+			first = at
+		}
+	}
+	return cmp.Or(first, s.Outcome.Started)
 }
 
 // startOf returns the start of a stack's deployment, or of those that it supersedes or undoes.
