@@ -162,7 +162,7 @@ func (s *serviceRun) claimData(node string, target *manifest.Service) bool {
 	}
 	mounts := data.Mounts(s.declarations, target, nil)
 	for _, other := range s.plannedWriters {
-		if _, isShared := data.SharedMount(mounts, other.mounts, other.node == node); isShared && other.isKept != s.isKept {
+		if other.isKept != s.isKept && change.WouldShareData(mounts, other.mounts, other.node == node) {
 			return false
 		}
 	}

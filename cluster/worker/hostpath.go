@@ -78,9 +78,11 @@ func withHostPathCopies(spec manifest.Service, dataRoot, stack string) manifest.
 // awaitReadOnlyPath fails while a host path that had files is missing. It covers those that no task on this node writes,
 // and which therefore have no volume record.
 func (j *job) awaitReadOnlyPath(m manifest.Mount, real string) error {
+	if !m.ReadOnly || hostpath.IsSystem(m.Source) || hostpath.IsSystem(real) {
+		return nil
+	}
 	view := j.cfg.Log.View()
-	isRecorded := view.Volumes.Has(state.VolumeKey(j.cfg.Node, m.Kind, m.Source))
-	if !m.ReadOnly || isRecorded || hostpath.IsSystem(m.Source) || hostpath.IsSystem(real) {
+	if view.Volumes.Has(state.VolumeKey(j.cfg.Node, m.Kind, m.Source)) {
 		return nil
 	}
 	marker := filepath.Join(j.cfg.DataRoot, "host-paths", manifest.Hash(m.Source)[:32])

@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -150,7 +151,7 @@ func serveSSH(conn net.Conn, conf *ssh.ServerConfig, b *builder) {
 			ok := service == "git-upload-pack" || service == "git-receive-pack"
 			path = strings.TrimSuffix(path, "'")
 			cmd := exec.Command("git", strings.TrimPrefix(service, "git-"), path)
-			cmd.Env = append(b.env, "GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=safe.directory", "GIT_CONFIG_VALUE_0=*")
+			cmd.Env = append(slices.Clip(b.env), "GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=safe.directory", "GIT_CONFIG_VALUE_0=*")
 			cmd.Stdout, cmd.Stderr = ch, ch.Stderr()
 			in, err := cmd.StdinPipe()
 			code := []byte{0, 0, 0, 0}

@@ -179,3 +179,9 @@ func MayHandOver(v *state.View, stack *state.Stack, updated *manifest.Service, t
 	isTaken := func(h Holding) bool { return h.Network == "" && slices.Contains(Holdings(to.Spec), h) }
 	return link{old, to}.needsStop() || slices.ContainsFunc(Holdings(old.Spec), isTaken)
 }
+
+// WouldShareData is the filter for two tasks that one plan creates, and that are therefore not in the view yet.
+func WouldShareData(a, b []data.Mount, isSameNode bool) bool {
+	_, isShared := data.SharedMount(a, b, isSameNode)
+	return isShared
+}
