@@ -92,5 +92,5 @@ func (c *cli) awaitDeployment(ctx context.Context, stack string, res api.Result)
 	if err != nil {
 		return err
 	}
-	return c.reportEnds(ctx, []api.Progress{p}, nil)
+	return c.reportEnds(ctx, []api.Progress{p}, nil, nil)
 }

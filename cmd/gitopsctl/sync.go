@@ -219,7 +219,7 @@ const replicationPoll = 100 * time.Millisecond
 // await follows the stacks to their ends and chooses the exit code.
 func (c *cli) await(ctx context.Context, sources []string, stack string, results []api.Result) error {
 	ends := []api.Progress{}
-	var earlier []string
+	var earlier, untouched []string
 	printed := progressLog{}
 	stopProgress := c.startProgress(ctx, sources, stack)
 	defer stopProgress()
@@ -234,7 +234,13 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 			if err != nil {
 				return err
 			}
-			earlier = append(earlier, earlierFailures(st, results[i], c.firstChange(ctx, st, results[i]))...)
+			began := c.firstChange(ctx, st, results[i])
+			earlier = append(earlier, earlierFailures(st, results[i], began)...)
+			for _, other := range st.Stacks {
+				if other.Source == s && other.Outcome.Kind != "" && other.Outcome.Ended.Before(began) {
+					untouched = append(untouched, other.Name)
+				}
+			}
 			nameFailedCommits(ends[len(ends)-len(found):], st)
 			more := held(st, s)
 			if len(found) > 0 { // each stack said it
@@ -244,7 +250,7 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 		}
 	}
 	stopProgress()
-	return c.reportEnds(ctx, ends, earlier)
+	return c.reportEnds(ctx, ends, earlier, untouched)
 }
 
 // watchEnds waits for the stacks of a source, or for one. It follows a superseded change to the end of its successor.
@@ -321,9 +327,10 @@ func earlierFailures(st api.Status, synced api.Result, began time.Time) (stacks 
 	return stacks
 }
 
-// reportEnds prints how the stacks have ended, and returns the exit code. It ignores the endings of earlier stacks.
-func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier []string) error {
-	down, err := c.confirmDeployed(ctx, ends)
+// reportEnds prints how the stacks have ended, and returns the exit code. It ignores the endings of earlier stacks,
+// and does not repeat the warnings of untouched ones.
+func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier, untouched []string) error {
+	down, err := c.confirmDeployed(ctx, ends, untouched)
 	if err != nil {
 		return err
 	}
@@ -352,7 +359,8 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier []str
 	if err := c.print(t, ends); err != nil {
 		return err
 	}
-	if concerns := endConcerns(ends, down); len(concerns) > 0 && c.isTable() {
+	isOldRollback := func(p api.Progress) bool { return p.End == api.EndRolledBack && slices.Contains(earlier, p.Stack) }
+	if concerns := endConcerns(slices.DeleteFunc(slices.Clone(ends), isOldRollback), down); len(concerns) > 0 && c.isTable() {
 		fmt.Fprintln(c.out)
 		for _, concern := range concerns {
 			c.textReport().Concern(concern)

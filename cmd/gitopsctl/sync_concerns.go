@@ -21,7 +21,7 @@ const (
 
 // confirmDeployed checks that the deployed stacks also work. It waits for routes that are not confirmed yet, prints
 // the stacks' warnings, and gives each stack that is down its concern as the reason. It returns those concerns.
-func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down map[string]api.Concern, err error) {
+func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress, untouched []string) (map[string]api.Concern, error) {
 	deployed := map[string]*api.Progress{}
 	for i, p := range ends {
 		if p.End == api.EndDeployed {
@@ -35,17 +35,25 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress) (down ma
 	if err != nil {
 		return nil, err
 	}
-	down = map[string]api.Concern{}
+	down := map[string]api.Concern{}
 	for stack, p := range deployed {
 		if failure := st.VerdictOf(stack).Failure; failure != nil {
 			down[stack] = *failure
 			p.Reason = failure.AsReason()
 		}
 	}
-	c.noteConcerns(slices.DeleteFunc(concernsFrom(st.Concerns, api.SeverityWarning), func(concern api.Concern) bool {
+	concerns := slices.DeleteFunc(concernsFrom(st.Concerns, api.SeverityWarning), func(concern api.Concern) bool {
 		failure, isDown := down[concern.Stack]
 		return deployed[concern.Stack] == nil || isDown && (concern.CausedBy != "" || concern.AsReason() == failure.AsReason())
-	})...)
+	})
+	news := slices.DeleteFunc(slices.Clone(concerns), func(concern api.Concern) bool {
+		mayBeNew := concern.Severity != api.SeverityWarning || concern.Reason == api.ReasonSiteUnproven
+		return !mayBeNew && slices.Contains(untouched, concern.Stack)
+	})
+	c.noteConcerns(news...)
+	if count := len(concerns) - len(news); count > 0 {
+		c.note("Unchanged stacks have %s; see `gitopsctl status`.", plural(count, "warning"))
+	}
 	return down, nil
 }
 
