@@ -169,7 +169,7 @@ func (s *stackRun) findAnnouncedRollback(change.Deployment, *answers.Result) *st
 // findSplitChange finds a service that has rolled back alone, although the services that are still new do not work
 // with it.
 func (s *stackRun) findSplitChange(d change.Deployment, routes *answers.Result) *state.Reason {
-	if !routes.MustUndo && !s.splitsServices(d) {
+	if !routes.MustUndo && !s.splitsServices(d) && !s.hasFailedOnNewDependency() {
 		return nil
 	}
 	first := s.collectResults().rolledBack

@@ -137,3 +137,14 @@ func (s *serviceRun) withholdTasks(svc *state.Service, target *manifest.Service,
 func (s *stackRun) trialsOf(t *state.Task) []state.Site {
 	return s.sites.Trials(&s.next, s.v.ServiceSpec(t.Spec), t.ID)
 }
+
+// hasFailedOnNewDependency reports whether a service was rolled back for its answers, while one that it depends on is
+// still new. Either may be the cause, and a second round of checks would double the outage.
+func (s *stackRun) hasFailedOnNewDependency() bool {
+	isNew := func(d manifest.Dependency) bool { return slices.Contains(deployment.StillNew(s.v, &s.next), d.Service) }
+	return deployment.IsOpen(&s.next) && slices.ContainsFunc(s.names, func(name string) bool {
+		svc := s.plannedService(name)
+		hasFailedCheck := svc.Bad == s.release.Services[name] && svc.BadReason.Cause.Site != ""
+		return hasFailedCheck && slices.ContainsFunc(s.v.ServiceSpec(svc.Bad).DependsOn, isNew)
+	})
+}

@@ -15,7 +15,6 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -176,7 +175,7 @@ func (s *snapshot) ports(c *instance) []container.PortSummary {
 			out, seen[privatePort(summary)] = append(out, summary), true
 		}
 	}
-	declared, _ := admission.ExposedPorts.Get(s.view, t.Spec+"/"+t.Stack+"/"+c.spec.Name)
+	declared, _ := state.ExposedPorts.Get(s.view, t.Spec+"/"+t.Stack+"/"+c.spec.Name)
 	for _, text := range slices.Concat(declared.Value, t.report.Value.Exposed[c.spec.Name]) {
 		ports, err := network.ParsePortRange(text)
 		if err != nil {

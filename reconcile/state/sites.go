@@ -8,7 +8,10 @@ const SitesFormat = 10
 // Sites are written by the leader. A name starts with the site's stack and a slash.
 const Sites Records[Site] = "site"
 
-func init() { Declare(Sites) }
+// ExposedPorts holds `expose` by "SPEC/STACK/CONTAINER". It is kept out of the spec so that it never causes a rollout.
+const ExposedPorts Records[[]string] = "docker-expose"
+
+func init() { Declare(Sites, ExposedPorts) }
 
 // Site is what one URL of a source answers. All times are log times.
 type Site struct {
@@ -63,6 +66,7 @@ const (
 	AnswerNoTask    SiteAnswer = "no-task"    // no task is ready
 	AnswerRefused   SiteAnswer = "refused"    // the connection
 	AnswerTimeout   SiteAnswer = "timeout"    // before the header
+	AnswerStalled   SiteAnswer = "stalled"    // after a header that announces a page
 	AnswerInvalid   SiteAnswer = "invalid"    // it is not HTTP, or breaks off
 	AnswerLoop      SiteAnswer = "loop"       // of redirects
 	AnswerNoRoute   SiteAnswer = "no-route"   // the 404 page of Traefik itself
@@ -77,6 +81,7 @@ var answerTexts = map[SiteAnswer]string{
 	AnswerNoTask:    "has no ready task",
 	AnswerRefused:   "refuses connections",
 	AnswerTimeout:   "does not answer in time",
+	AnswerStalled:   "stalls after its header",
 	AnswerInvalid:   "gives no valid answer",
 	AnswerLoop:      "redirects in a loop",
 	AnswerNoRoute:   "gets the proxy's own 404 page",

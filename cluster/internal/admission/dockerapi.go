@@ -12,16 +12,11 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-const (
-	// DockerGrants replicates the `dockerAPI` settings under the empty name, because only the leader
-	// loads the policy source.
-	DockerGrants state.Records[policy.DockerGrants] = "docker-grants"
-	// ExposedPorts holds `expose` by "SPEC/STACK/CONTAINER". It is kept out of the spec so that it
-	// never causes a rollout.
-	ExposedPorts state.Records[[]string] = "docker-expose"
-)
+// DockerGrants replicates the `dockerAPI` settings under the empty name, because only the leader
+// loads the policy source.
+const DockerGrants state.Records[policy.DockerGrants] = "docker-grants"
 
-func init() { state.Declare(DockerGrants, ExposedPorts) }
+func init() { state.Declare(DockerGrants) }
 
 // resolveDockerSockets applies the policy's choice of socket.
 func (in *revision) resolveDockerSockets(engine *policy.Engine) {
@@ -54,13 +49,13 @@ func (p *Pipeline) publishDockerGrants(ctx context.Context) error {
 	return control.ProposeAll(ctx, p.Leader, "leader", []state.Item{{DockerGrants.Set("", grants)}})
 }
 
-// publishExposedPorts updates [ExposedPorts] after a revision was accepted.
+// publishExposedPorts updates [state.ExposedPorts] after a revision was accepted.
 func (p *Pipeline) publishExposedPorts(ctx context.Context, b *manifest.Bundle) error {
 	v := p.View()
 	var items []state.Item
-	for name, e := range ExposedPorts.All(v) {
+	for name, e := range state.ExposedPorts.All(v) {
 		if spec, _, _ := strings.Cut(name, "/"); v.Specs.Ref(spec) == nil {
-			items = append(items, state.Item{ExposedPorts.Delete(name, e.Version)})
+			items = append(items, state.Item{state.ExposedPorts.Delete(name, e.Version)})
 		}
 	}
 	source, _ := v.Sources.Get(b.Source)
@@ -83,8 +78,8 @@ func exposedPortChanges(v *state.View, source string, stack *manifest.Stack) (it
 		for j := range service.Containers {
 			container := service.Containers[j].Name
 			name := release.Value.Services[service.Name] + "/" + stack.Name + "/" + container
-			if old, _ := ExposedPorts.Get(v, name); !slices.Equal(old.Value, stack.Exposed[container]) {
-				items = append(items, state.Item{ExposedPorts.Set(name, stack.Exposed[container])})
+			if old, _ := state.ExposedPorts.Get(v, name); !slices.Equal(old.Value, stack.Exposed[container]) {
+				items = append(items, state.Item{state.ExposedPorts.Set(name, stack.Exposed[container])})
 			}
 		}
 	}

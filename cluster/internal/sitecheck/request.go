@@ -26,6 +26,7 @@ import (
 const (
 	userAgent      = "gitopsd-check"
 	requestTimeout = 10 * time.Second // including redirects
+	startTimeout   = 2 * time.Second  // from the header to the first bytes of a page whose length is known
 	maxRedirects   = 10
 	maxPage        = 1 << 20 // bytes that are searched for a declared text
 	maxHeader      = 64 << 10
@@ -118,7 +119,7 @@ func (f fetcher) get(ctx context.Context, scheme string) state.SiteAnswer {
 	switch {
 	case err == nil:
 		defer response.Body.Close()
-		return f.read(response)
+		return f.read(response, cancel)
 	case errors.Is(err, errLoop):
 		return state.AnswerLoop
 	case errors.Is(err, syscall.ECONNREFUSED):
@@ -130,11 +131,13 @@ func (f fetcher) get(ctx context.Context, scheme string) state.SiteAnswer {
 }
 
 // read reads as little of a page as it can, because that may be a stream.
-func (f fetcher) read(response *http.Response) state.SiteAnswer {
+func (f fetcher) read(response *http.Response, cancel func()) state.SiteAnswer {
 	needsText := f.Text != "" && response.StatusCode < http.StatusInternalServerError
 	limit := min(max(response.ContentLength, 0), int64(len(traefikPage))+1)
 	if needsText {
 		limit = maxPage
+	} else {
+		defer time.AfterFunc(startTimeout, cancel).Stop()
 	}
 	page, err := io.ReadAll(io.LimitReader(response.Body, limit))
 	switch {
@@ -142,6 +145,8 @@ func (f fetcher) read(response *http.Response) state.SiteAnswer {
 		return state.AnswerNoRoute
 	case needsText && !bytes.Contains(page, []byte(f.Text)):
 		return state.AnswerWrongText
+	case errors.Is(err, context.Canceled):
+		return state.AnswerStalled
 	case err != nil && !needsText:
 		return state.AnswerInvalid
 	}

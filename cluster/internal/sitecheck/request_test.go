@@ -19,6 +19,11 @@ func TestFetch(t *testing.T) {
 	mux.HandleFunc("/broken", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
 	mux.HandleFunc("/short", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "9") })
 	mux.HandleFunc("/{$}", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Host, " ", r.UserAgent()) })
+	mux.HandleFunc("/stall", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Length", "9")
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	})
 	mux.HandleFunc("/cookie", func(w http.ResponseWriter, r *http.Request) {
 		if len(r.Cookies()) == 0 {
 			http.SetCookie(w, &http.Cookie{Name: "seen", Value: "1"})
@@ -42,6 +47,7 @@ func TestFetch(t *testing.T) {
 		{Path: "/secure", TLSPort: secure}:        "500",
 		{Path: "/secure", Scheme: "https"}:        "500",
 		{Path: "/short"}:                          state.AnswerInvalid,
+		{Path: "/stall"}:                          state.AnswerStalled,
 		{Path: "/missing"}:                        state.AnswerNoRoute,
 	} {
 		request.Host = "a.test"

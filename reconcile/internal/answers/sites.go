@@ -71,6 +71,7 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
 		}
 		c.out.HasBroken = c.out.HasBroken || mayHaveBroken
 	}
+	slices.SortStableFunc(own, func(a, b *state.Site) int { return len(a.Proxy) - len(b.Proxy) }) // the task tells more
 	for _, site := range own {
 		c.fail(site)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -38,6 +39,9 @@ func addLosses(steps []plan.Step, r *change.Revision, files change.MountedFiles)
 		updates[key] = update
 		stepOf[key] = s
 		s.Warnings = append(s.Warnings, movedMountWarnings(s, update)...)
+		if hosts := sites.ClosedHosts(update.Old, update.Next, r.Bundle, files); len(hosts) > 0 {
+			s.Warnings = append(s.Warnings, plan.Reasonf(ReasonLoss, "%s closes host %s", key, state.ListSome(hosts)))
+		}
 	}
 	losses := r.Losses(updates, files)
 	for _, key := range state.Keys(losses) {

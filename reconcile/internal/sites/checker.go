@@ -154,6 +154,7 @@ func (r *round) retire(id string) {
 		s.Answer = state.AnswerIdle
 		s.Asked = r.now.Log
 		s.Grade = ""
+		s.Detail = ""
 		clearFailure(s)
 	}
 }
@@ -176,7 +177,7 @@ func (r *round) check(id string, t *target) {
 		return
 	}
 	request, answer := r.prepare(t, s)
-	if lacksPort := t.route != nil && request.Port+request.TLSPort == 0; lacksPort { // its image exposes none, or several
+	if lacksPort := request.Port+request.TLSPort == 0; lacksPort { // its image does not tell
 		answer = cmp.Or(answer, state.AnswerIdle)
 	}
 	w.sent = r.now.Log
@@ -220,7 +221,7 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 			s.Accepted = site.Accepted
 			s.WarmUp = site.WarmUp
 		}
-	case t.kind == kindClients && !r.haveClientsErrors(t, s):
+	case t.kind == kindClients && !r.haveClientsErrors(t, s), t.needsLogin && !mayBeLogin(r.twinOf(t, kindProxied).Good):
 		return nil
 	}
 	return s
@@ -349,8 +350,17 @@ func (r *round) requestTo(t *target, task *state.Task) (request Request, isClose
 	if spec := r.v.FindSpec(task.Spec); t.route != nil && spec != nil {
 		to.setPort(converge.RoutePort(t.route, spec, &report.Value), t.route.HTTPS)
 	}
+	if t.exposedScheme != "" {
+		to.setPort(lowestExposedPort(r.v, task, &report.Value), t.exposedScheme == "https")
+	}
 	sockets := report.Value.Sockets
 	isOpen := sockets == nil || slices.Contains(sockets.Open, fmt.Sprint(max(to.Port, to.TLSPort), "/tcp"))
 	isImagePort := t.route != nil && to.Port != 0
 	return to.Request, (t.kind == kindEntrance || isImagePort) && !isOpen
+}
+
+// twinOf returns the record of the same host at the proxy or at the task. It is zero if there is none.
+func (r *round) twinOf(t *target, of kind) *state.Site {
+	stack, _ := r.v.Stacks.Get(stackOf(t.service))
+	return cmp.Or(r.sites[(&target{kind: of, url: t.url}).id(stack.Value.Source)], &state.Site{})
 }

@@ -46,7 +46,11 @@ func (s source) targets() (all []target) {
 		}
 	}
 	for _, m := range s {
-		all = append(all, m.own...)
+		for _, t := range m.own {
+			if isUnread := t.exposedScheme != "" && len(proxies[traefik]) == 0; !isUnread {
+				all = append(all, t)
+			}
+		}
 		for _, h := range m.labeled {
 			if proxy := proxies[h.program].nearest(m, &h); proxy != nil {
 				all = append(all, proxy.through(&h, m))
@@ -121,6 +125,7 @@ func (m *member) behindPort(published uint16) uint16 {
 // targetsInFiles lists the hosts in a proxy's files. Each belongs to its upstream, or else to the proxy.
 func (s source) targetsInFiles(proxy *member) (all []target) {
 	var ignored []string
+	var hidden []target
 	for _, h := range proxy.hosts[:min(len(proxy.hosts), maxPerSource)] {
 		owner := cmp.Or(s.named(h.upstream.host, proxy), proxy)
 		t := proxy.through(&h, owner)
@@ -129,6 +134,13 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 		}
 		if !isChecked(owner.spec) {
 			ignored = append(ignored, t.url)
+		}
+		if owner != proxy && h.upstream.port != 0 && len(owner.labeled) == 0 {
+			behind := h.behind()
+			behind.url = t.url
+			behind.service = owner.key
+			behind.needsLogin = true
+			hidden = append(hidden, behind)
 		}
 		at := slices.IndexFunc(all, func(o target) bool { return o.url == t.url })
 		if at < 0 {
@@ -143,14 +155,14 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 			first.proxy = t.proxy
 		}
 	}
-	return slices.DeleteFunc(all, func(t target) bool { return slices.Contains(ignored, t.url) })
+	return slices.DeleteFunc(append(all, hidden...), func(t target) bool { return slices.Contains(ignored, t.url) })
 }
 
 // named returns the service that a caller means by a name, or nil. Its own stack comes first, and then its networks.
 func (s source) named(name string, caller *member) (found *member) {
 	for _, m := range s {
 		isNamed := func(h change.Holding) bool {
-			return h.Network != "" && (h.Value == name || h.Value+"."+stackOf(m.key) == name)
+			return h.Network != "" && (strings.EqualFold(h.Value, name) || strings.EqualFold(h.Value+"."+stackOf(m.key), name))
 		}
 		switch {
 		case name == "" || !slices.ContainsFunc(change.Holdings(m.spec), isNamed):
@@ -201,21 +213,53 @@ func (s source) resolve(t target, owner *member, known []target) target {
 	return t
 }
 
-// checkedStacks returns the stacks of a revision that have a site, or get the requests for one.
-func checkedStacks(b *manifest.Bundle, files change.MountedFiles) map[string]bool {
-	var s source
+// sourceOf returns the services of a revision.
+func sourceOf(b *manifest.Bundle, files change.MountedFiles) (s source) {
 	for i := range b.Stacks {
 		for k := range b.Stacks[i].Services {
 			spec := &b.Stacks[i].Services[k]
 			s = append(s, newMember(state.ServiceKey(b.Stacks[i].Name, spec.Name), spec, files))
 		}
 	}
+	return s
+}
+
+// checkedStacks returns the stacks of a revision that have a site, or get the requests for one.
+func checkedStacks(b *manifest.Bundle, files change.MountedFiles) map[string]bool {
 	stacks := map[string]bool{}
-	for _, t := range s.targets() {
+	for _, t := range sourceOf(b, files).targets() {
 		stacks[stackOf(t.service)] = true
 		stacks[stackOf(t.proxy)] = true
 	}
 	return stacks
+}
+
+// ClosedHosts returns the hosts in the labels of a service that a revision no longer has. next may be nil.
+func ClosedHosts(old, next *manifest.Service, b *manifest.Bundle, files change.MountedFiles) []string {
+	if old == nil || next != nil && next.IgnoresAnswers {
+		return nil
+	}
+	closed := map[string]bool{}
+	for _, h := range labeledHosts(old) {
+		isSame := func(o host) bool { return o.host == h.host && o.lacksEnable == h.lacksEnable }
+		if isKept := next != nil && slices.ContainsFunc(labeledHosts(next), isSame); !isKept && !h.isSecret {
+			closed[h.host] = true
+		}
+	}
+	if len(closed) == 0 {
+		return nil
+	}
+	all := sourceOf(b, files).targets()
+	isDisabled := map[string]bool{}
+	for _, t := range all {
+		isDisabled[t.service] = isDisabled[t.service] || t.isDisabled
+	}
+	for _, t := range all {
+		if t.kind == kindEntrance || !isDisabled[t.service] {
+			delete(closed, t.Host)
+		}
+	}
+	return state.Keys(closed)
 }
 
 // Unchecked returns the services that some steps start or replace, and that have neither a health check nor a

@@ -42,12 +42,12 @@ func TestDiscovery(t *testing.T) {
 			want: "a site of blog/web at blog/web 0/0; a site of blog/web at edge/proxy 80/443",
 		},
 		"Traefik YAML": {
-			image: "traefik:3", file: "/conf/blog.yml", want: "a.test at edge/proxy 80/443",
+			image: "traefik:3", file: "/conf/blog.yml", want: "a.test at edge/proxy 80/443; a.test at blog/web 2368/0",
 			text: "http:\n  routers:\n    b:\n      service: b\n      rule: Host(`a.test`)\n    # rule: Host(`old.test`)\n" +
 				"  services:\n    b:\n      loadBalancer:\n        servers:\n          - url: http://web:2368\n",
 		},
 		"Traefik TOML": {
-			image: "traefik:3", file: "/conf/blog.toml", want: "a.test at edge/proxy 80/443",
+			image: "traefik:3", file: "/conf/blog.toml", want: "a.test at edge/proxy 80/443; a.test at blog/web 2368/0",
 			text: "[http.routers.b]\nrule = \"Host(`a.test`)\"\nservice = \"b\"\n" +
 				"[[http.services.b.loadBalancer.servers]]\nurl = \"http://web:2368\"\n",
 		},
@@ -56,14 +56,19 @@ func TestDiscovery(t *testing.T) {
 			want: "a.test at blog/web 2368/0; a.test at edge/proxy 80/443",
 		},
 		"Caddyfile": {
-			file: "/etc/caddy/Caddyfile", want: "a.test at edge/proxy 80/443; b.test at edge/proxy 81/0",
+			file: "/etc/caddy/Caddyfile",
+			want: "a.test at edge/proxy 80/443; b.test at edge/proxy 81/0; a.test at blog/web 2368/0; b.test at blog/web 2368/0",
 			text: "{\n  admin off\n}\n(common) {\n  log {\n  }\n}\na.{$DOMAIN}, http://b.test:81 {\n  reverse_proxy web:2368\n}\n",
 		},
 		"nginx": {
-			file: "/etc/nginx/nginx.conf", want: "a.test at edge/proxy 80/443",
+			file: "/etc/nginx/nginx.conf", want: "a.test at edge/proxy 80/443; a.test at blog/web 2368/0",
 			text: "http { upstream pool { server web:2368; }\nserver { server_name a.test _ *.test; return 301 https://$host; }\n" +
 				"server { listen 443 ssl; server_name a.test; location / { proxy_pass http://pool; } } }\n" +
 				"stream { server { listen 22; proxy_pass web:22; } }",
+		},
+		"FastCGI": {
+			file: "/etc/nginx/nginx.conf", want: "a.test at edge/proxy 80/0",
+			text: "server { server_name a.test; location / { fastcgi_pass web:9000; } }",
 		},
 		"ports": {
 			edit: func(s *manifest.Service) {
@@ -102,5 +107,27 @@ func TestDiscovery(t *testing.T) {
 				t.Errorf("got  %s\nwant %s", got, c.want)
 			}
 		})
+	}
+}
+
+func TestClosedHosts(t *testing.T) {
+	web := func(name, host, enable string) manifest.Service {
+		labels := map[string]string{"traefik.http.routers.r.rule": "Host(`" + host + "`)", "traefik.enable": enable}
+		return manifest.Service{Name: name, Containers: []manifest.Container{{Name: name, Labels: labels}}}
+	}
+	flags := []string{"--providers.docker.exposedbydefault=false"}
+	proxy := manifest.Service{Name: "proxy", Containers: []manifest.Container{{Image: "traefik:3", Command: &flags}}}
+	for next, want := range map[[3]string]string{
+		{"web", "a.test", "true"}:     "",
+		{"renamed", "a.test", "true"}: "",
+		{"web", "b.test", "true"}:     "a.test",
+		{"web", "a.test", "false"}:    "a.test",
+		{"web", "a.test", ""}:         "a.test",
+	} {
+		stack := manifest.Stack{Name: "blog", Services: []manifest.Service{proxy, web(next[0], next[1], next[2])}}
+		got := ClosedHosts(new(web("web", "a.test", "true")), stack.Service("web"), &manifest.Bundle{Stacks: []manifest.Stack{stack}}, nil)
+		if strings.Join(got, " ") != want {
+			t.Errorf("%v closes %v, want %q", next, got, want)
+		}
 	}
 }

@@ -64,7 +64,8 @@ func (t *target) grade(s *state.Site, isChanging bool) state.SiteGrade {
 // mayBeStarting reports whether programs or their proxies give an answer during a normal start.
 func mayBeStarting(answer state.SiteAnswer) bool {
 	status := statusOf(answer)
-	return status == 0 && answer != state.AnswerLoop && answer != state.AnswerErrors || status >= 502
+	isFromProgram := answer == state.AnswerLoop || answer == state.AnswerErrors || answer == state.AnswerStalled
+	return status == 0 && !isFromProgram || status >= 502
 }
 
 // graceOf returns how long a site must fail while nothing changes.
@@ -89,4 +90,10 @@ func retryDelay(s *state.Site, lasted time.Duration, isAwaited bool) time.Durati
 		return min(max(lasted/5, 100*time.Millisecond), time.Second)
 	}
 	return min(max(lasted/20, time.Second), time.Minute)
+}
+
+// mayBeLogin reports whether a proxy can give an answer without asking the task behind it.
+func mayBeLogin(answer state.SiteAnswer) bool {
+	status := statusOf(answer)
+	return status >= 300 && status <= 403
 }

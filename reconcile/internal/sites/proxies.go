@@ -28,8 +28,8 @@ type host struct {
 	program       string   // that reads the label
 	entryPoints   []string // of Traefik
 	lacksEnable   bool     // its container has no label traefik.enable
-	usesImagePort bool     // no label names a service, so Traefik takes the exposed port
-	upstream      address  // a label has only its scheme and port
+	usesImagePort bool     // no label names a port, so Traefik takes an exposed one
+	upstream      address  // a label has only its scheme and port; a file has a port only for HTTP
 	isSecret      bool
 }
 
@@ -40,17 +40,22 @@ func (h *host) target(of kind) target {
 	}
 }
 
+// behind returns the request that the proxy would pass on.
+func (h *host) behind() target {
+	t := h.target(kindBehind)
+	if h.usesImagePort {
+		t.exposedScheme = cmp.Or(h.upstream.scheme, "http")
+	}
+	t.setPort(h.upstream.port, h.upstream.scheme == "https")
+	t.H2C = h.upstream.scheme == "h2c"
+	t.StopsAtRedirect = t.Path != "/"
+	return t
+}
+
 func targetsBehindLabels(spec *manifest.Service) (all []target) {
 	for _, h := range labeledHosts(spec) {
 		if h.upstream.port != 0 || h.usesImagePort {
-			t := h.target(kindBehind)
-			if h.usesImagePort {
-				t.route = &manifest.Route{ImagePort: true}
-			}
-			t.setPort(h.upstream.port, h.upstream.scheme == "https")
-			t.H2C = h.upstream.scheme == "h2c"
-			t.StopsAtRedirect = t.Path != "/"
-			all = append(all, t)
+			all = append(all, h.behind())
 		}
 	}
 	return all
@@ -58,9 +63,9 @@ func targetsBehindLabels(spec *manifest.Service) (all []target) {
 
 var (
 	traefikRouter  = regexp.MustCompile(`^traefik\.http\.routers\.[^.]+\.rule$`)
-	traefikPort    = regexp.MustCompile(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port$`)
+	traefikService = regexp.MustCompile(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.`)
 	caddyLabel     = regexp.MustCompile(`^caddy(_\d+)?$`)
-	caddyUpstreams = regexp.MustCompile(`^\{\{\s*upstreams(?:\s+(https?|h2c))?\s+(\d+)\s*\}\}$`)
+	caddyUpstreams = regexp.MustCompile(`^\{\{\s*upstreams(?:\s+(https?|h2c))?(?:\s+(\d+))?\s*\}\}$`)
 )
 
 // labeledHosts lists the hosts in the labels of a service and its containers.
@@ -87,14 +92,13 @@ func hostsInLabels(written map[string]string, sensitive []string) (all []host) {
 			common.program = traefik
 			common.lacksEnable = labels["traefik.enable"] == ""
 			common.entryPoints = words(strings.ToLower(labels[router+"entrypoints"]))
-			common.upstream = traefikUpstream(labels, strings.ToLower(labels[router+"service"]))
-			isOfService := func(label string) bool { return strings.HasPrefix(label, "traefik.http.services.") }
-			common.usesImagePort = labels[router+"service"] == "" && !slices.ContainsFunc(state.Keys(labels), isOfService)
+			common.upstream, common.usesImagePort = traefikUpstream(labels, strings.ToLower(labels[router+"service"]))
 		case caddyLabel.MatchString(key):
 			found = caddyHosts(labels[key])
 			common.program = caddy
 			if m := caddyUpstreams.FindStringSubmatch(labels[key+".reverse_proxy"]); m != nil {
 				common.upstream = address{scheme: m[1], port: parsePort(m[2])}
+				common.upstream.port = common.upstream.portOrDefault()
 			}
 		}
 		isOfLabel := func(path string) bool { return strings.HasSuffix(strings.ToLower(path), "labels."+key) }
@@ -108,14 +112,34 @@ func hostsInLabels(written map[string]string, sensitive []string) (all []host) {
 }
 
 // traefikUpstream returns the port of the named service, or of the container's only one.
-func traefikUpstream(labels map[string]string, service string) address {
+func traefikUpstream(labels map[string]string, service string) (a address, usesImagePort bool) {
 	service = strings.TrimSuffix(service, "@docker")
 	for _, key := range state.Keys(labels) {
-		if m := traefikPort.FindStringSubmatch(key); len(m) > 1 && cmp.Or(service, m[1]) == m[1] {
-			return address{scheme: labels[strings.TrimSuffix(key, "port")+"scheme"], port: parsePort(labels[key])}
+		if m := traefikService.FindStringSubmatch(key); len(m) > 1 && cmp.Or(service, m[1]) == m[1] {
+			a = address{scheme: labels[m[0]+"server.scheme"], port: parsePort(labels[m[0]+"server.port"])}
+			return a, a.port == 0 && labels[m[0]+"server.url"] == ""
 		}
 	}
-	return address{}
+	return a, service == ""
+}
+
+// lowestExposedPort returns the port that Traefik takes if no label names one, or 0.
+func lowestExposedPort(v *state.View, task *state.Task, r *state.Report) uint16 {
+	spec := v.ServiceSpec(task.Spec)
+	declared, _ := state.ExposedPorts.Get(v, task.Spec+"/"+task.Stack+"/"+spec.Name)
+	var ports []uint16
+	for _, p := range spec.Ports {
+		ports = append(ports, p.Target)
+	}
+	for _, text := range slices.Concat(declared.Value, r.Exposed[spec.Name]) {
+		numbers, _, _ := strings.Cut(text, "/")
+		first, _, _ := strings.Cut(numbers, "-")
+		ports = append(ports, parsePort(first))
+	}
+	if len(ports) == 0 {
+		return 0
+	}
+	return slices.Min(ports)
 }
 
 var (
@@ -252,7 +276,7 @@ func (p *proxyFiles) readTraefik(c *manifest.Container, settings []string) {
 		for _, h := range hostsInRule(submatch(ruleLine, line)) {
 			if service := submatch(serviceSetting, sectionAround(lines, i)); service != "" && len(p.hosts) < maxPerSource {
 				url := regexp.MustCompile(`(?is)[\s.]` + service + `(?::[\s{]+|\.)loadBalancer.*?\burl\W+([\w:/.-]+)`)
-				h.upstream, _ = parseAddress(submatch(url, text))
+				h.upstream = upstreamAt(submatch(url, text), true)
 			}
 			p.hosts = append(p.hosts, h)
 		}
@@ -270,6 +294,16 @@ func (p *proxyFiles) readTraefik(c *manifest.Container, settings []string) {
 	for _, m := range entryPoint.FindAllStringSubmatch(strings.Join(settings, "\n"), -1) {
 		p.entryPoints[strings.ToLower(m[1])] = parsePort(m[2])
 	}
+}
+
+// upstreamAt parses an upstream in a file.
+func upstreamAt(text string, isHTTP bool) address {
+	a, _ := parseAddress(text)
+	a.port = a.portOrDefault()
+	if !isHTTP {
+		a.port = 0
+	}
+	return a
 }
 
 // sectionAround returns the YAML mapping or TOML table that has a line.
@@ -332,7 +366,7 @@ func hostsInCaddyfile(text string) (all []host) {
 		var addresses, body string
 		addresses, body, text = nextBlock(caddySite, text)
 		for _, h := range caddyHosts(addresses) {
-			h.upstream, _ = parseAddress(submatch(caddyUpstream, body))
+			h.upstream = upstreamAt(submatch(caddyUpstream, body), !strings.Contains(body, "fastcgi"))
 			all = append(all, h)
 		}
 	}
@@ -344,8 +378,8 @@ var (
 	nginxRoot     = regexp.MustCompile(`\blocation\s+(/)\s*\{`)
 	nginxNames    = regexp.MustCompile(`\bserver_name\s+([^;]*);`)
 	nginxListen   = regexp.MustCompile(`\blisten\s+(?:0\.0\.0\.0:|\*:)?(\d+)(\s[^;]*)?;`)
-	nginxPass     = regexp.MustCompile(`\b(?:proxy|fastcgi|uwsgi)_pass\s+(?:https?://)?(\$?[\w.-]+)`)
-	nginxUpstream = regexp.MustCompile(`\b(?:upstream\s+([\w.-]+)\s*\{[^}]*?\bserver|set\s+(\$\w+))\s+"?(?:https?://)?([\w.-]+)`)
+	nginxPass     = regexp.MustCompile(`\b(?:proxy|fastcgi|uwsgi)_pass\s+(?:https?://)?(\$?[\w.-]+(?::\d+)?)`)
+	nginxUpstream = regexp.MustCompile(`\b(?:upstream\s+([\w.-]+)\s*\{[^}]*?\bserver|set\s+(\$\w+))\s+"?(?:https?://)?([\w.-]+(?::\d+)?)`)
 )
 
 func hostsInNginx(text string) (all []host) {
@@ -362,6 +396,11 @@ func hostsInNginx(text string) (all []host) {
 		addAliases(body)
 		_, root, _ := nextBlock(nginxRoot, body)
 		pass := cmp.Or(submatch(nginxPass, root), submatch(nginxPass, body))
+		isHTTP := strings.Contains(root, "http://"+pass)
+		if name, port, hasPort := strings.Cut(pass, ":"); hasPort {
+			pass = cmp.Or(aliases[name], name) + ":" + port
+		}
+		upstream := upstreamAt(cmp.Or(aliases[pass], pass), isHTTP)
 		listeners := nginxListen.FindAllStringSubmatch(body, maxPerService)
 		if !strings.Contains(body, "listen") {
 			listeners = [][]string{{"", "80", ""}}
@@ -373,7 +412,7 @@ func hostsInNginx(text string) (all []host) {
 				a.scheme = map[bool]string{false: "http", true: "https"}[strings.Contains(m[2], "ssl")]
 				isPlainTCP := !strings.Contains(m[2], "proxy_protocol") && !strings.Contains(m[2], "quic")
 				if isValid && isPlainTCP {
-					all = append(all, host{address: a, upstream: address{host: cmp.Or(aliases[pass], pass)}})
+					all = append(all, host{address: a, upstream: upstream})
 				}
 			}
 		}

@@ -3,6 +3,7 @@ package sites
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,8 +26,11 @@ func (r *round) record(id string, t *target) {
 	w.unknown = time.Time{}
 	before := *s
 	s.Answer = w.answer
-	if s.Answer == state.AnswerNoRoute && !r.isFromProxy(t, s) {
+	if s.Answer == state.AnswerNoRoute && !r.isFromProxy(t) {
 		s.Answer = notFound
+	}
+	if t.kind != kindClients {
+		s.Detail = r.describeRefusal(t, s)
 	}
 	s.Grade = t.grade(s, w.isChanging)
 	siteID, _, _ := strings.Cut(id, "@")
@@ -67,10 +71,24 @@ func (r *round) isOfNewAttempt(s *state.Site) bool {
 }
 
 // isFromProxy tells Traefik's 404 page from that of any other program in Go.
-func (r *round) isFromProxy(t *target, s *state.Site) bool {
-	stack, _ := r.v.Stacks.Get(s.Stack)
-	behind := r.sites[(&target{kind: kindBehind, url: t.url}).id(stack.Value.Source)]
-	return t.kind == kindProxied && t.proxy != "" && (behind == nil || behind.Answer != notFound)
+func (r *round) isFromProxy(t *target) bool {
+	return t.kind == kindProxied && t.proxy != "" && r.twinOf(t, kindBehind).Answer != notFound
+}
+
+// describeRefusal names the ports of a task that has refused a request for another one, or returns "".
+func (r *round) describeRefusal(t *target, s *state.Site) string {
+	task := r.v.Tasks.Ref(s.Task)
+	report, _ := r.v.Reports.Get(s.Task)
+	if s.Answer != state.AnswerRefused || t.proxy != "" || task == nil || report.Value.Sockets == nil {
+		return ""
+	}
+	request, _ := r.requestTo(t, &task.Value)
+	port := fmt.Sprint(max(request.Port, request.TLSPort), "/tcp")
+	open := report.Value.Sockets.Open
+	if len(open) == 0 || slices.Contains(open, port) {
+		return ""
+	}
+	return fmt.Sprintf("leads to port %s, but the task listens on %s", port, state.ListSome(open))
 }
 
 // warmUpOf returns how long a task that now answers has failed by itself.

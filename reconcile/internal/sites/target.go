@@ -59,8 +59,11 @@ type target struct {
 	proxy      string // the key of the service that gets the request, if that is another one
 	status     int    // as declared
 	isDisabled bool   // its labels tell the proxy not to serve it, which may be intended
-	route      *manifest.Route
-	fault      state.Entry[state.RouteFault]
+	// exposedScheme is set if Traefik chooses the port, which only a running task shows.
+	exposedScheme string
+	needsLogin    bool // it is requested only if the proxy's answer may be a login
+	route         *manifest.Route
+	fault         state.Entry[state.RouteFault]
 }
 
 // id identifies a site across renames and moves of its service.
