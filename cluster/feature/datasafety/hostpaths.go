@@ -63,14 +63,18 @@ func (w identityWatch) checkHostPath(v *state.View, spec *manifest.Service, vol 
 	if vol.Kind != manifest.MountBind || v.Format < hostpath.Format {
 		return nil
 	}
-	createsIt := slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
-		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool {
-			return m.Kind == manifest.MountBind && hostpath.IsWithin(m.Source, vol.Name)
-		})
-	})
-	if !createsIt || volumeid.CheckDisk(v, w.disk, "", vol) == nil {
+	if !mountsWithin(spec, vol.Name) || volumeid.CheckDisk(v, w.disk, "", vol) == nil {
 		return nil
 	}
 	return fmt.Errorf("host path %s had files, and no longer exists; bring it back, or run `gitopsctl volume accept %s` "+
 		"to start with an empty directory", vol.Name, workflow.Key(vol))
+}
+
+// mountsWithin reports whether a service mounts a host path, or a path in it.
+func mountsWithin(spec *manifest.Service, path string) bool {
+	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
+		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool {
+			return m.Kind == manifest.MountBind && hostpath.IsWithin(m.Source, path)
+		})
+	})
 }

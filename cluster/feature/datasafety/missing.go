@@ -3,6 +3,7 @@ package datasafety
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,7 +32,11 @@ func missingNotices(v *state.View, now reconcile.Now) (out []api.Notice) {
 			if id.Value.Problem == "" || e == nil || reconcile.IsNodeLost(v, node) {
 				continue
 			}
-			if services := reconcile.ServicesNeeding(v, e.Value); len(services) > 0 {
+			hasNewPath := func(key string) bool {
+				svc, _ := v.Services.Get(key)
+				return e.Value.Kind == manifest.MountBind && !mountsWithin(v.ServiceSpec(svc.Value.Target), e.Value.Name)
+			}
+			if services := slices.DeleteFunc(reconcile.ServicesNeeding(v, e.Value), hasNewPath); len(services) > 0 {
 				out = append(out, missingNotice(v, now, e.Value, id.Value.Problem, services))
 			}
 		}
