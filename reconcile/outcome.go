@@ -259,6 +259,10 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 	kept := deployment.StillNew(s.v, &s.next)
 	isWhollyRolledBack := rolledBack != nil && len(kept) == 0
 	if isWhollyRolledBack || deployment.IsUnrestored(&s.next) {
+		if changed := migration.DatabasesOfUndoneImages(s.v, &s.next); len(changed) > 0 {
+			why = why.Restate("%s, even after the rollback; the new image may have migrated %s", why.Message, state.ListSome(changed))
+			return why.Advise("see `gitopsctl events %s`, and push a fixed image or restore that database", s.name)
+		}
 		why = why.Restate("%s, even after the rollback, so the cause is elsewhere", why.Message)
 		return why.Advise("%s, and run `gitopsctl retry %s` once it answers", state.TraitsOf(why.ID).Next(s.name), s.name)
 	}

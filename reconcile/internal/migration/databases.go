@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -42,6 +43,24 @@ func DatabasesOf(v *state.View, stack string, client *manifest.Service) (keys []
 		}
 	}
 	return keys
+}
+
+// DatabasesOfUndoneImages returns the databases of the services whose new image a rollback has taken back.
+func DatabasesOfUndoneImages(v *state.View, s *state.Stack) (keys []string) {
+	failed := s.Outcome.Release
+	if deployment.IsUnrestored(s) {
+		failed = s.History[0].Release
+	}
+	release, _ := v.Releases.Get(failed)
+	for _, name := range release.Value.Names() {
+		svc, _ := v.Services.Get(state.ServiceKey(s.Name, name))
+		undone, current := v.FindSpec(release.Value.Services[name]), v.FindSpec(svc.Value.Target)
+		if undone != nil && current != nil && undone.Main().Image != current.Main().Image {
+			keys = append(keys, DatabasesOf(v, s.Name, undone)...)
+		}
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
 }
 
 func isDatabase(v *state.View, key string, spec *manifest.Service) bool {

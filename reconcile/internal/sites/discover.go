@@ -94,6 +94,7 @@ func (m *member) through(h *host, owner *member) target {
 	t.isDisabled = h.lacksEnable && m.needsEnable
 	if owner != m {
 		t.proxy = m.key
+		t.isCutOff = m.isCutOff(h, owner.spec)
 	}
 	if h.port != 0 {
 		t.setPort(h.port, h.scheme == "https")
@@ -110,6 +111,19 @@ func (m *member) through(h *host, owner *member) target {
 		}
 	}
 	return t
+}
+
+// isCutOff reports whether this proxy passes a host to a task on a network that it has not joined.
+func (m *member) isCutOff(h *host, to *manifest.Service) bool {
+	callsTask := h.upstream.port != 0 || h.usesImagePort
+	if !callsTask || m.spec.NetworkMode != "" || to.NetworkMode != "" {
+		return false
+	}
+	isChosen := func(at manifest.Attachment) bool { return at.Network == h.network }
+	if slices.ContainsFunc(to.Networks, isChosen) {
+		return !slices.ContainsFunc(m.spec.Networks, isChosen)
+	}
+	return !change.SharesNetwork(m.spec, to)
 }
 
 // behindPort returns the container port to which a published port leads, or 0.

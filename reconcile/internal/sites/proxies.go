@@ -27,6 +27,7 @@ type host struct {
 	address                // its scheme and port are those of the proxy, and may be unknown
 	program       string   // that reads the label
 	entryPoints   []string // of Traefik
+	network       string   // that a label tells Traefik to use
 	lacksEnable   bool     // its container has no label traefik.enable
 	usesImagePort bool     // no label names a port, so Traefik takes an exposed one
 	upstream      address  // a label has only its scheme and port; a file has a port only for HTTP
@@ -90,6 +91,7 @@ func hostsInLabels(written map[string]string, sensitive []string) (all []host) {
 			router := strings.TrimSuffix(key, "rule")
 			found = hostsInRule(labels[key])
 			common.program = traefik
+			common.network = cmp.Or(labels["traefik.docker.network"], labels["traefik.swarm.network"])
 			common.lacksEnable = labels["traefik.enable"] == ""
 			common.entryPoints = words(strings.ToLower(labels[router+"entrypoints"]))
 			common.upstream, common.usesImagePort = traefikUpstream(labels, strings.ToLower(labels[router+"service"]))

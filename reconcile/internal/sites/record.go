@@ -29,6 +29,9 @@ func (r *round) record(id string, t *target) {
 	if s.Answer == state.AnswerNoRoute && !r.isFromProxy(t) {
 		s.Answer = notFound
 	}
+	if t.isCutOff && mayBeLogin(s.Answer) {
+		s.Answer = state.AnswerCutOff
+	}
 	if t.kind != kindClients {
 		s.Detail = r.describeRefusal(t, s)
 	}

@@ -61,6 +61,7 @@ type target struct {
 	isDisabled bool   // its labels tell the proxy not to serve it, which may be intended
 	// exposedScheme is set if Traefik chooses the port, which only a running task shows.
 	exposedScheme string
+	isCutOff      bool // the proxy is not on the network over which it calls the task
 	needsLogin    bool // it is requested only if the proxy's answer may be a login
 	route         *manifest.Route
 	fault         state.Entry[state.RouteFault]
