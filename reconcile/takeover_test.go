@@ -176,7 +176,7 @@ func TestRenamedStackMakesRoom(t *testing.T) {
 func TestForecastWarnsOfCoupledChanges(t *testing.T) {
 	const stack = "shop\n app on-8000:1 order=start-first %s\n proxy on-80:1 order=start-first %s"
 	for _, c := range [][3]string{
-		{"env.PORT=9000", "env.TO=app:9000", "shop/app appears to move from port 8000"},
+		{"env.PORT=9000", "env.TO=app:9000", ""}, // a number in a setting need not be a port
 		{"env.PORT=8000 net=back", "env.TO=app:8000 net=back", "changes networks"},
 		{"env.PORT=8000 env.A=1", "env.TO=app:8000 env.A=1", ""},
 	} {
@@ -186,18 +186,6 @@ func TestForecastWarnsOfCoupledChanges(t *testing.T) {
 		if !strings.Contains(got, c[2]) || strings.Contains(got, reconcile.ReasonDowntime) != (c[2] != "") {
 			t.Errorf("%v: %s", c, got)
 		}
-	}
-}
-
-// Both listen on 8000, and both lose that number.
-func TestForecastNamesTheServiceThatMovesItsPort(t *testing.T) {
-	const stacks = "api\n api on-8000:1 order=start-first net=n@shared env.PORT=%[1]d\n" +
-		"shop\n shop on-8000:1 order=start-first net=n@shared env.API=http://api:%[1]d"
-	w := newPlanWorld(t)
-	w.deployRevision("apps", fmt.Sprintf(stacks, 8000))
-	got := w.forecast(fmt.Sprintf(stacks, 9000))
-	if !strings.Contains(got, "api/api appears") || strings.Contains(got, "shop/shop appears") {
-		t.Error(got)
 	}
 }
 

@@ -50,20 +50,13 @@ func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[str
 	}
 	for _, key := range state.Keys(updates) {
 		dropped := updates[key].droppedHoldings()
-		closed := r.closedAddresses(updates[key])
-		if len(dropped)+len(closed) == 0 {
+		if len(dropped) == 0 {
 			continue
 		}
 		if f == nil {
 			f = r.newLossFinder(updates, files)
 		}
 		losses[key] = slices.Concat(losses[key], f.describeEntrances(updates[key], dropped), f.describeNames(updates[key], dropped))
-		for _, address := range closed {
-			if mentions := f.findMentions(updates[key], address); len(mentions) > 0 {
-				text := fmt.Sprintf("%s appears to stop listening at %s, but ", key, address.Value)
-				losses[key] = append(losses[key], text+strings.Join(mentions, ", and "))
-			}
-		}
 	}
 	return losses
 }
@@ -173,8 +166,7 @@ func (f *lossFinder) findCallers(u Update, name Holding) (all []state.LostName) 
 	if f.callers == nil {
 		f.indexCallers()
 	}
-	host, _, _ := strings.Cut(name.Value, ":")
-	firstLabel, _, _ := strings.Cut(host, ".")
+	firstLabel, _, _ := strings.Cut(name.Value, ".")
 	for _, caller := range f.callers[firstLabel] {
 		isUpdated := func(user data.User) bool { return user.Stack == u.Stack && user.Spec.Name == u.Service }
 		isSelf := isUpdated(caller) || slices.ContainsFunc(f.Predecessors(caller), isUpdated)

@@ -3,6 +3,7 @@ package forecast
 import (
 	"cmp"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -16,11 +17,13 @@ import (
 
 // jointDowntime returns the warning of a step that takes over from a removed service, or that only works once another
 // service is updated too. Its cause names that other service.
-func jointDowntime(r *change.Revision, edits editCache, step plan.Step, stack *manifest.Stack, steps []plan.Step) []state.Reason {
+func jointDowntime(r *change.Revision, step plan.Step, stack *manifest.Stack, steps []plan.Step) []state.Reason {
 	next := stack.Service(step.Service)
 	if next == nil || next.Job() || !step.Changes() || step.Volume != "" {
 		return nil
 	}
+	own := sideOf(r, &step)
+	changesNetworks := own.task != nil && !reflect.DeepEqual(r.View.ServiceSpec(own.task.Spec).Networks, next.Networks)
 	for i := range steps {
 		var why state.Reason
 		switch other := &steps[i]; {
@@ -28,8 +31,8 @@ func jointDowntime(r *change.Revision, edits editCache, step plan.Step, stack *m
 		case other.Action == plan.ActRemove:
 			why = takeoverDowntime(r, stack, next, other)
 		case other.Stack == step.Stack && other.Service == step.Service:
-		case step.Action != plan.ActUpdate && other.Changes():
-			why = couplingDowntime(r.View, edits.of(r, &step), edits.of(r, other))
+		case changesNetworks && step.Action != plan.ActUpdate && other.Changes():
+			why = couplingDowntime(r.View, own, sideOf(r, other))
 		}
 		if why.ID != "" {
 			why.Cause.Service = steps[i].Service
@@ -63,55 +66,34 @@ func adviseInPlace(v *state.View, step plan.Step, next *manifest.Service) string
 type side struct {
 	next *manifest.Service
 	task *state.Task
-	edit change.Edit
 }
 
-// editCache has the side of each step, because every pair of them is compared.
-type editCache map[[2]string]*side
-
-func (c editCache) of(r *change.Revision, s *plan.Step) *side {
-	key := [2]string{s.Stack, s.Service}
-	if c[key] == nil {
-		c[key] = sideOf(r, s)
-	}
-	return c[key]
-}
-
-func sideOf(r *change.Revision, s *plan.Step) *side {
+func sideOf(r *change.Revision, s *plan.Step) side {
 	stack := r.Rendered(s.Stack)
 	if stack == nil || stack.Service(s.Service) == nil || stack.Service(s.Service).Job() {
-		return &side{}
+		return side{}
 	}
 	next := stack.Service(s.Service)
-	task, report := servingTask(r.View, s.Stack, s.Service)
+	task := servingTask(r.View, s.Stack, s.Service)
 	for _, old := range r.Predecessors(data.User{Stack: s.Stack, Declarations: stack, Spec: next}) {
-		if task == nil {
-			task, report = servingTask(r.View, old.Stack, old.Spec.Name)
-		}
+		task = cmp.Or(task, servingTask(r.View, old.Stack, old.Spec.Name))
 	}
-	if task == nil {
-		return &side{}
-	}
-	open := cmp.Or(report.Sockets, &state.Sockets{}).Open
-	if s.Action == plan.ActCreate {
-		return &side{next, task, change.EditBetween(r.View.ServiceSpec(task.Spec), next, open)}
-	}
-	return &side{next, task, change.EditOf(s.Fields, open)}
+	return side{next, task}
 }
 
-// servingTask returns a ready task of a service with its report, or nil.
-func servingTask(v *state.View, stack, service string) (*state.Task, *state.Report) {
+// servingTask returns a ready task of a service, or nil.
+func servingTask(v *state.View, stack, service string) *state.Task {
 	for id, e := range v.TasksOf(state.ServiceKey(stack, service)) {
 		if r := v.Reports.Ref(id); r != nil && e.Value.Desired == state.DesiredRun && r.Value.Running() && r.Value.Ready() {
-			return &e.Value, &r.Value
+			return &e.Value
 		}
 	}
-	return nil, nil
+	return nil
 }
 
 // takeoverDowntime returns a warning if a removed service stops before next is ready to replace it.
 func takeoverDowntime(r *change.Revision, stack *manifest.Stack, next *manifest.Service, removal *plan.Step) state.Reason {
-	task, _ := servingTask(r.View, removal.Stack, removal.Service)
+	task := servingTask(r.View, removal.Stack, removal.Service)
 	if task == nil || r.View.ServiceSpec(task.Spec).Job() {
 		return state.Reason{}
 	}
@@ -149,21 +131,14 @@ func pendingTakeoverDowntime(r *change.Revision, removal *plan.Step, steps []pla
 
 // couplingDowntime returns a warning if the new tasks of a service and the old tasks of a peer cannot reach each other.
 // A renamed service has none, because its old name stays meanwhile.
-func couplingDowntime(v *state.View, own, peer *side) state.Reason {
-	if own.task == nil || peer.task == nil || own.task.Service != own.next.Name || !change.SharesNetwork(own.next, peer.next) {
+func couplingDowntime(v *state.View, own, peer side) state.Reason {
+	if peer.task == nil || own.task.Service != own.next.Name || !change.SharesNetwork(own.next, peer.next) {
 		return state.Reason{}
 	}
 	oldPeer := v.ServiceSpec(peer.task.Spec)
-	if !change.SharesNetwork(v.ServiceSpec(own.task.Spec), oldPeer) {
+	if !change.SharesNetwork(v.ServiceSpec(own.task.Spec), oldPeer) || change.SharesNetwork(own.next, oldPeer) {
 		return state.Reason{}
 	}
-	if !change.SharesNetwork(own.next, oldPeer) {
-		return plan.Reasonf(ReasonDowntime, "%s changes networks, and is cut off from %s until both are updated",
-			own.task.Key(), peer.task.Key())
-	}
-	if port := change.MovedContainerPort(own.edit, peer.edit); port != "" {
-		return plan.Reasonf(ReasonDowntime, "%s appears to move from port %s, so requests from %s can fail until both are updated",
-			own.task.Key(), port, peer.task.Key())
-	}
-	return state.Reason{}
+	return plan.Reasonf(ReasonDowntime, "%s changes networks, and is cut off from %s until both are updated",
+		own.task.Key(), peer.task.Key())
 }

@@ -41,7 +41,6 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 	})
 	var steps []plan.Step
 	checked := map[string]bool{}
-	edits := editCache{}
 	for _, s := range p.Steps {
 		spec := revision.Rendered(s.Stack)
 		if s.Changes() && !checked[s.Stack] && (spec != nil || !approvesRemovals) {
@@ -61,7 +60,7 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 			s.Warnings = append(s.Warnings, why)
 		}
 		if spec != nil {
-			s.Warnings = append(s.Warnings, jointDowntime(revision, edits, s, spec, p.Steps)...)
+			s.Warnings = append(s.Warnings, jointDowntime(revision, s, spec, p.Steps)...)
 		}
 		s.Warnings = append(s.Warnings, pendingTakeoverDowntime(revision, &s, p.Steps)...)
 		if spec != nil && s.Action == plan.ActCreate && spec.Service(s.Service) != nil {
