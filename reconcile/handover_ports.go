@@ -6,6 +6,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/graph"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -54,18 +56,12 @@ func (s *serviceRun) swapsPortsWith(holder string, target *manifest.Service) boo
 	if s.dry != nil && !strings.HasPrefix(holder, s.name+"/") { // a dry run reorders only the services of one stack
 		return true
 	}
-	waiting := []string{holder}
-	for i := 0; i < len(waiting); i++ {
-		next := s.wantedSpec(waiting[i])
-		if next == nil {
-			continue
+	waiting := graph.Reach([]string{holder}, func(key string) []string {
+		if next := s.wantedSpec(key); next != nil {
+			return s.board().PortHolders(key, next)
 		}
-		for _, other := range s.board().PortHolders(waiting[i], next) {
-			if !slices.Contains(waiting, other) {
-				waiting = append(waiting, other)
-			}
-		}
-	}
+		return nil
+	})
 	return slices.Contains(waiting, s.key)
 }
 
@@ -73,10 +69,9 @@ func (s *serviceRun) swapsPortsWith(holder string, target *manifest.Service) boo
 // the host itself.
 func (d *decision) wantedSpec(key string) *manifest.Service {
 	name, service, _ := strings.Cut(key, "/")
-	stack, _ := d.v.Stacks.Get(name)
-	rel := d.ix.applied(stack.Value)
+	rel := lookup.Applied(d.v, name)
 	svc := d.v.Services.Ref(key)
-	if rel == nil || svc == nil || svc.Value.Bad == rel.Services[service] {
+	if svc == nil || svc.Value.Bad == rel.Services[service] {
 		return nil
 	}
 	if spec, known := d.spec(rel.Services[service]); known && spec.NetworkMode == "" {

@@ -5,10 +5,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file orders a stack's hooks and services. A hook is a job whose spec includes the release
@@ -48,7 +48,7 @@ func (s *stackRun) turnAmongHooks(name string) turn {
 			}
 		}
 		return out
-	case h.PreDeploy == "" || name == h.PreDeploy || s.dependsOn(h.PreDeploy, name):
+	case h.PreDeploy == "" || slices.Contains(lookup.WithDependencies(s.v, &s.release, h.PreDeploy), name):
 		return turnNow
 	}
 	return s.rolloutResult(h.PreDeploy)
@@ -97,14 +97,6 @@ func (s *stackRun) explainWaitingHook(why state.Reason, service string) state.Re
 			h.PostDeploy)
 	}
 	return why
-}
-
-// dependsOn reports whether a service depends on another, directly or transitively.
-func (s *stackRun) dependsOn(name, other string) bool {
-	spec, ok := s.spec(s.release.Services[name])
-	return ok && slices.ContainsFunc(spec.DependsOn, func(d manifest.Dependency) bool {
-		return d.Service == other || s.dependsOn(d.Service, other)
-	})
 }
 
 func (s *stackRun) isFailureHook(name string) bool { return deployment.IsFailureHook(&s.release, name) }

@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -61,10 +62,7 @@ func (s *stackRun) keptNames() (names []string) {
 			names = append(names, key)
 		}
 	}
-	if s.next.Ties != nil {
-		names = append(names, s.next.Ties.Keeps...)
-	}
-	return names
+	return append(names, lookup.Ties(&s.next).Keeps...)
 }
 
 // updateTies changes the progress of the stack's ties.
@@ -187,11 +185,8 @@ func (s *stackRun) keepService(name string) {
 // keptSpec returns the spec that a kept service runs. If the stacks that it waits for need an operator, it gives up an
 // update that was never deployed, unless that may have migrated its data.
 func (s *stackRun) keptSpec(name string, svc *state.Service) string {
-	if s.tie.Culprit == "" || s.next.Stable == nil || s.ix.release(s.next.Stable.Release) == nil {
-		return svc.Target
-	}
-	served := s.ix.release(s.next.Stable.Release).Services[name]
-	if spec := s.ix.spec(served); spec == nil || spec.Job() || served == svc.Target {
+	served := change.StableSpec(s.v, &s.next, name)
+	if spec := s.ix.spec(served); s.tie.Culprit == "" || spec == nil || spec.Job() || served == svc.Target {
 		return svc.Target
 	}
 	if migration.MigratedSince(s.v, state.ServiceKey(s.name, name), served) != "" {
@@ -205,8 +200,7 @@ func (s *stackRun) hasServed(name string, svc *state.Service) bool {
 	if svc.Stable == svc.Target || svc.Stable != "" && s.tie.Culprit != "" {
 		return true
 	}
-	stable := s.next.Stable
-	return stable != nil && s.ix.release(stable.Release) != nil && s.ix.release(stable.Release).Services[name] == svc.Target
+	return change.StableSpec(s.v, &s.next, name) == svc.Target
 }
 
 // keepServices decides all services of a stack that only its ties keep from being removed.
@@ -227,13 +221,11 @@ func (s *stackRun) keepServices() {
 // trackFormer records the spec whose ports, routes and aliases the service holds in addition to those of its target.
 func (s *serviceRun) trackFormer(svc *state.Service, target *manifest.Service) {
 	svc.Former = ""
-	if s.next.Ties == nil || s.next.Stable == nil {
+	if s.next.Ties == nil {
 		return
 	}
-	if stable := s.ix.release(s.next.Stable.Release); stable != nil {
-		if old := stable.Services[s.service]; !change.FormerOf(&s.next, s.ix.spec(old), target).IsEmpty() {
-			svc.Former = old
-		}
+	if old := change.StableSpec(s.v, &s.next, s.service); !change.FormerOf(&s.next, s.ix.spec(old), target).IsEmpty() {
+		svc.Former = old
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -157,7 +158,7 @@ func (d *decision) preemptionCandidates() []evictionCandidate {
 		}
 		if !rv.Leaving {
 			rank, named := d.rankOf(e.Value.Stack, e.Value.Service)
-			if !named || spec.IsGlobal() || d.hasData(e.Value, spec) {
+			if !named || spec.IsGlobal() || d.homeOfTask(e.Value, spec) != nil {
 				continue
 			}
 			rv.Priority, rv.Serves = rank, r.Value.Ready() && e.Value.Desired == state.DesiredRun
@@ -216,16 +217,9 @@ func (d *decision) rankOf(stack, service string) (rank int, named bool) {
 	return rank, named
 }
 
-// hasData reports whether a task's slot has local data.
-func (d *decision) hasData(t state.Task, spec *manifest.Service) bool {
-	return d.homeOfTask(t, spec) != nil
-}
-
+// homeOfTask returns a volume that ties a task's slot to its node, or nil.
 func (d *decision) homeOfTask(t state.Task, spec *manifest.Service) *state.Volume {
-	declarations := &manifest.Stack{}
-	if e := d.v.Stacks.Ref(t.Stack); e != nil && e.Value.Applied != nil {
-		declarations = &d.v.ReleaseOf(&e.Value, t.Service, t.Spec).Stack
-	}
+	declarations := data.StackOfTask(d.v, &t)
 	return d.findHome(d.locator().Service(t.Stack, t.Key(), declarations), spec, t.Slot).Volume
 }
 

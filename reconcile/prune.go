@@ -4,6 +4,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -120,15 +121,13 @@ func (s *stackRun) isAbandoned(t *state.Task, r *state.Report) bool {
 // dependenciesInUse returns the services that a running task depends on. They stop after it, as under
 // `docker compose down`, so that an application can still write to its database while it shuts down.
 func (s *stackRun) dependenciesInUse() map[string]bool {
-	applied := s.entry.Value.Applied
-	if applied == nil || s.dry != nil { // a plan lists all removals at once
+	if s.dry != nil { // a plan lists all removals at once
 		return nil
 	}
 	// Dependencies come from one release, because the specs of different releases could form a cycle.
-	release, _ := s.v.Releases.Get(applied.Release)
 	needed := map[string]bool{}
-	for key := range s.v.Services.Below(s.name + "/") {
-		if spec, ok := s.spec(release.Value.Services[key[len(s.name)+1:]]); ok && s.hasRunningTask(key) {
+	for _, spec := range lookup.Specs(s.v, lookup.Applied(s.v, s.name)) {
+		if s.hasRunningTask(state.ServiceKey(s.name, spec.Name)) {
 			for _, dependency := range spec.DependsOn {
 				needed[dependency.Service] = true
 			}
@@ -176,12 +175,9 @@ func (s *stackRun) removeStack() {
 		item = append(item, state.FormerOwners.Set(s.name, s.entry.Value.Source))
 	}
 	s.addStep(Step{Action: ActRemove, Cause: CausePrune, Reason: why})
-	rel := state.Entry[state.Release]{}
-	if a := s.entry.Value.Applied; a != nil {
-		rel, _ = s.v.Releases.Get(a.Release)
-	}
+	rel := lookup.Applied(s.v, s.name)
 	s.plan.Items = append(s.plan.Items,
-		append(item, s.releaseVolumes("", rel.Value, s.entry.Value.WithVolumes, why)...))
+		append(item, s.releaseVolumes("", *rel, s.entry.Value.WithVolumes, why)...))
 }
 
 func (s *stackRun) departureOf(service string) change.Departure {

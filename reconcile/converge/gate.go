@@ -2,6 +2,7 @@ package converge
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -64,12 +65,7 @@ func GateInStack(v *state.View, t state.Task, spec *manifest.Service, report rep
 
 // gateOfStacks is the part of [Gate] that is about other stacks.
 func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
-	st, ok := v.Stacks.Get(t.Stack)
-	if !ok || st.Value.Applied == nil {
-		return state.Reason{}
-	}
-	rel, _ := v.Releases.Get(st.Value.Applied.Release)
-	for _, other := range rel.Value.Stack.DependsOn {
+	for _, other := range lookup.Applied(v, t.Stack).Stack.DependsOn {
 		o, ok := v.Stacks.Get(other)
 		if !ok {
 			return reasonf(ReasonStackOrder, "waits for stack %s, which does not exist", other)

@@ -1,6 +1,7 @@
 package converge
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -72,11 +73,8 @@ func isSuperseded(v *state.View, t state.Task, spec *manifest.Service) bool {
 
 // isReturning reports whether a task belongs to a service that has left Git, and serves again for a failed successor.
 func isReturning(v *state.View, stack *state.Stack, t state.Task) bool {
-	if stack.Ties == nil || stack.Ties.IsReleased || stack.Stable == nil {
-		return false
-	}
-	stable, _ := v.Releases.Get(stack.Stable.Release)
-	return stable.Value.Services[t.Service] == t.Spec
+	isKeeping := stack.Ties != nil && !stack.Ties.IsReleased
+	return isKeeping && lookup.Release(v, stack.Stable).Services[t.Service] == t.Spec
 }
 
 // isAloneInSlot reports whether no other task of the slot is to run.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -60,17 +61,10 @@ func specsInUse(v *state.View, stack *state.Stack) (hashes []string) {
 	for _, e := range v.Services.Below(stack.Name + "/") {
 		hashes = append(hashes, e.Value.Target, e.Value.Stable)
 	}
-	addRelease := func(hash string) {
-		release, _ := v.Releases.Get(hash)
-		for _, name := range release.Value.Names() {
-			hashes = append(hashes, release.Value.Services[name])
-		}
-	}
-	if stack.Applied != nil {
-		addRelease(stack.Applied.Release)
-	}
+	hashes = append(hashes, lookup.Hashes(lookup.Release(v, stack.Applied))...)
 	if stack.Wanted.Decision == state.DecisionAccepted {
-		addRelease(stack.Wanted.Release)
+		wanted, _ := v.Releases.Get(stack.Wanted.Release)
+		hashes = append(hashes, lookup.Hashes(&wanted.Value)...)
 	}
 	slices.Sort(hashes)
 	return slices.Compact(hashes)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -95,9 +96,7 @@ func networksOf(v *state.View, stack *state.Stack) []manifest.Network {
 		return slices.Concat(applied.Stack.Networks, failed.Value.Stack.Networks)
 	}
 	if stack.Stable != nil && stack.Stable.Release != stack.Applied.Release {
-		if stable := v.Releases.Ref(stack.Stable.Release); stable != nil {
-			return slices.Concat(applied.Stack.Networks, stable.Value.Stack.Networks)
-		}
+		return slices.Concat(applied.Stack.Networks, lookup.Release(v, stack.Stable).Stack.Networks)
 	}
 	return applied.Stack.Networks
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -75,8 +76,7 @@ func isBeingRemoved(v *state.View, key string) bool {
 	if stack == nil || stack.Value.Applied == nil {
 		return false
 	}
-	release, _ := v.Releases.Get(stack.Value.Applied.Release)
-	return change.DepartureOf(&stack.Value, &release.Value, service).WillBeRemoved()
+	return change.DepartureOf(&stack.Value, lookup.Applied(v, name), service).WillBeRemoved()
 }
 
 // List returns the routes of the services. Two services can have the same route while it moves

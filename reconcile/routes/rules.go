@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -22,11 +23,7 @@ func (x *ruleIndex) find(v *state.View, source, name string) []Rule {
 	if x.rules == nil {
 		x.rules = map[[2]string][]Rule{}
 		for stack, e := range v.Stacks.All() {
-			if e.Value.Applied == nil {
-				continue
-			}
-			release, _ := v.Releases.Get(e.Value.Applied.Release)
-			defined := release.Value.Stack.AccessRules
+			defined := lookup.Release(v, e.Value.Applied).Stack.AccessRules
 			for _, name := range state.Keys(defined) {
 				key := [2]string{e.Value.Source, name}
 				x.rules[key] = append(x.rules[key], Rule{defined[name], name, stack})

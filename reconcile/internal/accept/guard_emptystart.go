@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -114,11 +115,9 @@ func (a *acceptance) checkUnknownData() []hold {
 			return
 		}
 		var known []data.Mount
-		if e.Value.Applied != nil {
-			applied, _ := a.v.Rendered(e.Value.Applied.Release)
-			for i := range applied.Services {
-				known = append(known, data.Mounts(&applied, &applied.Services[i], nil)...)
-			}
+		applied := lookup.Applied(a.v, next.Name)
+		for _, spec := range lookup.Specs(a.v, applied) {
+			known = append(known, data.Mounts(&applied.Stack, spec, nil)...)
 		}
 		for i := range next.Services {
 			for _, m := range data.Mounts(next, &next.Services[i], nil) {

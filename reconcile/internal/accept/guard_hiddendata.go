@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -15,27 +16,20 @@ const ReasonDataHidden = "data.hidden"
 func (a *acceptance) checkHiddenData() []hold {
 	const format = "repository files would hide the existing data at %s: remove the files from Git to keep using the data"
 	return a.holdEach(ReasonDataHidden, format, func(next *manifest.Stack, found *findings) {
-		if e := a.v.Stacks.Ref(next.Name); e != nil && e.Value.Source == a.in.Source && e.Value.Applied != nil {
-			found.texts = a.hiddenMounts(e.Value.Applied.Release, next)
+		if e := a.v.Stacks.Ref(next.Name); e == nil || e.Value.Source != a.in.Source {
+			return
 		}
-	})
-}
-
-// hiddenMounts describes the content mounts of next that replace data of the applied release.
-func (a *acceptance) hiddenMounts(applied string, next *manifest.Stack) []string {
-	rel, _ := a.v.Releases.Get(applied)
-	var out []string
-	for i := range next.Services {
-		svc := &next.Services[i]
-		for _, c := range svc.Containers {
-			for _, m := range c.Mounts {
-				if m.Kind == manifest.MountContent && a.hidesData(&rel.Value, c.Name, m) && !a.returnsToWorkCopy(next.Name, m) {
-					out = append(out, m.Target+" in "+state.ServiceKey(next.Name, svc.Name))
+		applied := lookup.Applied(a.v, next.Name)
+		for _, svc := range next.Services {
+			for _, c := range svc.Containers {
+				for _, m := range c.Mounts {
+					if m.Kind == manifest.MountContent && a.hidesData(applied, c.Name, m) && !a.returnsToWorkCopy(next.Name, m) {
+						found.add(m.Target+" in "+state.ServiceKey(next.Name, svc.Name), "")
+					}
 				}
 			}
 		}
-	}
-	return out
+	})
 }
 
 // returnsToWorkCopy reports whether a mount brings back written files that the stack's last change has hidden. The data
@@ -47,9 +41,7 @@ func (a *acceptance) returnsToWorkCopy(stack string, m manifest.Mount) bool {
 		return false
 	}
 	previous, _ := a.v.Releases.Get(st.History[at].Release)
-	return slices.ContainsFunc(previous.Value.Names(), func(name string) bool {
-		return data.UsesVolume(stack, a.v.ServiceSpec(previous.Value.Services[name]), *vol)
-	})
+	return a.usesVolume(&previous.Value, *vol)
 }
 
 // hidesData reports whether a content mount takes the place of data: in the same container at the
@@ -60,23 +52,16 @@ func (a *acceptance) hidesData(applied *state.Release, container string, m manif
 	asData.Checkout = false
 	source, _ := data.MountOf(&applied.Stack, container, asData)
 	hides := false
-	for _, name := range applied.Names() {
-		spec := a.v.Specs.Ref(applied.Services[name])
-		key := state.ServiceKey(applied.Stack.Name, name)
-		if spec == nil || !a.v.Services.Has(key) {
+	for _, spec := range lookup.Specs(a.v, applied) {
+		key := state.ServiceKey(applied.Stack.Name, spec.Name)
+		if !a.v.Services.Has(key) {
 			continue
 		}
 		sameMount := func(o manifest.Mount) bool { return o.Kind == m.Kind && o.Target == m.Target && o.Seed == m.Seed }
-		if old := spec.Value.Service.Container(container); old != nil &&
-			slices.ContainsFunc(old.Mounts, sameMount) {
+		if old := spec.Container(container); old != nil && slices.ContainsFunc(old.Mounts, sameMount) {
 			return false
 		}
-		var volumes map[string][]string
-		for id := range a.v.TasksOf(key) {
-			r, _ := a.v.Reports.Get(id)
-			volumes = data.MergeVolumes(volumes, r.Value.Volumes)
-		}
-		for _, written := range data.Mounts(&applied.Stack, &spec.Value.Service, volumes) {
+		for _, written := range data.Mounts(&applied.Stack, spec, data.ImageVolumes(a.v, key)) {
 			if written.ID == source.ID {
 				hides = hides || !m.Seed // seeding keeps a directory that exists
 			} else if written.Kind != manifest.DataWorkCopy && written.Container == container && written.Target == m.Target {

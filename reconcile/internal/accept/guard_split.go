@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,18 +18,16 @@ func (a *acceptance) checkSplitData() []hold {
 	return a.holdEach(ReasonSplit, "%s", func(next *manifest.Stack, found *findings) {
 		for _, p := range a.in.Bundle.Problems {
 			isSplit := p.Rule == manifest.RuleDataSplit && p.Stack == next.Name && p.Subject != ""
-			if isSplit && !a.mountsDirectory(next.Name, p.Subject) {
+			directory := state.Volume{Kind: manifest.MountData, Name: next.Name + "/" + p.Subject}
+			if isSplit && !a.usesVolume(lookup.Applied(a.v, next.Name), directory) {
 				found.add(p.Message, "")
 			}
 		}
 	})
 }
 
-func (a *acceptance) mountsDirectory(stack, source string) bool {
-	vol := state.Volume{Kind: manifest.MountData, Name: stack + "/" + source}
-	e, _ := a.v.Stacks.Get(stack)
-	release := a.v.AppliedRelease(&e.Value)
-	return release != nil && slices.ContainsFunc(release.Names(), func(name string) bool {
-		return data.UsesVolume(stack, a.v.ServiceSpec(release.Services[name]), vol)
+func (a *acceptance) usesVolume(release *state.Release, vol state.Volume) bool {
+	return slices.ContainsFunc(lookup.Specs(a.v, release), func(spec *manifest.Service) bool {
+		return data.UsesVolume(release.Stack.Name, spec, vol)
 	})
 }

@@ -3,6 +3,7 @@ package accept
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/graph"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -143,15 +144,8 @@ func (a *acceptance) extendHolds(holds []hold) {
 	donors := a.findDonors()
 	for i := range holds {
 		h := &holds[i]
-		for k := 0; k < len(h.stacks); k++ {
-			for _, other := range slices.Concat(a.heirs[h.stacks[k]], donors[h.stacks[k]]) {
-				if !slices.Contains(h.stacks, other) {
-					h.stacks = append(h.stacks, other)
-				}
-			}
-		}
+		h.stacks = graph.Reach(h.stacks, func(stack string) []string { return slices.Concat(a.heirs[stack], donors[stack]) })
 		slices.Sort(h.stacks)
-		h.stacks = slices.Compact(h.stacks)
 	}
 }
 

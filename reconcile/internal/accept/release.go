@@ -1,9 +1,11 @@
 package accept
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -27,15 +29,11 @@ func Earlier(v *state.View, stack string) (manifest.Stack, bool) {
 	if !ok || e.Value.Applied == nil {
 		return manifest.Stack{}, false
 	}
-	applied, _ := v.Releases.Get(e.Value.Applied.Release)
-	stable := applied
-	if e.Value.Stable != nil {
-		stable, _ = v.Releases.Get(e.Value.Stable.Release)
-	}
-	out := stable.Value.Stack
+	stable := lookup.Release(v, cmp.Or(e.Value.Stable, e.Value.Applied))
+	out := stable.Stack
 	seen := map[string]bool{}
-	for _, name := range applied.Value.Names() { // already evaluated with the revision
-		seen[applied.Value.Services[name]] = true
+	for _, hash := range lookup.Hashes(lookup.Applied(v, stack)) { // already evaluated with the revision
+		seen[hash] = true
 	}
 	add := func(hash string) {
 		if s, ok := v.Specs.Get(hash); ok && !seen[hash] {
@@ -43,8 +41,8 @@ func Earlier(v *state.View, stack string) (manifest.Stack, bool) {
 			out.Services = append(out.Services, s.Value.Service)
 		}
 	}
-	for _, name := range stable.Value.Names() {
-		add(stable.Value.Services[name])
+	for _, hash := range lookup.Hashes(stable) {
+		add(hash)
 	}
 	for _, svc := range v.Services.Below(stack + "/") {
 		add(svc.Value.Stable)

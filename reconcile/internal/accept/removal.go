@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -202,7 +203,7 @@ func (a *acceptance) markRemoved(s *state.Stack) plan.Step {
 	case s.Applied == nil:
 	case held != nil:
 		return plan.Step{Action: plan.ActWait, Reason: *held}
-	case a.isGated(*s) && !a.isApproved():
+	case lookup.Release(a.v, s.Applied).Stack.Gated() && !a.isApproved():
 		return plan.Step{} // Decide reports what the gate waits for
 	case s.Ties != nil && len(s.Ties.Awaits) > 0:
 		s.Ties = change.MergeTies(s.Ties, nil)
@@ -219,28 +220,14 @@ func (a *acceptance) markRemoved(s *state.Stack) plan.Step {
 
 // prunesVolumes reports whether a removed stack's volumes are deleted with it.
 func (a *acceptance) prunesVolumes(s state.Stack) bool {
-	if s.Applied == nil {
-		return false
-	}
-	rel, _ := a.v.Releases.Get(s.Applied.Release)
-	return volumes.ArePruned(rel.Value, a.in.Bundle.Settings.PruneVolumes)
-}
-
-// isGated reports whether changes to a stack wait for approval or a sync window.
-func (a *acceptance) isGated(s state.Stack) bool {
-	rel, _ := a.v.Releases.Get(s.Applied.Release)
-	return rel.Value.Stack.Gated()
+	return s.Applied != nil && volumes.ArePruned(*lookup.Release(a.v, s.Applied), a.in.Bundle.Settings.PruneVolumes)
 }
 
 func (a *acceptance) isPruneOff(s state.Stack) bool {
 	if s.Applied == nil { // a new stack that was only held leaves nothing to keep
 		return a.in.Bundle.Settings.PruneOff && !s.Wanted.IsHeld()
 	}
-	if a.in.Bundle.Settings.PruneOff {
-		return true
-	}
-	r, _ := a.v.Releases.Get(s.Applied.Release)
-	return r.Value.Stack.PruneOff
+	return a.in.Bundle.Settings.PruneOff || lookup.Release(a.v, s.Applied).Stack.PruneOff
 }
 
 // withUnreadableStacks adds the stacks whose directory exists but cannot be read, such as a

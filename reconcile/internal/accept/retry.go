@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
@@ -89,8 +90,7 @@ func (a *acceptance) movesNames(s *state.Stack) bool {
 			return true
 		}
 	}
-	applied := a.v.AppliedRelease(s)
-	return applied != nil && len(change.Dropped(applied, a.revision.Rendered(s.Name))) > 0
+	return len(change.Dropped(lookup.Release(a.v, s.Applied), a.revision.Rendered(s.Name))) > 0
 }
 
 func hasFailed(s *state.Stack) bool {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -148,11 +149,7 @@ func changedSecrets(before, after *manifest.Stack) []secretUse {
 
 // pendingSecrets warns of each stored secret whose new value a stack does not get, because it does not follow Git.
 func (a *acceptance) pendingSecrets(old *state.Stack) (warnings []manifest.Problem) {
-	applied := a.v.AppliedRelease(old)
-	if applied == nil {
-		return nil
-	}
-	for _, used := range applied.Stack.Secrets {
+	for _, used := range lookup.Release(a.v, old.Applied).Stack.Secrets {
 		current, _ := a.v.Secrets.Get(used.Name)
 		isKept := a.v.Secrets.Has(state.FormerSecret(used.Name, used.Ref))
 		if used.External && isKept && current.Value.Ref != used.Ref {

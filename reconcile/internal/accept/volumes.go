@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -138,12 +139,8 @@ func volumeOwners(v *state.View) map[string]volumeOwner {
 		}
 	}
 	for _, own := range []bool{true, false} {
-		for name, st := range v.Stacks.All() {
-			if st.Value.Applied == nil {
-				continue
-			}
-			rel, _ := v.Releases.Get(st.Value.Applied.Release)
-			for _, vol := range rel.Value.Stack.Volumes {
+		for name := range v.Stacks.All() {
+			for _, vol := range lookup.Applied(v, name).Stack.Volumes {
 				if vol.Own() == own {
 					add(vol.Name, name, own)
 				}
@@ -159,12 +156,10 @@ const ReasonPluginOptions = "volume.plugin-options"
 // checkPluginOptions returns a reason if a stack changes options that the plugin would never receive.
 func (a *acceptance) checkPluginOptions(spec *manifest.Stack) *state.Reason {
 	for _, vol := range spec.Volumes {
-		e := a.v.Stacks.Ref(spec.Name)
-		if !vol.IsPlugin() || e == nil || e.Value.Applied == nil {
+		if !vol.IsPlugin() {
 			continue
 		}
-		applied, _ := a.v.Releases.Get(e.Value.Applied.Release)
-		for _, was := range applied.Value.Stack.Volumes {
+		for _, was := range lookup.Applied(a.v, spec.Name).Stack.Volumes {
 			if was.Name == vol.Name && !maps.Equal(was.Options, vol.Options) {
 				pos := spec.Origin("volumes." + vol.Key)
 				return new(plan.Reasonf(ReasonPluginOptions, "%s:%d: plugin %s cannot change the driver_opts of volume %s; "+

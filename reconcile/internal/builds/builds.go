@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -108,11 +109,7 @@ func BuiltContainers(v *state.View, specs ...string) iter.Seq2[string, *manifest
 // SpecsOfRelease returns the spec hashes of a release, by the names of their services.
 func SpecsOfRelease(v *state.View, release string) []string {
 	e, _ := v.Releases.Get(release)
-	specs := e.Value.Names()
-	for i, name := range specs {
-		specs[i] = e.Value.Services[name]
-	}
-	return specs
+	return lookup.Hashes(&e.Value)
 }
 
 // AreNeeded reports whether a release has an image that must be built.
@@ -205,9 +202,7 @@ func retainedBuilds(v *state.View, st *state.Stack) map[string]Build {
 		specs = append(specs, t.Value.Spec)
 	}
 	for _, applied := range []*state.Applied{st.Stable, st.Applied} {
-		if applied != nil {
-			specs = append(specs, SpecsOfRelease(v, applied.Release)...)
-		}
+		specs = append(specs, lookup.Hashes(lookup.Release(v, applied))...)
 	}
 	if isAccepted(st) {
 		specs = append(specs, SpecsOfRelease(v, st.Wanted.Release)...)

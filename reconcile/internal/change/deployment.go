@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -28,9 +29,8 @@ func StartsAnew(v *state.View, key string) bool {
 
 // Removed returns the services of the stable release that the applied one lacks, sorted by name.
 func (d Deployment) Removed() (removed []data.User) {
-	for _, name := range d.Stable.Names() {
-		old := d.View.FindSpec(d.Stable.Services[name])
-		if old != nil && DepartureOf(d.Stack, d.Applied, name).IsDropped() {
+	for _, old := range lookup.Specs(d.View, d.Stable) {
+		if DepartureOf(d.Stack, d.Applied, old.Name).IsDropped() {
 			removed = append(removed, data.User{Stack: d.Stack.Name, Declarations: &d.Stable.Stack, Spec: old})
 		}
 	}
@@ -70,8 +70,8 @@ func (d Deployment) DataPredecessors(next *manifest.Service) (all []Predecessor)
 	for _, old := range d.Removed() {
 		all = append(all, Predecessor{old, d.Stable.Services[old.Spec.Name]})
 	}
-	for i := 0; d.Stack.Ties != nil && i < len(d.Stack.Ties.Takes); i++ {
-		giver := d.View.Stacks.Ref(d.Stack.Ties.Takes[i])
+	for _, name := range lookup.Ties(d.Stack).Takes {
+		giver := d.View.Stacks.Ref(name)
 		if giver == nil {
 			continue
 		}
@@ -96,11 +96,10 @@ func (d Deployment) Heirs(old data.User) (heirs []*manifest.Service) {
 		}
 	}
 	stored := data.Stored(d.View, old.Declarations, old.Spec, nil)
-	for _, name := range d.Applied.Names() {
-		next := d.View.ServiceSpec(d.Applied.Services[name])
+	for _, next := range lookup.Specs(d.View, d.Applied) {
 		mounts := data.Mounts(&d.Applied.Stack, next, nil)
 		isLeftBehind := func(m data.Mount) bool { return !slices.ContainsFunc(mounts, m.Overlaps) }
-		isNew := d.Stable.Services[name] == ""
+		isNew := d.Stable.Services[next.Name] == ""
 		if isNew && d.hasHandedOver(old, next) && !slices.ContainsFunc(stored, isLeftBehind) {
 			heirs = append(heirs, next)
 		}

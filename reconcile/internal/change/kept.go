@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -66,12 +67,8 @@ type Donor struct {
 // NameDonors is the filter of addresses. It returns the services that give a name on a network to a service of a
 // stack: those of that stack, and of the stacks that it takes over from.
 func NameDonors(v *state.View, stack *state.Stack, heir *manifest.Service, network, name string) (all []Donor) {
-	stacks := []string{stack.Name}
-	if stack.Ties != nil {
-		stacks = append(stacks, stack.Ties.Takes...)
-	}
 	hasName := func(spec *manifest.Service) bool { return slices.Contains(Names(spec, network), name) }
-	for _, giver := range stacks {
+	for _, giver := range append([]string{stack.Name}, lookup.Ties(stack).Takes...) {
 		e := v.Stacks.Ref(giver)
 		if e == nil || v.AppliedRelease(&e.Value) == nil {
 			continue
@@ -122,7 +119,7 @@ func HasHeir(v *state.View, stack *state.Stack, svc *state.Service) bool {
 			conflicts := func(hash string) bool {
 				return v.Specs.Has(hash) && link{old, userOf(v, &other.Value, hash)}.needsStop()
 			}
-			if stays && conflicts(e.Value.Target) && !conflicts(stableSpec(v, &other.Value, key[len(name)+1:])) {
+			if stays && conflicts(e.Value.Target) && !conflicts(StableSpec(v, &other.Value, key[len(name)+1:])) {
 				return true
 			}
 		}
@@ -151,12 +148,9 @@ func HasDeployedHeir(v *state.View, stack *state.Stack, e state.Entry[state.Serv
 	return false
 }
 
-func stableSpec(v *state.View, stack *state.Stack, service string) string {
-	if stack.Stable == nil {
-		return ""
-	}
-	stable, _ := v.Releases.Get(stack.Stable.Release)
-	return stable.Value.Services[service]
+// StableSpec returns the hash of a service in the stable release of its stack, or "".
+func StableSpec(v *state.View, stack *state.Stack, service string) string {
+	return lookup.Release(v, stack.Stable).Services[service]
 }
 
 func userOf(v *state.View, stack *state.Stack, hash string) data.User {
@@ -166,12 +160,12 @@ func userOf(v *state.View, stack *state.Stack, hash string) data.User {
 
 // Added returns the services of a release that the stable one of its stack lacks.
 func Added(v *state.View, stack *state.Stack, release *state.Release) []string {
-	return slices.DeleteFunc(release.Names(), func(name string) bool { return stableSpec(v, stack, name) != "" })
+	return slices.DeleteFunc(release.Names(), func(name string) bool { return StableSpec(v, stack, name) != "" })
 }
 
 // MayHandOver reports whether a new service may need what the update of another one gives up.
 func MayHandOver(v *state.View, stack *state.Stack, updated *manifest.Service, to data.User) bool {
-	hash := stableSpec(v, stack, updated.Name)
+	hash := StableSpec(v, stack, updated.Name)
 	if !v.Specs.Has(hash) {
 		return false
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -37,14 +38,6 @@ func (r *Revision) Rendered(name string) *manifest.Stack {
 	return r.rendered[name]
 }
 
-// applied returns the applied release of a stack, or nil.
-func (r *Revision) applied(name string) *state.Release {
-	if e := r.View.Stacks.Ref(name); e != nil {
-		return r.View.AppliedRelease(&e.Value)
-	}
-	return nil
-}
-
 // UnlistedStacks returns the sorted names of the source's stacks that the revision does not contain.
 func (r *Revision) UnlistedStacks() []string {
 	if r.unlisted != nil {
@@ -70,14 +63,12 @@ func (r *Revision) DeployedServices() []data.User {
 	}
 	r.deployed = []data.User{}
 	for name, e := range r.View.Stacks.All() {
-		applied := r.applied(name)
-		if applied == nil || e.Value.Removing {
+		applied := lookup.Applied(r.View, name)
+		if e.Value.Removing {
 			continue
 		}
-		for _, service := range applied.Names() {
-			if spec := r.View.FindSpec(applied.Services[service]); spec != nil {
-				r.deployed = append(r.deployed, data.User{Stack: name, Declarations: &applied.Stack, Spec: spec})
-			}
+		for _, spec := range lookup.Specs(r.View, applied) {
+			r.deployed = append(r.deployed, data.User{Stack: name, Declarations: &applied.Stack, Spec: spec})
 		}
 	}
 	return r.deployed
@@ -106,16 +97,9 @@ func (r *Revision) ServicesInGit() (all []data.User) {
 
 // DropsServices reports whether the revision removes a service from a stack that it keeps.
 func (r *Revision) DropsServices() bool {
-	for i := range r.Bundle.Stacks {
-		next := &r.Bundle.Stacks[i]
-		if r.Unchanged[next.Name] {
-			continue
-		}
-		if applied := r.applied(next.Name); applied != nil && len(Dropped(applied, next)) > 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Bundle.Stacks, func(next manifest.Stack) bool {
+		return !r.Unchanged[next.Name] && len(Dropped(lookup.Applied(r.View, next.Name), &next)) > 0
+	})
 }
 
 // CountUnreplaced is the filter of the prune budget. It counts the services that a stack drops, except for those that
@@ -148,10 +132,9 @@ func (r *Revision) CountUnreplaced(applied *state.Release, next *manifest.Stack)
 // returns each removed one of the source that no other new service resembles more. A tie counts for both, so that a
 // guard asks instead of guessing.
 func (r *Revision) Predecessors(next data.User) []data.User {
-	if applied := r.applied(next.Stack); applied != nil {
-		if old := r.View.FindSpec(applied.Services[next.Spec.Name]); old != nil {
-			return []data.User{{Stack: next.Stack, Declarations: &applied.Stack, Spec: old}}
-		}
+	applied := lookup.Applied(r.View, next.Stack)
+	if old := r.View.FindSpec(applied.Services[next.Spec.Name]); old != nil {
+		return []data.User{{Stack: next.Stack, Declarations: &applied.Stack, Spec: old}}
 	}
 	if r.predecessors == nil {
 		r.predecessors = map[string][]data.User{}
@@ -180,10 +163,10 @@ func (r *Revision) removedServices() (removed []data.User) {
 		if e.Value.Source != r.Source || r.Unchanged[name] {
 			continue
 		}
-		applied, next := r.applied(name), r.Rendered(name)
+		applied, next := lookup.Applied(r.View, name), r.Rendered(name)
 		awaitsSuccessor := e.Value.Wanted.IsHeld() || AwaitsSuccessor(e.Value.Wanted) || IsKept(&e.Value)
 		hasLeftEarlier := next == nil && (e.Value.Unlisted && !awaitsSuccessor || e.Value.Removing)
-		if applied == nil || hasLeftEarlier {
+		if hasLeftEarlier {
 			continue
 		}
 		for _, service := range Dropped(applied, next) {
@@ -200,9 +183,9 @@ func (r *Revision) addedServices() map[string][]data.User {
 	added := map[string][]data.User{}
 	for i := range r.Bundle.Stacks {
 		stack := &r.Bundle.Stacks[i]
-		applied := r.applied(stack.Name)
+		applied := lookup.Applied(r.View, stack.Name)
 		for k := range stack.Services {
-			if spec := &stack.Services[k]; applied == nil || applied.Services[spec.Name] == "" {
+			if spec := &stack.Services[k]; applied.Services[spec.Name] == "" {
 				added[repositoryOf(spec)] = append(added[repositoryOf(spec)], data.User{Stack: stack.Name, Spec: spec})
 			}
 		}
@@ -243,18 +226,13 @@ func hasMoreThanImage(l link, resemblance []int) bool {
 
 // hasImageVolumes reports whether the image of a service declares where its data is, which no base image does.
 func (r *Revision) hasImageVolumes(user data.User) bool {
-	for id := range r.View.TasksOf(state.ServiceKey(user.Stack, user.Spec.Name)) {
-		if report := r.View.Reports.Ref(id); report != nil && len(report.Value.Volumes) > 0 {
-			return true
-		}
-	}
 	prefix := data.Key(manifest.MountAnonymous, data.SlotVolumes(user.Stack, user.Spec.Main().Name, 1))
 	for node := range r.View.Nodes.All() { // it may be scaled to 0
 		for range r.View.Volumes.Below(node + "/" + prefix) {
 			return true
 		}
 	}
-	return false
+	return len(data.ImageVolumes(r.View, state.ServiceKey(user.Stack, user.Spec.Name))) > 0
 }
 
 // isBroken reports whether the revision has the files of a stack, but cannot render them.

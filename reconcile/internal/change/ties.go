@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -130,11 +131,8 @@ func (t *tying) findPendingStacks() {
 		if isKnown && e.Value.Source != t.Source {
 			return
 		}
-		p := &pendingStack{name: name, stored: &e.Value, stable: &state.Release{}, isRemoved: isRemoved}
+		p := &pendingStack{name: name, stored: &e.Value, stable: lookup.Release(t.View, e.Value.Stable), isRemoved: isRemoved}
 		p.next = t.Rendered(name)
-		if to := e.Value.Stable; to != nil && t.View.Releases.Has(to.Release) {
-			p.stable = &t.View.Releases.Ref(to.Release).Value
-		}
 		t.pending = append(t.pending, p)
 		if p.isUnreadable() {
 			t.unreadable = append(t.unreadable, p)
@@ -208,11 +206,7 @@ func without(all, others []Holding) []Holding {
 // needsSubnetOf reports whether a network of the revision cannot exist beside one of a removed stack. That stack must
 // then go first.
 func (r *Revision) needsSubnetOf(removed string) bool {
-	applied := r.applied(removed)
-	if applied == nil {
-		return false
-	}
-	return slices.ContainsFunc(applied.Stack.Networks, func(old manifest.Network) bool {
+	return slices.ContainsFunc(lookup.Applied(r.View, removed).Stack.Networks, func(old manifest.Network) bool {
 		subnet, err := netip.ParsePrefix(old.Subnet)
 		overlaps := func(n manifest.Network) bool {
 			other, otherErr := netip.ParsePrefix(n.Subnet)
@@ -235,8 +229,7 @@ func (t *tying) indexHoldings() {
 				isOn[at.Network] = true
 			}
 		}
-		for _, name := range p.stable.Names() {
-			spec := t.View.ServiceSpec(p.stable.Services[name])
+		for _, spec := range lookup.Specs(t.View, p.stable) {
 			addNetworks(spec)
 			for _, h := range Holdings(spec) {
 				t.served[p][h] = true

@@ -3,6 +3,7 @@ package compat
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -68,12 +69,8 @@ func predatesWrites(v *state.View, stack string) bool {
 	if release == nil {
 		return false
 	}
-	for _, name := range release.Value.Names() {
-		if spec := v.Specs.Ref(release.Value.Services[name]); spec != nil && !hasContainerFiles(spec.Value.Service) {
-			return true
-		}
-	}
-	return slices.ContainsFunc(e.Value.Wanted.Problems, showsReadOnlyMounts)
+	lacksMarks := func(spec *manifest.Service) bool { return spec.ContainerFiles == "" }
+	return slices.ContainsFunc(lookup.Specs(v, &release.Value), lacksMarks) || slices.ContainsFunc(e.Value.Wanted.Problems, showsReadOnlyMounts)
 }
 
 // RestoreWrites completes the stacks that [WithoutWrites] changed in rendered. A service gets writable mounts when it is

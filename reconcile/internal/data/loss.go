@@ -68,11 +68,7 @@ func (l *Locator) NewlyAbandoned(stack *state.Stack, applied, next User) []Empty
 
 // abandonedData lists the paths where the old spec has written data that the next one would not find.
 func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
-	var imageVolumes map[string][]string
-	for id := range l.v.TasksOf(old.key()) {
-		r, _ := l.v.Reports.Get(id)
-		imageVolumes = MergeVolumes(imageVolumes, r.Value.Volumes)
-	}
+	imageVolumes := ImageVolumes(l.v, old.key())
 	for i := range old.Spec.Containers {
 		was := &old.Spec.Containers[i]
 		now := next.Spec.Container(was.Name)

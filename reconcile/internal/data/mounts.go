@@ -145,6 +145,15 @@ func volumeDevice(v manifest.Volume) string {
 	return device
 }
 
+// ImageVolumes returns what the tasks of a service have reported as [state.Report.Volumes].
+func ImageVolumes(v *state.View, service string) (all map[string][]string) {
+	for id := range v.TasksOf(service) {
+		r, _ := v.Reports.Get(id)
+		all = MergeVolumes(all, r.Value.Volumes)
+	}
+	return all
+}
+
 // MergeVolumes adds the paths of more to all, which it may modify.
 func MergeVolumes(all, more map[string][]string) map[string][]string {
 	for _, container := range state.Keys(more) {

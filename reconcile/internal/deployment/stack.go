@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -129,9 +130,8 @@ func HasProtectedData(v *state.View, stack *state.Stack) bool {
 	if isFirst || stack.Removing || rel == nil || !rel.Stack.HasBackups {
 		return false
 	}
-	return slices.ContainsFunc(rel.Names(), func(name string) bool {
-		policy := v.ServiceSpec(rel.Services[name]).Backup
-		return policy != nil && policy.BeforeUpdate && !IsFailureHook(rel, name)
+	return slices.ContainsFunc(lookup.Specs(v, rel), func(spec *manifest.Service) bool {
+		return spec.Backup != nil && spec.Backup.BeforeUpdate && !IsFailureHook(rel, spec.Name)
 	})
 }
 

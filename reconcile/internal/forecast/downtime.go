@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -113,14 +114,12 @@ func pendingTakeoverDowntime(r *change.Revision, removal *plan.Step, steps []pla
 		return nil
 	}
 	for _, name := range giver.Value.Ties.Awaits {
-		taker, _ := r.View.Stacks.Get(name)
-		release := r.View.AppliedRelease(&taker.Value)
+		release := lookup.Applied(r.View, name)
 		isPlanned := func(s plan.Step) bool { return s.Stack == name && s.Service != "" && s.Changes() }
-		if release == nil || slices.ContainsFunc(steps, isPlanned) {
+		if slices.ContainsFunc(steps, isPlanned) {
 			continue
 		}
-		for _, service := range release.Names() {
-			next := r.View.ServiceSpec(release.Services[service])
+		for _, next := range lookup.Specs(r.View, release) {
 			if why := takeoverDowntime(r, &release.Stack, next, removal); why.ID != "" && !next.Job() {
 				return []state.Reason{why}
 			}

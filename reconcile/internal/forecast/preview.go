@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -392,11 +393,7 @@ func shortDigest(digest string) string { return digest[:min(len(digest), len("sh
 // changesAccessRules reports whether a release has other access rules than the applied one. A plan always shows them,
 // because they affect other stacks.
 func changesAccessRules(v *state.View, stack *state.Stack, next *manifest.Stack) bool {
-	if stack.Applied == nil {
-		return false
-	}
-	applied, _ := v.Releases.Get(stack.Applied.Release)
-	return manifest.Hash(applied.Value.Stack.AccessRules) != manifest.Hash(next.AccessRules)
+	return stack.Applied != nil && manifest.Hash(lookup.Release(v, stack.Applied).Stack.AccessRules) != manifest.Hash(next.AccessRules)
 }
 
 // describeRoutes lists the routes of a new service in a plan.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -134,10 +135,7 @@ func describeRetry(stack string, repeated []string, r Retrial) string {
 // findFailedJobs returns the jobs whose last run failed, with the other jobs of their gangs. The failure hook and
 // scheduled jobs count only if they are named, because the deployment does not wait for them.
 func findFailedJobs(v *state.View, stack *state.Stack, named string) (failed []string) {
-	release := v.AppliedRelease(stack)
-	if release == nil {
-		return nil
-	}
+	release := lookup.Release(v, stack.Applied)
 	gangs := map[string]bool{}
 	for _, name := range release.Names() {
 		key := state.ServiceKey(stack.Name, name)

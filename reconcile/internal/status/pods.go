@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -23,10 +24,8 @@ func podName(spec *manifest.Service, t *state.Task) string {
 // podContainers returns the containers of a service by their names in its pod, or nil if it is none.
 func podContainers(v *state.View, stack *state.Stack, spec *manifest.Service) map[string]string {
 	main := ""
-	if stack.Applied != nil && spec.Main().ScratchVolumes {
-		if release := v.Releases.Ref(stack.Applied.Release); release != nil {
-			main = release.Value.Stack.MainContainers[spec.Name]
-		}
+	if spec.Main().ScratchVolumes {
+		main = lookup.Release(v, stack.Applied).Stack.MainContainers[spec.Name]
 	}
 	if main == "" && !strings.Contains(spec.Hostname, "{{.Pod.") {
 		return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
@@ -186,11 +187,8 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	if latest.Kind == state.RolledBack {
 		st.StillNew = deployment.StillNew(v, &s)
 	}
-	var rel state.Release
-	if s.Applied != nil {
-		r, _ := v.Releases.Get(s.Applied.Release)
-		rel, st.DependsOn = r.Value, r.Value.Stack.DependsOn
-	}
+	rel := *lookup.Release(v, s.Applied)
+	st.DependsOn = rel.Stack.DependsOn
 	for _, svc := range rel.Names() {
 		for _, attachment := range v.ServiceSpec(rel.Services[svc]).Networks {
 			if !slices.Contains(st.Networks, attachment.Network) {
@@ -310,11 +308,10 @@ func leavingStatus(v *state.View, s state.Stack, name, why string) ServiceStatus
 
 // isStillNeeded reports whether a service of the stable release is kept, and should be running.
 func isStillNeeded(v *state.View, s *state.Stack, name string, svc *state.Service) bool {
-	if !change.IsKeeping(s) || s.Stable == nil || svc.Removing || change.WasHandedOver(svc) {
+	if !change.IsKeeping(s) || svc.Removing || change.WasHandedOver(svc) {
 		return false
 	}
-	stable, _ := v.Releases.Get(s.Stable.Release)
-	return stable.Value.Services[name] == svc.Target && !v.ServiceSpec(svc.Target).Job()
+	return change.StableSpec(v, s, name) == svc.Target && !v.ServiceSpec(svc.Target).Job()
 }
 
 func isStoppedForSuccessor(v *state.View, s *state.Stack, service string) bool {

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -49,14 +50,10 @@ func (c *Checker) mayNeed(n data.User, s *state.Stack, updated *manifest.Service
 	if hooks := n.Declarations.Hooks; hooks != nil {
 		needs = append(needs, hooks.PreDeploy)
 	}
-	for i := 0; i < len(needs); i++ {
-		spec := c.View.FindSpec(release.Services[needs[i]])
-		for k := 0; spec != nil && k < len(spec.DependsOn); k++ {
-			if !slices.Contains(needs, spec.DependsOn[k].Service) {
-				needs = append(needs, spec.DependsOn[k].Service)
-			}
-		}
-		if i > 0 && RunsOnce(spec) && change.SharesNetwork(spec, updated) && c.isChanging(own, release, spec.Name) {
+	needs = lookup.WithDependencies(c.View, release, needs...)
+	for _, name := range needs[1:] {
+		spec := c.View.FindSpec(release.Services[name])
+		if RunsOnce(spec) && change.SharesNetwork(spec, updated) && c.isChanging(own, release, spec.Name) {
 			return true
 		}
 	}
@@ -103,11 +100,7 @@ func (c *Checker) isStarting(s *state.Stack, release *state.Release, spec *manif
 }
 
 func (c *Checker) hasStoppedPredecessor(s *state.Stack) bool {
-	stacks := []string{s.Name}
-	if s.Ties != nil {
-		stacks = append(stacks, s.Ties.Takes...)
-	}
-	for _, name := range stacks {
+	for _, name := range append([]string{s.Name}, lookup.Ties(s).Takes...) {
 		for _, e := range c.View.Services.Below(name + "/") {
 			if change.WasHandedOver(&e.Value) {
 				return true
@@ -197,10 +190,8 @@ func (c *Checker) changingServers() []data.User {
 		if applied == nil || c.Check(s, false).IsHeld || slices.ContainsFunc(applied.Stack.DependsOn, c.isUndeployed) {
 			continue
 		}
-		waits := map[string]bool{}
-		for _, service := range applied.Names() {
-			spec := c.View.FindSpec(applied.Services[service])
-			if spec != nil && !spec.Job() && !RunsOnce(spec) && c.isChanging(s, applied, service) && !c.waits(s, applied, spec, waits) {
+		for _, spec := range lookup.Specs(c.View, applied) {
+			if !spec.Job() && !RunsOnce(spec) && c.isChanging(s, applied, spec.Name) && !c.awaitsJob(s, applied, spec.Name) {
 				c.changing = append(c.changing, data.User{Stack: name, Declarations: &applied.Stack, Spec: spec})
 			}
 		}
@@ -242,25 +233,13 @@ func (c *Checker) isChanging(s *state.Stack, applied *state.Release, service str
 	return (hasNotBegun || deployment.IsRollingOut(svc.Step)) && !c.awaitsOperator(s, svc)
 }
 
-// waits reports whether the update of a service comes after a job. known has the results so far.
-func (c *Checker) waits(s *state.Stack, applied *state.Release, spec *manifest.Service, known map[string]bool) bool {
-	if result, isKnown := known[spec.Name]; isKnown {
-		return result
-	}
+// awaitsJob reports whether the update of a service comes after a job.
+func (c *Checker) awaitsJob(s *state.Stack, applied *state.Release, service string) bool {
 	isPendingJob := func(name string) bool {
 		e, _ := c.View.Services.Get(state.ServiceKey(s.Name, name))
 		isDone := e.Value.Target == applied.Services[name] && e.Value.Step == state.StepDone
 		return RunsOnce(c.View.FindSpec(applied.Services[name])) && !isDone
 	}
-	result := false
-	if hooks := applied.Stack.Hooks; hooks != nil && hooks.PreDeploy != "" {
-		result = isPendingJob(hooks.PreDeploy)
-	}
-	known[spec.Name] = result
-	for _, d := range spec.DependsOn {
-		dependency := c.View.FindSpec(applied.Services[d.Service])
-		result = result || isPendingJob(d.Service) || dependency != nil && c.waits(s, applied, dependency, known)
-	}
-	known[spec.Name] = result
-	return result
+	awaitsHook := applied.Stack.Hooks != nil && isPendingJob(applied.Stack.Hooks.PreDeploy)
+	return awaitsHook || slices.ContainsFunc(lookup.WithDependencies(c.View, applied, service), isPendingJob)
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/graph"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -72,7 +74,7 @@ func (c *Checker) Check(s *state.Stack, isLettingGo bool) Verdict {
 		c.add(&v, s, name)
 	}
 	if v.Culprit == "" && v.Pending == "" {
-		v.Pending = c.find(others, func(st standing) bool { return st > ready }, true)
+		v.Pending = c.findWorse(others, ready, "")
 	}
 	v.MayRelease = v.Culprit == "" && v.Pending == ""
 	v.MayEnd = v.MayRelease
@@ -100,7 +102,7 @@ func (c *Checker) add(v *Verdict, s *state.Stack, name string) {
 	isEnding := standing == failed && other.Outcome.Kind == "" && !slices.Contains(s.Ties.Follows, name)
 	mayBeTolerated := isEnding && s.Ties.IsTentative && !takesFrom(other, s)
 	if standing >= stopped && !mayBeTolerated {
-		culprit = c.culpritOf([]string{name}, s.Name)
+		culprit = c.findWorse([]string{name}, stopped, s.Name)
 	}
 	switch {
 	case culprit != "" && (v.Culprit == "" || standing == failed):
@@ -116,20 +118,17 @@ func (c *Checker) add(v *Verdict, s *state.Stack, name string) {
 
 // followsUnavailable reports whether a stack needs a version that is not being deployed, directly or through others.
 func (c *Checker) followsUnavailable(s *state.Stack) bool {
-	isSeen := map[string]bool{s.Name: true}
-	for queue := slices.Clone(s.Ties.Follows); len(queue) > 0; queue = queue[1:] {
-		name := queue[0]
-		other := c.stack(name)
-		switch standing := c.standingOf(name); {
-		case isSeen[name] || standing <= ready:
-		case standing == arriving, standing == held, standing == failed, deployment.WentBack(*other):
-			return true
-		case other.Ties != nil:
-			queue = append(queue, other.Ties.Follows...)
+	isUnready := func(name string) bool { return name != s.Name && c.standingOf(name) > ready }
+	followed := graph.Reach(s.Ties.Follows, func(name string) []string {
+		if !isUnready(name) {
+			return nil
 		}
-		isSeen[name] = true
-	}
-	return false
+		return c.followedBy(name)
+	})
+	return slices.ContainsFunc(followed, func(name string) bool {
+		st := c.standingOf(name)
+		return isUnready(name) && (st == arriving || st == held || st == failed || deployment.WentBack(*c.stack(name)))
+	})
 }
 
 // partnersOf returns the stacks that can hold one.
@@ -161,45 +160,28 @@ func (c *Checker) stack(name string) *state.Stack {
 	return &state.Stack{}
 }
 
-// find returns the first stack with a standing that matches, among some and those that they are tied to. It continues
-// through stacks that are ready or, without throughReady, through those that another one has stopped.
-func (c *Checker) find(names []string, matches func(standing) bool, throughReady bool, seen ...string) string {
-	isSeen := map[string]bool{}
-	for _, name := range seen {
-		isSeen[name] = true
+// findWorse returns the first stack other than self whose standing is worse than limit, or "". It starts with the named
+// stacks, and continues with the partners of those that have exactly that standing.
+func (c *Checker) findWorse(names []string, limit standing, self string) string {
+	partners := func(name string) []string {
+		if name == self || c.standingOf(name) != limit {
+			return nil
+		}
+		return c.partnersOf(c.stack(name))
 	}
-	for queue := slices.Clone(names); len(queue) > 0; queue = queue[1:] {
-		name := queue[0]
-		if isSeen[name] {
-			continue
-		}
-		isSeen[name] = true
-		standing := c.standingOf(name)
-		if matches(standing) {
+	for _, name := range graph.Reach(names, partners) {
+		if name != self && c.standingOf(name) > limit {
 			return name
-		}
-		if throughReady && standing == ready || !throughReady && standing == stopped {
-			queue = append(queue, c.partnersOf(c.stack(name))...)
 		}
 	}
 	return ""
 }
 
-// culpritOf returns the stack, other than self, that has stopped one of the named ones, or "".
-func (c *Checker) culpritOf(names []string, self string) string {
-	return c.find(names, func(st standing) bool { return st >= held }, false, self)
-}
+func (c *Checker) followedBy(name string) []string { return lookup.Ties(c.stack(name)).Follows }
 
 // follows reports whether one stack follows another, directly or through others.
 func (c *Checker) follows(name, other string) bool {
-	isSeen := map[string]bool{}
-	for queue := []string{name}; len(queue) > 0; queue = queue[1:] {
-		if ties := c.stack(queue[0]).Ties; ties != nil && !isSeen[queue[0]] {
-			queue = append(queue, ties.Follows...)
-		}
-		isSeen[queue[0]] = true
-	}
-	return isSeen[other]
+	return slices.Contains(graph.Reach([]string{name}, c.followedBy), other)
 }
 
 // isSuccessorGone reports whether a stack that takes over from s has failed or rolled back. If none takes over, the
@@ -324,7 +306,7 @@ func (c *Checker) Culprit(s *state.Stack) string {
 	if !isStopped(s) {
 		return ""
 	}
-	return c.culpritOf(c.partnersOf(s), s.Name)
+	return c.findWorse(c.partnersOf(s), stopped, s.Name)
 }
 
 // MayResume reports whether a stack has stalled or rolled back because of another one, and that is over.
@@ -355,7 +337,7 @@ func (c *Checker) Explain(culprit string, kept []string) state.Reason {
 	}
 	why := plan.Reasonf(plan.ReasonTied, "%s, which changes with it, %s", culprit, what)
 	if len(kept) > 0 {
-		why.Message += ", so " + state.ListSome(kept) + " " + pluralVerb(kept, "is", "are") + " kept"
+		why.Message += ", so " + describeKept(kept)
 	}
 	why = why.Advise("see `gitopsctl status %s`, and fix or revert that change: this one then continues by itself", culprit)
 	if len(kept) > 0 && c.View.Stacks.Has(stackOf(kept[0])) {
@@ -369,15 +351,14 @@ func ExplainWait(pending string, kept []string) state.Reason {
 	if len(kept) == 0 {
 		return plan.Reasonf(plan.ReasonWaiting, "waiting for %s, which changes with it", pending)
 	}
-	return plan.Reasonf(plan.ReasonWaiting, "%s %s kept until %s is deployed", state.ListSome(kept),
-		pluralVerb(kept, "is", "are"), pending)
+	return plan.Reasonf(plan.ReasonWaiting, "%s until %s is deployed", describeKept(kept), pending)
 }
 
-func pluralVerb(subjects []string, one, many string) string {
-	if len(subjects) == 1 {
-		return one
+func describeKept(kept []string) string {
+	if len(kept) == 1 {
+		return kept[0] + " is kept"
 	}
-	return many
+	return state.ListSome(kept) + " are kept"
 }
 
 func stackOf(key string) string {

@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -138,24 +139,6 @@ func BackupOriginOf(v *state.View, stack *state.Stack, spec *manifest.Service) s
 	return origin
 }
 
-// hasBackupPolicy reports whether a service of a volume's stack backs it up.
-func hasBackupPolicy(v *state.View, vol state.Volume) bool {
-	st, _ := v.Stacks.Get(vol.Stack)
-	if st.Value.Applied == nil {
-		return false
-	}
-	rel, _ := v.Releases.Get(st.Value.Applied.Release)
-	return slices.ContainsFunc(rel.Value.Names(), func(name string) bool {
-		e, _ := v.Specs.Get(rel.Value.Services[name])
-		spec := &e.Value.Service
-		if !IsInBackupPolicy(vol.Stack, spec, vol) {
-			return false
-		}
-		coversHostPaths := spec.Backup.MaxSize > 0 || len(spec.Backup.Include) > 0
-		return IsPortable(&rel.Value.Stack, vol) || coversHostPaths || spec.Backup.Consistency == manifest.ConsistencyDump
-	})
-}
-
 // snapshots is the source of [HasSnapshot].
 var snapshots struct {
 	kind string
@@ -178,12 +161,17 @@ func HasSnapshot(v *state.View, service string) bool {
 
 // CanRestore reports whether a snapshot could bring a volume back on another node.
 func CanRestore(v *state.View, vol state.Volume) bool {
-	stack, _ := v.Stacks.Get(vol.Stack)
-	release := v.AppliedRelease(&stack.Value)
-	return hasBackupPolicy(v, vol) && slices.ContainsFunc(release.Names(), func(name string) bool {
-		isCovered := IsInBackupPolicy(vol.Stack, v.ServiceSpec(release.Services[name]), vol)
-		return isCovered && HasSnapshot(v, state.ServiceKey(vol.Stack, name))
-	})
+	release := lookup.Applied(v, vol.Stack)
+	var isCovered, hasSnapshot bool
+	for _, spec := range lookup.Specs(v, release) {
+		if !IsInBackupPolicy(vol.Stack, spec, vol) {
+			continue
+		}
+		coversHostPaths := spec.Backup.MaxSize > 0 || len(spec.Backup.Include) > 0
+		isCovered = isCovered || IsPortable(&release.Stack, vol) || coversHostPaths || spec.Backup.Consistency == manifest.ConsistencyDump
+		hasSnapshot = hasSnapshot || HasSnapshot(v, state.ServiceKey(vol.Stack, spec.Name))
+	}
+	return isCovered && hasSnapshot
 }
 
 // RecoveryHint returns the sentence that names the restore of a slot's data from a lost node, or "".
@@ -209,15 +197,11 @@ func RequestFinalSnapshot(
 		previous, _ := v.Releases.Get(stack.History[0].Release)
 		rel.Services = previous.Value.Services
 	}
-	for _, name := range rel.Names() {
-		specs = append(specs, rel.Services[name])
-	}
-	if stack.Stable != nil { // its services run until a later release is deployed
-		stable, _ := v.Releases.Get(stack.Stable.Release)
-		for _, name := range stable.Value.Names() {
-			if change.DepartureOf(stack, &rel, name).IsDropped() {
-				specs = append(specs, stable.Value.Services[name])
-			}
+	specs = append(specs, lookup.Hashes(&rel)...)
+	stable := lookup.Release(v, stack.Stable) // its services run until a later release is deployed
+	for _, name := range stable.Names() {
+		if change.DepartureOf(stack, &rel, name).IsDropped() {
+			specs = append(specs, stable.Services[name])
 		}
 	}
 	for _, hash := range specs {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -47,11 +48,8 @@ func LeftBy(v *state.View, stack, service string) []string {
 // IsDeclared reports whether the stack of a volume declares it as its own.
 func IsDeclared(v *state.View, vol state.Volume) bool {
 	st, _ := v.Stacks.Get(vol.Stack)
-	if st.Value.Applied == nil {
-		return false
-	}
-	rel, _ := v.Releases.Get(st.Value.Applied.Release)
-	return data.IsOwned(&rel.Value.Stack, manifest.Mount{Kind: vol.Kind, Source: vol.Name})
+	applied := v.AppliedRelease(&st.Value)
+	return applied != nil && data.IsOwned(&applied.Stack, manifest.Mount{Kind: vol.Kind, Source: vol.Name})
 }
 
 // claimKey returns the key that a volume would have in [manifest.Stack.Claims].
@@ -90,9 +88,7 @@ func isKeptClaim(v *state.View, applied *state.Release, vol state.Volume) bool {
 	for _, e := range v.Services.Below(vol.Stack + "/") {
 		isKept = isKept || compat.HasUnknownClaims(v.ServiceSpec(e.Value.Target))
 	}
-	return isKept || slices.ContainsFunc(applied.Names(), func(name string) bool {
-		return compat.HasUnknownClaims(v.ServiceSpec(applied.Services[name]))
-	})
+	return isKept || slices.ContainsFunc(lookup.Specs(v, applied), compat.HasUnknownClaims)
 }
 
 // HasClaim reports whether a stack declares a volume or its claim. A claim without a namespace is named after its stack,

@@ -2,27 +2,19 @@ package volumes
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file names the commands that bring a service with local data to another node.
 
-// currentRelease returns the applied release of a stack, which is empty if there is none.
-func currentRelease(v *state.View, stack string) (rel state.Release, isPreview bool) {
-	st, _ := v.Stacks.Get(stack)
-	if st.Value.Applied != nil {
-		e, _ := v.Releases.Get(st.Value.Applied.Release)
-		rel = e.Value
-	}
-	_, isPreview = state.ParentSource(st.Value.Source)
-	return rel, isPreview
-}
-
 // FailoverCommand returns the quoted command that starts a service on the standby copy of a volume, or "" if it has
 // no standby.
 func FailoverCommand(v *state.View, stack string, target *manifest.Service, vol state.Volume) string {
-	rel, isPreview := currentRelease(v, stack)
+	st, _ := v.Stacks.Get(stack)
+	_, isPreview := state.ParentSource(st.Value.Source)
+	rel := lookup.Applied(v, stack)
 	if !rel.Stack.HasStandby || isPreview || !target.Exclusive {
 		return ""
 	}
@@ -39,7 +31,7 @@ func RelocationHint(v *state.View, stack string, spec *manifest.Service, node st
 	if spec.IsGlobal() || v.Nodes.Len() < 2 {
 		return ""
 	}
-	rel, _ := currentRelease(v, stack)
+	rel := lookup.Applied(v, stack)
 	for _, e := range v.Volumes.Below(node + "/") {
 		vol := e.Value
 		switch {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -58,17 +59,13 @@ func isProtectedEarly(v *state.View, vol state.Volume) bool {
 			return false
 		}
 		isBackedUp = isBackedUp || IsInBackupPolicy(vol.Stack, spec, vol) && !spec.Backup.Default
-		hasStandby = hasStandby || spec.Exclusive && hasStandbys(v, vol.Stack)
+		hasStandby = hasStandby || spec.Exclusive && lookup.Applied(v, vol.Stack).Stack.HasStandby
 		allExclusive = allExclusive && spec.Exclusive
 	}
 	if hasStandby {
 		return allExclusive
 	}
 	return isBackedUp
-}
-
-func hasStandbys(v *state.View, stack string) bool {
-	return data.StackOfTask(v, &state.Task{Stack: stack}).HasStandby
 }
 
 // isOutsideDump reports whether a volume is a work copy, and the service's backup is a dump of other data. A restore
