@@ -23,32 +23,18 @@ func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 }
 
 func adaptStacks(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
-	out, cloned := *b, false
-	var notices []manifest.Problem
-	for i := range b.Stacks {
-		former := b.FormerMounts[b.Stacks[i].Name]
-		if !compat.MayAdapt(&b.Stacks[i], former) && !slices.ContainsFunc(b.Stacks[i].Services, hasSeeds) {
-			continue
+	return compat.EditStacks(b, func(next *manifest.Stack) []manifest.Problem {
+		former := b.FormerMounts[next.Name]
+		if !compat.MayAdapt(next, former) && !slices.ContainsFunc(next.Services, hasSeeds) {
+			return nil
 		}
-		if !cloned {
-			out.Stacks, cloned = slices.Clone(b.Stacks), true
-		}
-		next := &out.Stacks[i]
 		deployed := compat.FindDeployed(v, next.Name)
-		notices = append(notices, compat.AdaptStack(next, deployed, former, format)...)
+		notices := compat.AdaptStack(next, deployed, former, format)
 		if deployed.IsKnown {
 			notices = append(notices, seedNotices(next, &deployed.Stack, deployed.Problems)...)
 		}
-	}
-	if !cloned {
-		return b
-	}
-	if len(notices) > 0 {
-		out.Problems = slices.Concat(b.Problems, notices)
-		manifest.SortProblems(out.Problems)
-		out.Problems = slices.Compact(out.Problems)
-	}
-	return &out
+		return notices
+	})
 }
 
 func hasSeeds(s manifest.Service) bool {

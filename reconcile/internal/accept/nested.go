@@ -24,30 +24,24 @@ func limitNestedMounts(v *state.View, b *manifest.Bundle, format int) *manifest.
 	hasNested := func(s manifest.Service) bool {
 		return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool { return len(c.Nested) > 0 })
 	}
-	out := b
-	for i := range b.Stacks {
-		if !slices.ContainsFunc(b.Stacks[i].Services, hasNested) && !isDeployedWithNested(v, &b.Stacks[i], hasNested) {
-			continue
+	return compat.EditStacks(b, func(next *manifest.Stack) (problems []manifest.Problem) {
+		hasOrHadNested := func(s manifest.Service) bool {
+			e := v.Services.Ref(state.ServiceKey(next.Name, s.Name))
+			return hasNested(s) || e != nil && hasNested(*v.ServiceSpec(e.Value.Target))
 		}
-		if out == b {
-			out = new(*b)
-			out.Stacks = slices.Clone(b.Stacks)
-			out.Problems = slices.Clone(b.Problems)
+		if !slices.ContainsFunc(next.Services, hasOrHadNested) {
+			return nil
 		}
-		next := &out.Stacks[i]
 		next.Services = slices.Clone(next.Services)
 		deployed := compat.FindDeployed(v, next.Name).Stack
 		for k := range next.Services {
 			n := nesting{v: v, stack: next, spec: &next.Services[k], canStore: format == 0 || format >= nestedFormat}
 			n.deployed = &deployed
-			out.Problems = append(out.Problems, n.limit(deployed.Service(n.spec.Name))...)
+			problems = append(problems, n.limit(deployed.Service(n.spec.Name))...)
 		}
 		dropUnusedWorkCopies(v, next)
-	}
-	if out != b {
-		manifest.SortProblems(out.Problems)
-	}
-	return out
+		return problems
+	})
 }
 
 // dropUnusedWorkCopies turns the work copies that have lost their only writer, a nested mount, back into plain content.
@@ -72,15 +66,6 @@ func dropUnusedWorkCopies(v *state.View, stack *manifest.Stack) {
 			}
 		}
 	}
-}
-
-func isDeployedWithNested(v *state.View, next *manifest.Stack, hasNested func(manifest.Service) bool) bool {
-	for i := range next.Services {
-		if e := v.Services.Ref(state.ServiceKey(next.Name, next.Services[i].Name)); e != nil && hasNested(*v.ServiceSpec(e.Value.Target)) {
-			return true
-		}
-	}
-	return false
 }
 
 // nesting decides about the nested mounts of one service.

@@ -10,11 +10,33 @@ import (
 // AdaptBundle applies the shims that consider a whole bundle. [AdaptStack] must follow for each stack. The format is
 // the newest log format that all nodes read; 0 means that of this build. It does not modify b.
 func AdaptBundle(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
-	b = keepUnfetchedFiles(v, b)
-	b = deferLifetimes(v, deferJobRules(b, format), format)
-	b = deferAppProtocols(deferLateKeys(v, b), format)
-	b = keepOlderKeysDormant(v, b)
-	return deferNames(v, keepDefaultPorts(v, b, format), format)
+	return EditStacks(keepUnfetchedFiles(v, b), func(next *manifest.Stack) []manifest.Problem {
+		deferJobRules(next, format)
+		deferLifetimes(v, b, next, format)
+		notices := deferLateKeys(v, next, b.FormerMounts[next.Name])
+		deferAppProtocols(next, format)
+		notices = append(notices, keepOlderKeysDormant(v, next, b.FormerMounts[next.Name])...)
+		notices = append(notices, keepDefaultPorts(v, next, format)...)
+		deferNames(v, next, format)
+		return notices
+	})
+}
+
+// EditStacks returns a bundle with the stacks that edit has changed, and with their notices. It does not modify b. edit
+// gets a shallow copy of each stack.
+func EditStacks(b *manifest.Bundle, edit func(next *manifest.Stack) (notices []manifest.Problem)) *manifest.Bundle {
+	out := *b
+	out.Stacks = slices.Clone(b.Stacks)
+	var notices []manifest.Problem
+	for i := range out.Stacks {
+		notices = append(notices, edit(&out.Stacks[i])...)
+	}
+	if len(notices) > 0 {
+		out.Problems = slices.Concat(b.Problems, notices)
+		manifest.SortProblems(out.Problems)
+		out.Problems = slices.Compact(out.Problems)
+	}
+	return &out
 }
 
 // Deployed is what the cluster has of a stack.

@@ -8,18 +8,12 @@ import (
 )
 
 // deferAppProtocols leaves out app_protocol, which releases up to 0.6.0 ignored, until all nodes read it.
-func deferAppProtocols(b *manifest.Bundle, format int) *manifest.Bundle {
+func deferAppProtocols(next *manifest.Stack, format int) {
 	if format == 0 || format >= state.SitesFormat {
-		return b
+		return
 	}
-	out := new(*b)
-	out.Stacks = slices.Clone(b.Stacks)
-	for i := range out.Stacks {
-		stack := &out.Stacks[i]
-		stack.Services = slices.Clone(stack.Services)
-		for k := range stack.Services {
-			stack.Services[k].AppProtocols = nil
-		}
+	next.Services = slices.Clone(next.Services)
+	for i := range next.Services {
+		next.Services[i].AppProtocols = nil
 	}
-	return out
 }

@@ -23,35 +23,26 @@ func showsDormantKeys(p manifest.Problem) bool {
 }
 
 // keepOlderKeysDormant handles the keys that 0.1.0 ignored.
-func keepOlderKeysDormant(v *state.View, b *manifest.Bundle) *manifest.Bundle {
-	out := b
-	for i := range b.Stacks {
-		next := &b.Stacks[i]
-		e := v.Stacks.Ref(next.Name)
-		if e == nil || !slices.ContainsFunc(e.Value.Wanted.Problems, showsDormantKeys) {
-			continue
-		}
-		services := withoutDormantKeys(next, &FindDeployed(v, next.Name).Stack, b.FormerMounts[next.Name])
-		if services == nil {
-			continue
-		}
-		if out == b {
-			out = new(*b)
-			out.Stacks, out.Problems = slices.Clone(b.Stacks), slices.Clone(b.Problems)
-		}
-		out.Stacks[i].Services = services
-		out.Problems = append(out.Problems, manifest.Problem{
-			Severity: manifest.Notice, Rule: dormantRule, Stack: next.Name, File: next.Origin("").File,
-			Message: "an earlier version of gitopsd deployed this stack without post_start, pre_stop and " +
-				"pull_policy: build; they take effect with the next commit that replaces tasks",
-		})
-		manifest.SortProblems(out.Problems)
+func keepOlderKeysDormant(v *state.View, next *manifest.Stack, former []manifest.FormerMount) []manifest.Problem {
+	e := v.Stacks.Ref(next.Name)
+	if e == nil || !slices.ContainsFunc(e.Value.Wanted.Problems, showsDormantKeys) {
+		return nil
 	}
-	return out
+	previous := &FindDeployed(v, next.Name).Stack
+	services := withoutDormantKeys(next, previous)
+	if services == nil || replacesTasks(services, previous, former) {
+		return nil
+	}
+	next.Services = services
+	return []manifest.Problem{{
+		Severity: manifest.Notice, Rule: dormantRule, Stack: next.Name, File: next.Origin("").File,
+		Message: "an earlier version of gitopsd deployed this stack without post_start, pre_stop and " +
+			"pull_policy: build; they take effect with the next commit that replaces tasks",
+	}}
 }
 
-// withoutDormantKeys returns nil if there are no such keys, or if tasks are replaced without them too.
-func withoutDormantKeys(next, previous *manifest.Stack, former []manifest.FormerMount) []manifest.Service {
+// withoutDormantKeys returns nil if there are no such keys, or if a service is new.
+func withoutDormantKeys(next, previous *manifest.Stack) []manifest.Service {
 	services, found := slices.Clone(next.Services), false
 	for i := range services {
 		s, was := &services[i], previous.Service(services[i].Name)
@@ -66,10 +57,6 @@ func withoutDormantKeys(next, previous *manifest.Stack, former []manifest.Former
 				c.Image, c.PullPolicy = c.Builds[len(c.Builds)-1].Tag, old.PullPolicy
 			}
 			c.PostStart, c.PreStop, c.Builds = nil, nil, nil
-		}
-		withFormer, _ := s.WithFormerMounts(former)
-		if min(manifest.EffectOf(was, s), manifest.EffectOf(was, &withFormer)) == manifest.Replace {
-			return nil
 		}
 	}
 	if !found {

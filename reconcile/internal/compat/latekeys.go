@@ -26,49 +26,39 @@ func showsLateKeys(p manifest.Problem) bool {
 		strings.HasSuffix(p.Message, "and restarts as that says")
 }
 
-// deferLateKeys returns the bundle without the keys that are dormant. It does not modify b.
-func deferLateKeys(v *state.View, b *manifest.Bundle) *manifest.Bundle {
-	out := b
-	for i := range b.Stacks {
-		next := &b.Stacks[i]
-		e := v.Stacks.Ref(next.Name)
-		if e == nil || !slices.ContainsFunc(e.Value.Wanted.Problems, showsLateKeys) {
-			continue
-		}
-		former, keys := withoutLateKeys(next)
-		previous := &FindDeployed(v, next.Name).Stack
-		if len(keys) == 0 || replacesTasks(v, b, former, previous) {
-			continue
-		}
-		for k := range former.Services {
-			former.Services[k].Release = previous.Service(former.Services[k].Name).Release
-		}
-		if out == b {
-			out = new(*b)
-			out.Stacks, out.Problems = slices.Clone(b.Stacks), slices.Clone(b.Problems)
-		}
-		out.Stacks[i] = former
-		out.Problems = append(out.Problems, manifest.Problem{
-			Severity: manifest.Notice, Rule: lateKeysRule, Stack: next.Name, File: next.Origin("").File,
-			Message: "an earlier version of gitopsd deployed this stack without " + strings.Join(keys, ", ") +
-				"; this changes with the next commit that replaces tasks",
-		})
-		manifest.SortProblems(out.Problems)
+// deferLateKeys removes the keys that are dormant.
+func deferLateKeys(v *state.View, next *manifest.Stack, former []manifest.FormerMount) []manifest.Problem {
+	e := v.Stacks.Ref(next.Name)
+	if e == nil || !slices.ContainsFunc(e.Value.Wanted.Problems, showsLateKeys) {
+		return nil
 	}
-	return out
+	plain, keys := withoutLateKeys(next)
+	previous := &FindDeployed(v, next.Name).Stack
+	adapted := plain
+	keepOlderKeysDormant(v, &adapted, former)
+	if len(keys) == 0 || replacesTasks(adapted.Services, previous, former) {
+		return nil
+	}
+	for i := range plain.Services {
+		plain.Services[i].Release = previous.Service(plain.Services[i].Name).Release
+	}
+	*next = plain
+	return []manifest.Problem{{
+		Severity: manifest.Notice, Rule: lateKeysRule, Stack: next.Name, File: next.Origin("").File,
+		Message: "an earlier version of gitopsd deployed this stack without " + strings.Join(keys, ", ") +
+			"; this changes with the next commit that replaces tasks",
+	}}
 }
 
-// replacesTasks reports whether a stack of b replaces tasks, after the other adaptations to earlier versions.
-func replacesTasks(v *state.View, b *manifest.Bundle, next manifest.Stack, previous *manifest.Stack) bool {
-	alone := *b
-	alone.Stacks = []manifest.Stack{next}
-	return slices.ContainsFunc(keepOlderKeysDormant(v, &alone).Stacks[0].Services, func(s manifest.Service) bool {
+// replacesTasks reports whether one of the services gets new tasks, even with its former mounts.
+func replacesTasks(services []manifest.Service, previous *manifest.Stack, former []manifest.FormerMount) bool {
+	return slices.ContainsFunc(services, func(s manifest.Service) bool {
 		was := previous.Service(s.Name)
 		if was == nil {
 			return true
 		}
 		s.Release = was.Release
-		withFormer, _ := s.WithFormerMounts(b.FormerMounts[next.Name])
+		withFormer, _ := s.WithFormerMounts(former)
 		return min(manifest.EffectOf(was, &s), manifest.EffectOf(was, &withFormer)) == manifest.Replace
 	})
 }

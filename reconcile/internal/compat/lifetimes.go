@@ -10,8 +10,8 @@ import (
 func hasPods(s *manifest.Stack) bool { return len(s.Services) > 0 && s.Services[0].IsPod() }
 
 // deferLifetimes applies [manifest.Stack.DropLifetimes] while some node cannot read those fields, and to a stack that
-// was deployed without them until the next commit. It does not modify b.
-func deferLifetimes(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
+// was deployed without them until the next commit.
+func deferLifetimes(v *state.View, b *manifest.Bundle, next *manifest.Stack, format int) {
 	src, _ := v.Sources.Get(b.Source)
 	awaitsCommit := func(name string) bool {
 		if src.Value.Accepted.Commit != b.Revision.Commit {
@@ -21,43 +21,25 @@ func deferLifetimes(v *state.View, b *manifest.Bundle, format int) *manifest.Bun
 		return deployed.IsKnown && !hasPods(&deployed.Stack)
 	}
 	isReadable := format == 0 || format >= state.LifetimesFormat
-	out := b
-	for i := range b.Stacks {
-		if !hasPods(&b.Stacks[i]) || isReadable && !awaitsCommit(b.Stacks[i].Name) {
-			continue
-		}
-		if out == b {
-			out = new(*b)
-			out.Stacks = slices.Clone(b.Stacks)
-		}
-		out.Stacks[i].DropLifetimes()
+	if hasPods(next) && (!isReadable || awaitsCommit(next.Name)) {
+		next.DropLifetimes()
 	}
-	return out
 }
 
-// deferJobRules clears the fields of Jobs that nodes before log format 9 cannot read. It does not modify b.
-func deferJobRules(b *manifest.Bundle, format int) *manifest.Bundle {
-	if format == 0 || format >= state.JobRulesFormat {
-		return b
+// deferJobRules clears the fields of Jobs that nodes before log format 9 cannot read.
+func deferJobRules(next *manifest.Stack, format int) {
+	if format == 0 || format >= state.JobRulesFormat || !hasPods(next) {
+		return
 	}
-	out := new(*b)
-	out.Stacks = slices.Clone(b.Stacks)
-	for i := range out.Stacks {
-		stack := &out.Stacks[i]
-		if !hasPods(stack) {
-			continue
-		}
-		stack.Services = slices.Clone(stack.Services)
-		for k := range stack.Services {
-			s := &stack.Services[k]
-			s.Definition = ""
-			s.Containers = slices.Clone(s.Containers)
-			for n := range s.Containers {
-				s.Containers[n].MustComplete = false
-			}
+	next.Services = slices.Clone(next.Services)
+	for i := range next.Services {
+		s := &next.Services[i]
+		s.Definition = ""
+		s.Containers = slices.Clone(s.Containers)
+		for k := range s.Containers {
+			s.Containers[k].MustComplete = false
 		}
 	}
-	return out
 }
 
 // HasUnknownClaims reports whether a spec is that of a Kubernetes workload whose release did not record which claims
