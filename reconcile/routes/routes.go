@@ -180,13 +180,7 @@ func (r Route) helper(v *state.View, o endpoints.Observer, key string) (s endpoi
 	if s = endpoints.Find(v, o, key); s.Manifest == nil {
 		return s, false
 	}
-	for _, own := range r.Service.Manifest.Networks {
-		isShared := func(a manifest.Attachment) bool { return a.Network == own.Network }
-		if slices.ContainsFunc(s.Manifest.Networks, isShared) {
-			return s, true
-		}
-	}
-	return s, strings.HasPrefix(key, r.Stack+"/")
+	return s, change.SharesNetwork(r.Service.Manifest, s.Manifest) || strings.HasPrefix(key, r.Stack+"/")
 }
 
 // TaskAddr returns the address at which the proxy on a node reaches a task, or the zero Addr.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -167,26 +168,11 @@ func (c *Checker) checkService(r *report, svc *manifest.Service) {
 	}
 }
 
-// appliedStack returns a stack's applied release, without its services.
-func appliedStack(v *state.View, st *state.Stack) *manifest.Stack {
-	if st.Applied != nil {
-		if e := v.Releases.Ref(st.Applied.Release); e != nil {
-			return &e.Value.Stack
-		}
-	}
-	return &manifest.Stack{}
-}
-
 // acceptedStacks returns the releases that a stack runs or may start without another check, without their services.
 func acceptedStacks(v *state.View, st *state.Stack) []*manifest.Stack {
-	out := []*manifest.Stack{appliedStack(v, st)}
+	out := []*manifest.Stack{&lookup.Release(v, st.Applied).Stack, &lookup.Release(v, st.Stable).Stack}
 	if e := v.Releases.Ref(st.Wanted.Release); e != nil && st.Wanted.Decision == state.DecisionAccepted {
 		out = append(out, &e.Value.Stack)
-	}
-	if st.Stable != nil {
-		if e := v.Releases.Ref(st.Stable.Release); e != nil {
-			out = append(out, &e.Value.Stack)
-		}
 	}
 	return out
 }
@@ -256,8 +242,7 @@ func (c *Checker) secretRefusal(stack string, secret manifest.Secret) string {
 	isNewStack := owner == "" &&
 		(prefix == stack || slices.ContainsFunc(c.found, func(f manifest.FoundStack) bool { return f.Name == prefix }))
 	// Releases before this check let any source name any secret, and an upgrade blocks nothing.
-	e, _ := c.v.Stacks.Get(stack)
-	isInUse := !c.isSeparated && hasSecret(appliedStack(c.v, &e.Value), secret.Name)
+	isInUse := !c.isSeparated && hasSecret(&lookup.Applied(c.v, stack).Stack, secret.Name)
 	switch {
 	case owner == c.tenant, isNewStack, isInUse:
 		return ""

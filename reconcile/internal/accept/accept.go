@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -142,25 +143,29 @@ type acceptance struct {
 	in       Intake
 	src      state.Source
 	revision *change.Revision
-	gone     []string            // see prunableStacks
-	holds    map[string][]hold   // by stack
-	heirs    map[string][]string // by stack, the others that take over data from it; see checkCopiedWriters
+	problems map[string][]manifest.Problem // by stack; those of the whole revision are under ""
+	gone     []string                      // see prunableStacks
+	holds    map[string][]hold             // by stack
+	heirs    map[string][]string           // by stack, the others that take over data from it; see checkCopiedWriters
+	locator  *data.Locator
 	plan     plan.Plan
 	origins  []state.Item           // see storeRouteOrigins
 	ties     map[string]*state.Ties // those that no stack has got yet
 
 	// These are built on first use.
-	owners   map[string]volumeOwner // by volume name
-	changed  []*manifest.Stack
-	renames  []hold
-	unbacked map[string][]manifest.Problem // by stack; see checkLostBackends
-	claims   *routes.Claims
-	located  *data.Locator
+	owners  map[string]volumeOwner // by volume name
+	changed []*manifest.Stack
+	renames []hold
+	claims  *routes.Claims
 }
 
 func newAcceptance(v *state.View, in Intake, src state.Source) *acceptance {
-	a := &acceptance{v: v, in: in, src: src}
+	a := &acceptance{v: v, in: in, src: src, problems: map[string][]manifest.Problem{}}
+	for _, p := range in.Bundle.Problems {
+		a.problems[p.Stack] = append(a.problems[p.Stack], p)
+	}
 	a.revision = &change.Revision{View: v, Source: in.Source, Bundle: in.Bundle, Unchanged: in.Unchanged}
+	a.locator = data.NewLocator(v, nodes.NewCache(v), nil)
 	a.gone = a.prunableStacks()
 	return a
 }
@@ -174,13 +179,7 @@ func (a *acceptance) addStep(action plan.Action, cause plan.Cause, stack string,
 
 // sourceProblems returns the problems that no stack of the source can store.
 func (a *acceptance) sourceProblems() []manifest.Problem {
-	var problems []manifest.Problem
-	for _, p := range a.in.Bundle.Problems {
-		if p.Stack == "" {
-			problems = append(problems, p)
-		}
-	}
-	problems = limitProblems(problems)
+	problems := limitProblems(a.problems[""])
 	for _, f := range a.in.Bundle.Found {
 		if a.in.Unchanged[f.Name] {
 			continue
@@ -224,8 +223,8 @@ func (a *acceptance) markAccepted(src *state.Source) {
 // revisionError returns the error of a revision that cannot be rendered at all, such as an invalid
 // gitops.yaml. Nothing changes then. For a policy source, the previous rules stay in force.
 func (a *acceptance) revisionError() *state.Reason {
-	for _, p := range a.in.Bundle.Problems {
-		if p.Stack == "" && p.Severity == manifest.Error {
+	for _, p := range a.problems[""] {
+		if p.Severity == manifest.Error {
 			why := &state.Reason{ID: plan.ReasonRender, Message: truncateProblem(p).String()}
 			if a.src.Policy {
 				why.ID = ReasonBadPolicy

@@ -78,11 +78,10 @@ func (a *acceptance) newData(st *manifest.Stack) (out []DataNote) {
 		}
 		add(kind, name, NoteReplacesData+had)
 	}
-	locator := a.locator()
 	for i := range st.Services {
 		for _, m := range data.LocalMounts(st, &st.Services[i]) {
 			isShown := m.Kind == manifest.MountVolume || m.Kind == manifest.MountData
-			if isShown && !volumes.HasFoundData(a.v, st, m) && !slices.ContainsFunc(locator.ExistingKeys(st.Name, m), locator.IsIntact) {
+			if isShown && !volumes.HasFoundData(a.v, st, m) && !slices.ContainsFunc(a.locator.ExistingKeys(st.Name, m), a.locator.IsIntact) {
 				add(m.Kind, data.VolumeName(st.Name, "", 0, m), sentence.StartsEmpty)
 			}
 		}
@@ -98,11 +97,7 @@ func (a *acceptance) dataLeftBehind(stack string, lost []string) (out []DataNote
 		if vol.Stack != stack || !isShown || slices.Contains(lost, key) {
 			continue
 		}
-		uses := func(next manifest.Stack) bool {
-			return slices.ContainsFunc(next.Services, func(s manifest.Service) bool {
-				return data.UsesVolume(next.Name, &s, vol)
-			})
-		}
+		uses := func(next manifest.Stack) bool { return stackUses(&next, vol) }
 		if own := a.revision.Rendered(stack); own != nil && uses(*own) { // the usual case needs no search
 			continue
 		}

@@ -50,19 +50,12 @@ func indexPublishers(users []data.User) map[hostPort][]publisher {
 	return index
 }
 
-func servicesOf(stack *manifest.Stack) (all []data.User) {
-	for i := range stack.Services {
-		all = append(all, data.User{Stack: stack.Name, Declarations: stack, Spec: &stack.Services[i]})
-	}
-	return all
-}
-
 // checkTakenPorts holds each stack that begins to publish a port which another stack has, and keeps in Git.
 func (a *acceptance) checkTakenPorts() []hold {
 	const format = "the revision would take clients from a stack that still publishes the port: %s"
 	var deployed, kept map[hostPort][]publisher
 	return a.holdEach(ReasonPortTakeover, format, func(next *manifest.Stack, found *findings) {
-		for _, user := range servicesOf(next) {
+		for _, user := range data.UsersOf(next) {
 			own := indexPublishers([]data.User{user})
 			if len(own) > 0 && deployed == nil {
 				deployed = indexPublishers(a.revision.DeployedServices())
@@ -74,8 +67,7 @@ func (a *acceptance) checkTakenPorts() []hold {
 					continue
 				}
 				if holder := a.findPortHolder(publisher{user, p}, deployed[key], kept[key]); holder != "" {
-					found.add(fmt.Sprintf("%s takes %d/%s from %s",
-						state.ServiceKey(next.Name, user.Spec.Name), key.number, key.protocol, holder), "")
+					found.add(fmt.Sprintf("%s takes %d/%s from %s", user.Key(), key.number, key.protocol, holder), "")
 				}
 			}
 		}
@@ -92,7 +84,7 @@ func (a *acceptance) findPortHolder(next publisher, deployed, kept []publisher) 
 		staysInGit := slices.ContainsFunc(kept, func(p publisher) bool { return p.Stack == old.Stack && p.overlaps(next) })
 		isOnOtherNodes := old.port.Mode == manifest.PortModeHost && !a.canShareNode(next.Spec, old.Spec)
 		if old.overlaps(next) && staysInGit && !isOnOtherNodes {
-			return state.ServiceKey(old.Stack, old.Spec.Name)
+			return old.Key()
 		}
 	}
 	return ""
@@ -124,7 +116,7 @@ func (a *acceptance) checkDesertedNetworks() []hold {
 	const format = "the revision would move a service from a shared network to an external one that nobody else uses: %s"
 	var before, after members
 	return a.holdEach(ReasonDesertedNetwork, format, func(next *manifest.Stack, found *findings) {
-		for _, user := range servicesOf(next) {
+		for _, user := range data.UsersOf(next) {
 			for _, old := range a.revision.Predecessors(user) {
 				left := networksNotIn(old.Spec, user.Spec)
 				joined := networksNotIn(user.Spec, old.Spec)
@@ -146,8 +138,7 @@ func (a *acceptance) checkDesertedNetworks() []hold {
 					return before.hasOtherStack(network, old.Stack) || leavesOthersBehind
 				})
 				if from >= 0 {
-					key := state.ServiceKey(next.Name, user.Spec.Name)
-					found.add(fmt.Sprintf("%s leaves %s for %s", key, left[from], joined[to]), old.Stack)
+					found.add(fmt.Sprintf("%s leaves %s for %s", user.Key(), left[from], joined[to]), old.Stack)
 				}
 			}
 		}
@@ -170,25 +161,17 @@ func isExternal(stack *manifest.Stack, network string) bool {
 
 // checkLostBackends returns a reason if a stack still declares a route that it serves, but no longer has its backend.
 func (a *acceptance) checkLostBackends(old *state.Stack, next *manifest.Stack) *state.Reason {
-	if a.unbacked == nil {
-		a.unbacked = map[string][]manifest.Problem{}
-		for _, p := range a.in.Bundle.Problems {
-			if strings.HasPrefix(p.Subject, manifest.SubjectRoute) {
-				a.unbacked[p.Stack] = append(a.unbacked[p.Stack], p)
-			}
+	for _, p := range a.problems[next.Name] {
+		if old.Applied == nil || !strings.HasPrefix(p.Subject, manifest.SubjectRoute) {
+			continue
 		}
-	}
-	if old.Applied == nil || len(a.unbacked[next.Name]) == 0 {
-		return nil
-	}
-	applied, _ := a.v.Rendered(old.Applied.Release)
-	for _, p := range a.unbacked[next.Name] {
+		applied, _ := a.v.Rendered(old.Applied.Release)
 		servesRoute := func(user data.User) bool {
 			return slices.ContainsFunc(user.Spec.Routes, func(r manifest.Route) bool {
 				return manifest.RouteSubject(r.Host, r.Path) == p.Subject
 			})
 		}
-		if slices.ContainsFunc(servicesOf(&applied), servesRoute) && !slices.ContainsFunc(a.revision.ServicesInGit(), servesRoute) {
+		if slices.ContainsFunc(data.UsersOf(&applied), servesRoute) && !slices.ContainsFunc(a.revision.ServicesInGit(), servesRoute) {
 			why := plan.Reasonf(ReasonBackendLost, "%s:%d: %s would close: %s",
 				p.File, p.Line, strings.TrimPrefix(p.Subject, manifest.SubjectRoute), truncateProblem(p).Message)
 			return new(why.Advise("correct the Service, or remove the rule"))

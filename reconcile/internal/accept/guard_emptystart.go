@@ -5,7 +5,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -61,42 +60,30 @@ const ReasonGeneratedLost = manifest.RuleGeneratedLost
 
 // checkGeneratedValues holds each stack in which rendering has found such a chart.
 func (a *acceptance) checkGeneratedValues() []hold {
-	messages := map[string][]string{} // by stack
-	for _, p := range a.in.Bundle.Problems {
-		if p.Rule == manifest.RuleGeneratedLost {
-			messages[p.Stack] = append(messages[p.Stack], "in stack "+p.Stack+", "+p.Message)
-		}
-	}
 	return a.holdEach(ReasonGeneratedLost, "%s", func(next *manifest.Stack, found *findings) {
-		found.texts = messages[next.Name]
+		for _, p := range a.problems[next.Name] {
+			if p.Rule == manifest.RuleGeneratedLost {
+				found.add("in stack "+p.Stack+", "+p.Message, "")
+			}
+		}
 	})
 }
 
 // emptyStarts compares the mounts of a stack's next version with the data of its applied one.
 func (a *acceptance) emptyStarts(next *manifest.Stack) (out []data.EmptyStart) {
-	locator := a.locator()
-	for i := range next.Services {
-		user := data.User{Stack: next.Name, Declarations: next, Spec: &next.Services[i]}
+	for _, user := range data.UsersOf(next) {
 		var inStack *manifest.Service
 		for _, old := range a.revision.Predecessors(user) {
 			if a.v.Volumes.Len()+len(old.Declarations.Volumes) > 0 {
-				out = append(out, locator.NewlyAbandoned(&a.v.Stacks.Ref(old.Stack).Value, old, user)...)
+				out = append(out, a.locator.NewlyAbandoned(&a.v.Stacks.Ref(old.Stack).Value, old, user)...)
 			}
 			if old.Stack == next.Name {
 				inStack = old.Spec
 			}
 		}
-		out = append(out, locator.Pruned(inStack, user)...)
+		out = append(out, a.locator.Pruned(inStack, user)...)
 	}
 	return out
-}
-
-// locator returns the data locator for the view, creating it if needed.
-func (a *acceptance) locator() *data.Locator {
-	if a.located == nil {
-		a.located = data.NewLocator(a.v, nodes.NewCache(a.v), nil)
-	}
-	return a.located
 }
 
 // ReasonUnknown is given after a rebuild for data that the saved state does not know.

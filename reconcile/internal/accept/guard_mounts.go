@@ -19,12 +19,10 @@ const (
 // holdUpdates is holdEach for the container paths that find returns for a service and its predecessor.
 func (a *acceptance) holdUpdates(id, format string, find func(old, next data.User) []string) []hold {
 	return a.holdEach(id, format, func(next *manifest.Stack, found *findings) {
-		for k := range next.Services {
-			spec := &next.Services[k]
-			user := data.User{Stack: next.Name, Declarations: next, Spec: spec}
+		for _, user := range data.UsersOf(next) {
 			for _, old := range a.revision.Predecessors(user) {
 				for _, target := range find(old, user) {
-					found.add(target+" in "+state.ServiceKey(next.Name, spec.Name), old.Stack)
+					found.add(target+" in "+user.Key(), old.Stack)
 				}
 			}
 		}

@@ -38,7 +38,7 @@ func (a *acceptance) checkTakenNames() []hold {
 	const format = "the revision would take a share of the clients of another stack: %s"
 	var deployed, kept nameIndex
 	return a.holdEach(ReasonNameTakeover, format, func(next *manifest.Stack, found *findings) {
-		for _, user := range servicesOf(next) {
+		for _, user := range data.UsersOf(next) {
 			for _, name := range a.newNames(user) {
 				if deployed == nil {
 					deployed = indexNames(a.revision.DeployedServices())
@@ -75,11 +75,10 @@ func (a *acceptance) newNames(user data.User) []change.Holding {
 // has the name itself gets only its own.
 func (a *acceptance) findOutsideCaller(name change.Holding, holder string, kept nameIndex) string {
 	for _, caller := range a.revision.ServicesInGit() {
-		key := state.ServiceKey(caller.Stack, caller.Spec.Name)
 		hasOwn := slices.ContainsFunc(caller.Spec.Networks, func(at manifest.Attachment) bool {
 			return kept.has(change.Holding{Kind: name.Kind, Network: at.Network, Value: name.Value}, caller.Stack)
 		})
-		if hasOwn || change.Names(caller.Spec, name.Network) == nil || !a.v.Services.Has(key) {
+		if hasOwn || change.Names(caller.Spec, name.Network) == nil || !a.v.Services.Has(caller.Key()) {
 			continue
 		}
 		// A name with its stack, such as db.shop, stays unambiguous.
@@ -88,7 +87,7 @@ func (a *acceptance) findOutsideCaller(name change.Holding, holder string, kept 
 		case a.v.Stacks.Ref(caller.Stack).Value.Source != a.in.Source:
 			return "a service of another source calls"
 		default:
-			return fmt.Sprintf("%s mentions in its %s to reach stack %s", key, where, holder)
+			return fmt.Sprintf("%s mentions in its %s to reach stack %s", caller.Key(), where, holder)
 		}
 	}
 	return ""

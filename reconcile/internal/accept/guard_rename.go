@@ -95,6 +95,5 @@ func (a *acceptance) isLostByRename(vol state.Volume, old *state.Stack, name str
 	if old.Removing || next == nil { // its use is unknown
 		return true
 	}
-	return len(data.StackServicesUsing(a.v, old, vol)) > 0 ||
-		slices.ContainsFunc(next.Services, func(s manifest.Service) bool { return data.UsesVolume(name, &s, renamed) })
+	return len(data.StackServicesUsing(a.v, old, vol)) > 0 || stackUses(next, renamed)
 }

@@ -16,8 +16,8 @@ const ReasonSplit = "data.split"
 // checkSplitData holds each such stack. One that is deployed with the directory keeps it.
 func (a *acceptance) checkSplitData() []hold {
 	return a.holdEach(ReasonSplit, "%s", func(next *manifest.Stack, found *findings) {
-		for _, p := range a.in.Bundle.Problems {
-			isSplit := p.Rule == manifest.RuleDataSplit && p.Stack == next.Name && p.Subject != ""
+		for _, p := range a.problems[next.Name] {
+			isSplit := p.Rule == manifest.RuleDataSplit && p.Subject != ""
 			directory := state.Volume{Kind: manifest.MountData, Name: next.Name + "/" + p.Subject}
 			if isSplit && !a.usesVolume(lookup.Applied(a.v, next.Name), directory) {
 				found.add(p.Message, "")

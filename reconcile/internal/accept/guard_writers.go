@@ -25,8 +25,6 @@ type writer struct {
 	key   writerKey
 }
 
-func (w writer) name() string { return state.ServiceKey(w.Stack, w.Spec.Name) }
-
 func writersOf(user data.User, mounts []data.Mount) (all []writer) {
 	for _, m := range mounts {
 		if !isCommonData(m) || user.Spec.Job() {
@@ -66,9 +64,9 @@ func (a *acceptance) indexWriters() *writerIndex {
 }
 
 func renderedWriters(next *manifest.Stack) (all []writer) {
-	for i := range next.Services {
-		if spec := &next.Services[i]; hasTasks(spec) {
-			all = append(all, writersOf(data.User{Stack: next.Name, Declarations: next, Spec: spec}, data.Mounts(next, spec, nil))...)
+	for _, user := range data.UsersOf(next) {
+		if hasTasks(user.Spec) {
+			all = append(all, writersOf(user, data.Mounts(next, user.Spec, nil))...)
 		}
 	}
 	return all
@@ -91,7 +89,7 @@ func (a *acceptance) checkCopiedWriters() []hold {
 				continue
 			}
 			if rival := a.findRival(w, index); rival != "" {
-				found.add(fmt.Sprintf("%s at %s, beside %s", w.name(), w.mount.Target, rival), "")
+				found.add(fmt.Sprintf("%s at %s, beside %s", w.Key(), w.mount.Target, rival), "")
 			}
 		}
 	})
@@ -103,11 +101,11 @@ func (index *writerIndex) isNewBesideSingle(w writer) bool {
 	isKnownProgram := false
 	usesData := map[string]bool{} // by service
 	for _, old := range index.deployed[w.key.data] {
-		usesData[old.name()] = true
+		usesData[old.Key()] = true
 		if old.key != w.key {
 			continue
 		}
-		if old.name() == w.name() && hasTasks(old.Spec) {
+		if old.Key() == w.Key() && hasTasks(old.Spec) {
 			return false
 		}
 		isKnownProgram = true
@@ -117,7 +115,7 @@ func (index *writerIndex) isNewBesideSingle(w writer) bool {
 		return tasks <= 1
 	}
 	// The commit may also change the image or command of the original.
-	isOriginal := func(other writer) bool { return usesData[other.name()] }
+	isOriginal := func(other writer) bool { return usesData[other.Key()] }
 	return !isOriginal(w) && slices.ContainsFunc(index.rendered[w.key], isOriginal)
 }
 
@@ -125,18 +123,18 @@ func (index *writerIndex) isNewBesideSingle(w writer) bool {
 func (a *acceptance) findRival(w writer, index *writerIndex) string {
 	isRival := func(other writer) bool {
 		mayRunTogether := hasTasks(other.Spec) && (w.mount.Remote || a.canShareNode(w.Spec, other.Spec))
-		return other.key == w.key && other.name() != w.name() && !other.Spec.ShareData && mayRunTogether
+		return other.key == w.key && other.Key() != w.Key() && !other.Spec.ShareData && mayRunTogether
 	}
 	if at := slices.IndexFunc(index.rendered[w.key], isRival); at >= 0 {
-		return index.rendered[w.key][at].name()
+		return index.rendered[w.key][at].Key()
 	}
 	for _, old := range index.deployed[w.key.data] {
 		switch {
 		case old.Stack == w.Stack || !isRival(old):
 		case a.v.Stacks.Ref(old.Stack).Value.Source != a.in.Source:
-			return old.name() + " of another source"
+			return old.Key() + " of another source"
 		case a.keepsAppliedRelease(old.Stack):
-			return old.name() + ", whose stack does not follow this revision"
+			return old.Key() + ", whose stack does not follow this revision"
 		default:
 			a.heirs[old.Stack] = append(a.heirs[old.Stack], w.Stack)
 		}
@@ -172,10 +170,5 @@ func (a *acceptance) canShareNode(one, other *manifest.Service) bool {
 		return true
 	}
 	cache := nodes.NewCache(a.v)
-	for node := range a.v.Nodes.All() {
-		if cache.MeetsConstraints(one, node) && cache.MeetsConstraints(other, node) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(cache.MatchingNodes(one), func(node string) bool { return cache.MeetsConstraints(other, node) })
 }

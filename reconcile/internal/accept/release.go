@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -56,19 +57,23 @@ func Earlier(v *state.View, stack string) (manifest.Stack, bool) {
 // storeRelease returns the change that stores a release. New specs are added to the plan as
 // separate items, because a large stack needs several log entries.
 func (a *acceptance) storeRelease(r state.Release, spec *manifest.Stack) state.Item {
-	for i := range spec.Services {
-		h := manifest.Hash(&spec.Services[i])
-		if !a.v.Specs.Has(h) {
-			a.plan.Items = append(a.plan.Items, state.Item{state.Set(h, state.Spec{
-				Service:   spec.Services[i],
-				Platforms: a.in.Platforms[state.ServiceKey(spec.Name, spec.Services[i].Name)],
-			})})
-		}
+	for _, c := range StoreSpecs(a.v, spec, a.in.Platforms) {
+		a.plan.Items = append(a.plan.Items, state.Item{c})
 	}
 	if h := manifest.Hash(r); !a.v.Releases.Has(h) {
 		return state.Item{state.Set(h, r)}
 	}
 	return nil
+}
+
+// StoreSpecs returns the changes that store the new specs of a stack. platforms is by service key.
+func StoreSpecs(v *state.View, stack *manifest.Stack, platforms map[string][]string) (item state.Item) {
+	for _, user := range data.UsersOf(stack) {
+		if hash := manifest.Hash(user.Spec); !v.Specs.Has(hash) {
+			item = append(item, state.Set(hash, state.Spec{Service: *user.Spec, Platforms: platforms[user.Key()]}))
+		}
+	}
+	return item
 }
 
 // recordPlatforms adds image platforms to specs that were stored without them.

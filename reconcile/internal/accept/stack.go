@@ -17,17 +17,11 @@ import (
 
 // acceptStacks processes each changed stack of the revision.
 func (a *acceptance) acceptStacks() {
-	problems := map[string][]manifest.Problem{}
-	for _, p := range a.in.Bundle.Problems {
-		if p.Stack != "" && !a.in.Unchanged[p.Stack] {
-			problems[p.Stack] = append(problems[p.Stack], p)
-		}
-	}
 	judged := map[string]bool{} // the revision may give several directories one name
 	for _, f := range a.in.Bundle.Found {
 		if !a.in.Unchanged[f.Name] && !judged[f.Name] {
 			judged[f.Name] = true
-			a.acceptStack(f, a.revision.Rendered(f.Name), problems[f.Name])
+			a.acceptStack(f, a.revision.Rendered(f.Name), a.problems[f.Name])
 		}
 	}
 }

@@ -48,12 +48,8 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 
 // isKeptByAnotherStack reports whether a stack other than a volume's own uses it after the revision.
 func (a *acceptance) isKeptByAnotherStack(vol state.Volume, gone []string) bool {
-	for i := range a.in.Bundle.Stacks {
-		stack := &a.in.Bundle.Stacks[i]
-		usesVolume := func(svc manifest.Service) bool { return data.UsesVolume(stack.Name, &svc, vol) }
-		if stack.Name != vol.Stack && slices.ContainsFunc(stack.Services, usesVolume) {
-			return true
-		}
+	if slices.ContainsFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return s.Name != vol.Stack && stackUses(&s, vol) }) {
+		return true
 	}
 	return slices.ContainsFunc(data.ServicesUsing(a.v, vol), func(user string) bool {
 		stack, _, _ := strings.Cut(user, "/")
@@ -66,8 +62,11 @@ func (a *acceptance) isKeptByAnotherStack(vol state.Volume, gone []string) bool 
 // dropsVolume reports whether only services that the revision removes use the volume.
 func (a *acceptance) dropsVolume(vol state.Volume, next *manifest.Stack, rel state.Release) bool {
 	usedIt := func(name string) bool { return data.UsesVolume(next.Name, a.v.ServiceSpec(rel.Services[name]), vol) }
-	usesIt := func(svc manifest.Service) bool { return data.UsesVolume(next.Name, &svc, vol) }
-	return slices.ContainsFunc(change.Dropped(&rel, next), usedIt) && !slices.ContainsFunc(next.Services, usesIt)
+	return slices.ContainsFunc(change.Dropped(&rel, next), usedIt) && !stackUses(next, vol)
+}
+
+func stackUses(stack *manifest.Stack, vol state.Volume) bool {
+	return slices.ContainsFunc(stack.Services, func(s manifest.Service) bool { return data.UsesVolume(stack.Name, &s, vol) })
 }
 
 // findDonors returns, by changed stack, the other stacks that give up a named volume which it declares.

@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/allowlist"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -16,17 +15,6 @@ import (
 
 // This file finds the callers that a network policy cuts off. A call that was never allowed does not count, because
 // services often share settings of which each uses only some.
-
-// denial is a call that the updates cut off.
-type denial struct {
-	state.LostName
-	cause string // the key of the updated service, which may be either end
-}
-
-func (d denial) String() string {
-	return fmt.Sprintf("a network policy cuts %s off from %s, which it mentions in its %s",
-		state.ServiceKey(d.Stack, d.Service), d.Name, d.Where)
-}
 
 // mayDeny reports whether the updates can change what a policy allows.
 func (r *Revision) mayDeny(updates map[string]Update) bool {
@@ -41,24 +29,20 @@ func (r *Revision) mayDeny(updates map[string]Update) bool {
 	return isAdded && slices.ContainsFunc(r.DeployedServices(), func(user data.User) bool { return user.Spec.Allow != nil })
 }
 
-// findDenials returns the mentions of names that their callers could reach before the updates, and cannot afterward.
-func (f *lossFinder) findDenials(updates map[string]Update) (all []denial) {
-	if f.callers == nil {
-		f.indexCallers()
-	}
+// findDenials describes the mentions of names that their callers could reach before the updates, and cannot afterward.
+// The keys are those of the updated services, which may be either end.
+func (f *lossFinder) findDenials(updates map[string]Update) map[string][]string {
+	denials := map[string][]string{}
 	before := indexCallees(f.DeployedServices())
+	after := indexCallees(f.all)
 	for _, callee := range f.all {
 		for _, name := range calledNames(callee.Spec) {
-			callees := f.calleesOf(name)
-			if callees[0] != callee { // several may share a name
+			if after[name][0] != callee { // several may share a name
 				continue
 			}
-			firstLabel, _, _ := strings.Cut(name.Value, ".")
-			for _, caller := range f.callers[firstLabel] {
-				if f.isOfOtherSource(state.LostName{Stack: caller.Stack}) {
-					continue
-				}
-				if !isLastingCaller(caller.Spec, name.Network) || f.canReach(caller, callees, name) {
+			for _, caller := range f.possibleCallers(name) {
+				runsOnce := caller.Spec.Job() && caller.Spec.Schedule == nil
+				if runsOnce || f.isOfOtherSource(caller) || f.canReach(caller, after[name], name) {
 					continue
 				}
 				couldReach := func(old data.User) bool { return f.canReach(old, before[name], name) }
@@ -66,39 +50,23 @@ func (f *lossFinder) findDenials(updates map[string]Update) (all []denial) {
 				if where == "" || !slices.ContainsFunc(f.Predecessors(caller), couldReach) {
 					continue
 				}
-				lost := state.LostName{
-					Name: name.Value, Network: name.Network, Stack: caller.Stack, Service: caller.Spec.Name, Where: where,
-					IsDenied: true,
-				}
-				cause := keyOf(callee)
+				cause := callee.Key()
 				if _, isUpdated := updates[cause]; !isUpdated {
-					cause = keyOf(caller)
+					cause = caller.Key()
 				}
-				all = append(all, denial{lost, cause})
+				if len(denials[cause]) < maxDenials {
+					const format = "a network policy cuts %s off from %s, which it mentions in its %s"
+					denials[cause] = append(denials[cause], fmt.Sprintf(format, caller.Key(), name.Value, where))
+				}
 			}
 		}
 	}
-	return all
-}
-
-func keyOf(user data.User) string { return state.ServiceKey(user.Stack, user.Spec.Name) }
-
-// isLastingCaller reports whether a service is on a network, and is no job that runs only once.
-func isLastingCaller(spec *manifest.Service, network string) bool {
-	return isAttached(spec, network) && (!spec.Job() || spec.Schedule != nil)
+	return denials
 }
 
 // calledNames returns the names by which clients call a service. Those of a pod use its Services.
 func calledNames(spec *manifest.Service) []Holding {
 	return slices.DeleteFunc(Holdings(spec), func(h Holding) bool { return h.Network == "" || h.Kind == KindName && spec.IsPod() })
-}
-
-// calleesOf returns the services that have a name after the updates.
-func (f *lossFinder) calleesOf(name Holding) []data.User {
-	if f.callees == nil {
-		f.callees = indexCallees(f.all)
-	}
-	return f.callees[name]
 }
 
 func indexCallees(users []data.User) map[Holding][]data.User {
@@ -116,14 +84,14 @@ func (f *lossFinder) canReach(caller data.User, callees []data.User, name Holdin
 	return slices.ContainsFunc(callees, func(callee data.User) bool {
 		egress := cmp.Or(caller.Spec.Allow, &manifest.Allow{}).Egress
 		ingress := cmp.Or(callee.Spec.Allow, &manifest.Allow{}).Ingress
-		if egress == nil && ingress == nil || keyOf(caller) == keyOf(callee) {
+		if egress == nil && ingress == nil || caller.Key() == callee.Key() {
 			return true
 		}
 		// An end without a task is taken to be near the other one.
 		from := f.addressOf(caller, name.Network)
 		to := f.addressOf(callee, name.Network)
-		client := allowlist.Peer{Service: keyOf(caller), Addr: cmp.Or(from, to)}
-		server := allowlist.Peer{Service: keyOf(callee), Addr: cmp.Or(to, from)}
+		client := allowlist.Peer{Service: caller.Key(), Addr: cmp.Or(from, to)}
+		server := allowlist.Peer{Service: callee.Key(), Addr: cmp.Or(to, from)}
 		return slices.ContainsFunc(portsBehind(name, callee.Spec, egress, ingress), func(p manifest.PortRange) bool {
 			return admits(egress, caller.Stack, server, p) && admits(ingress, callee.Stack, client, p)
 		})
@@ -142,7 +110,7 @@ func admits(list *manifest.AllowList, stack string, peer allowlist.Peer, p manif
 
 // addressOf returns the address that a task of the service has on a network, if there is one.
 func (f *lossFinder) addressOf(user data.User, network string) netip.Addr {
-	for _, t := range f.View.TasksOf(keyOf(user)) {
+	for _, t := range f.View.TasksOf(user.Key()) {
 		if addr, err := netip.ParseAddr(t.Value.Addrs[network]); err == nil {
 			return addr
 		}

@@ -129,9 +129,10 @@ func MayAwaitJob(server, job data.User) bool {
 }
 
 // keepsRepository reports whether both run the same image, whatever its tag or digest.
-func (l link) keepsRepository() bool { return repositoryOf(l.from.Spec) == repositoryOf(l.to.Spec) }
+func (l link) keepsRepository() bool { return RepositoryOf(l.from.Spec) == RepositoryOf(l.to.Spec) }
 
-func repositoryOf(spec *manifest.Service) string {
+// RepositoryOf returns the image of a service without its tag or digest.
+func RepositoryOf(spec *manifest.Service) string {
 	image, _, _ := strings.Cut(spec.Main().Image, "@")
 	if colon := strings.LastIndexByte(image, ':'); colon > strings.LastIndexByte(image, '/') {
 		return image[:colon]

@@ -28,10 +28,9 @@ const (
 type lossFinder struct {
 	*Revision
 	files   MountedFiles
-	holders map[Holding]string      // a stack that has it
-	all     []data.User             // the services of all sources
-	callees map[Holding][]data.User // all, by the names that clients call; built on first use
-	callers map[string][]data.User  // all, by each word of their settings; built on first use
+	holders map[Holding]string     // a stack that has it
+	all     []data.User            // the services of all sources
+	callers map[string][]data.User // all, by each word of their settings; built on first use
 }
 
 // Losses is the filter of the plan's first lines. By the key of an updated service, it describes the names that leave a
@@ -42,11 +41,7 @@ func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[str
 	losses := map[string][]string{}
 	if r.mayDeny(updates) {
 		f = r.newLossFinder(updates, files)
-		for _, d := range f.findDenials(updates) {
-			if len(losses[d.cause]) < maxDenials {
-				losses[d.cause] = append(losses[d.cause], d.String())
-			}
-		}
+		losses = f.findDenials(updates)
 	}
 	for _, key := range state.Keys(updates) {
 		dropped := updates[key].droppedHoldings()
@@ -142,44 +137,39 @@ func (f *lossFinder) describeNames(u Update, dropped []Holding) (texts []string)
 
 // findMentions says where the other services on a name's network mention it.
 func (f *lossFinder) findMentions(u Update, name Holding) (mentions []string) {
-	callers := f.findCallers(u, name)
-	if slices.ContainsFunc(callers, f.isOfOtherSource) { // the plan must reveal none of its settings
-		mentions = append(mentions, "a service of another source mentions it")
-	}
-	for _, caller := range slices.DeleteFunc(callers, f.isOfOtherSource) {
-		if len(mentions) == maxMentions {
-			return append(mentions, "so do others")
+	isUpdated := func(user data.User) bool { return user.Stack == u.Stack && user.Spec.Name == u.Service }
+	var foreign []string
+	for _, caller := range f.possibleCallers(name) {
+		isSelf := isUpdated(caller) || slices.ContainsFunc(f.Predecessors(caller), isUpdated)
+		if isSelf || f.findsElsewhere(caller.Spec, name) {
+			continue
 		}
-		key := state.ServiceKey(caller.Stack, caller.Service)
-		mentions = append(mentions, fmt.Sprintf("%s mentions it in its %s", key, caller.Where))
+		switch where := Call(caller.Spec, name, u.Stack, f.files); {
+		case where == "":
+		case f.isOfOtherSource(caller): // the plan must reveal none of its settings
+			foreign = []string{"a service of another source mentions it"}
+		default:
+			mentions = append(mentions, fmt.Sprintf("%s mentions it in its %s", caller.Key(), where))
+		}
+	}
+	if mentions = slices.Concat(foreign, mentions); len(mentions) > maxMentions {
+		return append(mentions[:maxMentions], "so do others")
 	}
 	return mentions
 }
 
-func (f *lossFinder) isOfOtherSource(caller state.LostName) bool {
+func (f *lossFinder) isOfOtherSource(caller data.User) bool {
 	e := f.View.Stacks.Ref(caller.Stack)
 	return e != nil && e.Value.Source != f.Source
 }
 
-// findCallers returns the services that mention a name which an update drops, and that can no longer resolve it.
-func (f *lossFinder) findCallers(u Update, name Holding) (all []state.LostName) {
+// possibleCallers returns the services on the network of a name whose settings have its first label as a word.
+func (f *lossFinder) possibleCallers(name Holding) []data.User {
 	if f.callers == nil {
 		f.indexCallers()
 	}
 	firstLabel, _, _ := strings.Cut(name.Value, ".")
-	for _, caller := range f.callers[firstLabel] {
-		isUpdated := func(user data.User) bool { return user.Stack == u.Stack && user.Spec.Name == u.Service }
-		isSelf := isUpdated(caller) || slices.ContainsFunc(f.Predecessors(caller), isUpdated)
-		if isSelf || !isAttached(caller.Spec, name.Network) || f.findsElsewhere(caller.Spec, name) {
-			continue
-		}
-		if where := Call(caller.Spec, name, u.Stack, f.files); where != "" {
-			all = append(all, state.LostName{
-				Name: name.Value, Network: name.Network, Stack: caller.Stack, Service: caller.Spec.Name, Where: where,
-			})
-		}
-	}
-	return all
+	return slices.DeleteFunc(slices.Clone(f.callers[firstLabel]), func(u data.User) bool { return !isAttached(u.Spec, name.Network) })
 }
 
 // findsElsewhere reports whether a caller still resolves a name on another of its networks.

@@ -1,8 +1,10 @@
 package change
 
 import (
+	"cmp"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -11,19 +13,14 @@ import (
 // ProgramOf identifies what a container runs: its image without the tag, and the words of its command that name a
 // program or its task. Options and numbers do not count, so a copy on another port is the same program.
 func ProgramOf(c *manifest.Container) string {
-	repository := repositoryOf(&manifest.Service{Containers: []manifest.Container{{Image: c.Image}}})
+	repository := RepositoryOf(&manifest.Service{Containers: []manifest.Container{{Image: c.Image}}})
 	if RunsDatabase(c) {
 		return repository + " "
 	}
 	var words []string
-	for _, command := range []*[]string{c.Entrypoint, c.Command} {
-		if command == nil {
-			continue
-		}
-		for word := range strings.FieldsSeq(strings.Join(*command, " ")) {
-			if isSetting := strings.HasPrefix(word, "-") || strings.ContainsAny(word, "=0123456789"); !isSetting {
-				words = append(words, word)
-			}
+	for word := range strings.FieldsSeq(commandLine(c)) {
+		if isSetting := strings.HasPrefix(word, "-") || strings.ContainsAny(word, "=0123456789"); !isSetting {
+			words = append(words, word)
 		}
 	}
 	// The default command of an image is named after it, as with postgres, redis-server and mysqld.
@@ -42,11 +39,10 @@ var (
 
 // RunsDatabase reports whether a container starts the server of a well-known database image, with any options.
 func RunsDatabase(c *manifest.Container) bool {
-	var words []string
-	for _, command := range []*[]string{c.Entrypoint, c.Command} {
-		if command != nil {
-			words = append(words, *command...)
-		}
-	}
-	return databaseImage.MatchString(c.Image) && databaseCommand.MatchString(strings.Join(words, " "))
+	return databaseImage.MatchString(c.Image) && databaseCommand.MatchString(commandLine(c))
+}
+
+func commandLine(c *manifest.Container) string {
+	none := new([]string)
+	return strings.Join(slices.Concat(*cmp.Or(c.Entrypoint, none), *cmp.Or(c.Command, none)), " ")
 }

@@ -87,10 +87,7 @@ func (r *Revision) ServicesInGit() (all []data.User) {
 		}
 	}
 	for i := range r.Bundle.Stacks {
-		stack := &r.Bundle.Stacks[i]
-		for k := range stack.Services {
-			all = append(all, data.User{Stack: stack.Name, Declarations: stack, Spec: &stack.Services[k]})
-		}
+		all = append(all, data.UsersOf(&r.Bundle.Stacks[i])...)
 	}
 	return all
 }
@@ -115,7 +112,7 @@ func (r *Revision) CountUnreplaced(applied *state.Release, next *manifest.Stack)
 			count++
 			continue
 		}
-		candidates := r.arrivals[repositoryOf(old)]
+		candidates := r.arrivals[RepositoryOf(old)]
 		at := slices.IndexFunc(candidates, func(u data.User) bool {
 			return u.Spec.Main().Image == old.Main().Image && (u.Stack == applied.Stack.Name || u.Spec.Name == name)
 		})
@@ -123,7 +120,7 @@ func (r *Revision) CountUnreplaced(applied *state.Release, next *manifest.Stack)
 			count++
 			continue
 		}
-		r.arrivals[repositoryOf(old)] = slices.Delete(candidates, at, at+1)
+		r.arrivals[RepositoryOf(old)] = slices.Delete(candidates, at, at+1)
 	}
 	return count
 }
@@ -140,7 +137,7 @@ func (r *Revision) Predecessors(next data.User) []data.User {
 		r.predecessors = map[string][]data.User{}
 		added := r.addedServices()
 		for _, old := range r.removedServices() {
-			for _, key := range r.likeliestSuccessors(old, added[repositoryOf(old.Spec)]) {
+			for _, key := range r.likeliestSuccessors(old, added[RepositoryOf(old.Spec)]) {
 				r.predecessors[key] = append(r.predecessors[key], old)
 			}
 		}
@@ -186,7 +183,7 @@ func (r *Revision) addedServices() map[string][]data.User {
 		applied := lookup.Applied(r.View, stack.Name)
 		for k := range stack.Services {
 			if spec := &stack.Services[k]; applied.Services[spec.Name] == "" {
-				added[repositoryOf(spec)] = append(added[repositoryOf(spec)], data.User{Stack: stack.Name, Spec: spec})
+				added[RepositoryOf(spec)] = append(added[RepositoryOf(spec)], data.User{Stack: stack.Name, Spec: spec})
 			}
 		}
 	}

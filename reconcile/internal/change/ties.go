@@ -30,12 +30,8 @@ type pendingStack struct {
 
 // holder is a service of the revision, in a pending stack.
 type holder struct {
+	data.User
 	stack *pendingStack
-	spec  *manifest.Service
-}
-
-func (h holder) user() data.User {
-	return data.User{Stack: h.stack.name, Declarations: h.stack.next, Spec: h.spec}
 }
 
 // loss is what a service that has served gives up.
@@ -49,10 +45,10 @@ type loss struct {
 // tying is one run of Revision.Ties.
 type tying struct {
 	*Revision
-	in         TieInput
-	pending    []*pendingStack
-	unreadable []*pendingStack // those of them that do not render
-	ties       map[string]*state.Ties
+	in      TieInput
+	pending []*pendingStack
+	broken  []string // those of them that no longer render with this revision
+	ties    map[string]*state.Ties
 
 	// These are built only if something is lost.
 	holders     map[Holding][]holder
@@ -113,8 +109,7 @@ func (t *tying) await(stack, other string) {
 	if stack != other {
 		t.of(stack).Awaits = append(t.of(stack).Awaits, other)
 	}
-	isUnreadable := slices.ContainsFunc(t.unreadable, func(p *pendingStack) bool { return p.name == other })
-	if isUnreadable && t.in.IsChanged(other) {
+	if slices.Contains(t.broken, other) {
 		t.of(stack).IsTentative = false
 	}
 }
@@ -134,8 +129,8 @@ func (t *tying) findPendingStacks() {
 		p := &pendingStack{name: name, stored: &e.Value, stable: lookup.Release(t.View, e.Value.Stable), isRemoved: isRemoved}
 		p.next = t.Rendered(name)
 		t.pending = append(t.pending, p)
-		if p.isUnreadable() {
-			t.unreadable = append(t.unreadable, p)
+		if p.isUnreadable() && t.in.IsChanged(name) {
+			t.broken = append(t.broken, name)
 		}
 	}
 	for _, f := range t.Bundle.Found {
@@ -184,7 +179,7 @@ func (t *tying) findLosses() (losses []loss) {
 			isRetained := l.next == nil && !p.isRemoved && p.next.PruneOff
 			isLoss := len(l.holdings) > 0 || l.next == nil && !old.Job()
 			if isLoss && !isRetained {
-				l.old = data.User{Stack: p.name, Declarations: &t.View.ReleaseOf(p.stored, name, hash).Stack, Spec: old}
+				l.old = userOf(t.View, p.stored, hash)
 				losses = append(losses, l)
 			}
 		}
@@ -235,12 +230,13 @@ func (t *tying) indexHoldings() {
 				t.served[p][h] = true
 			}
 		}
-		for _, to := range p.services() {
-			addNetworks(to.spec)
-			if p.stable.Services[to.spec.Name] == "" && !to.spec.Job() {
+		for _, user := range data.UsersOf(p.next) {
+			to := holder{user, p}
+			addNetworks(to.Spec)
+			if p.stable.Services[to.Spec.Name] == "" && !to.Spec.Job() {
 				t.newServices = append(t.newServices, to)
 			}
-			for _, h := range Holdings(to.spec) {
+			for _, h := range Holdings(to.Spec) {
 				t.holders[h] = append(t.holders[h], to)
 			}
 		}
@@ -251,13 +247,6 @@ func (t *tying) indexHoldings() {
 			}
 		}
 	}
-}
-
-func (p *pendingStack) services() (all []holder) {
-	for i := 0; p.next != nil && i < len(p.next.Services); i++ {
-		all = append(all, holder{p, &p.next.Services[i]})
-	}
-	return all
 }
 
 // tieSuccessors ties a loss to the services that take over from it. It returns the stacks for which the old service
@@ -296,7 +285,7 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 		return nil
 	}
 	for _, to := range t.newServices {
-		pair := link{l.old, to.user()}
+		pair := link{l.old, to.User}
 		needsStop := pair.needsStop()
 		if needsStop {
 			stoppers = append(stoppers, to.stack.name)
@@ -313,11 +302,8 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 
 // tieUnreadable keeps a port or route while a stack that the revision has broken may be its successor.
 func (t *tying) tieUnreadable(l loss, h Holding) {
-	for _, p := range t.unreadable {
-		if !t.in.IsChanged(p.name) {
-			continue
-		}
-		t.await(l.stack.name, p.name)
+	for _, name := range t.broken {
+		t.await(l.stack.name, name)
 		if l.next != nil {
 			t.of(l.stack.name).Keeps = append(t.of(l.stack.name).Keeps, h.Value)
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -86,14 +87,14 @@ func ExplainSplit(v *state.View, key string, nodes []string) state.Reason {
 	}
 	slices.Sort(names)
 	if IsHostPath(key) {
-		return reasonf(ReasonVolumeSplit, "host path %s is in use on %s, and it is unknown where this service ran",
+		return plan.Reasonf(ReasonVolumeSplit, "host path %s is in use on %s, and it is unknown where this service ran",
 			name, state.ListSome(names)).Advise("add a placement constraint for the node that has its data")
 	}
 	problem := "has separate copies on " + state.ListSome(names)
 	if len(AcceptedCopies(v, key, nodes)) == 0 {
 		problem = "has lost its chosen copy, and only outdated ones remain on " + state.ListSome(names)
 	}
-	return reasonf(ReasonVolumeSplit, "volume %s %s", name, problem).
+	return plan.Reasonf(ReasonVolumeSplit, "volume %s %s", name, problem).
 		Advise("look at them (`gitopsctl volume ls -o wide`), then run `gitopsctl volume choose %s NODE`", name)
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,7 +18,16 @@ type User struct {
 	Spec         *manifest.Service
 }
 
-func (u User) key() string { return state.ServiceKey(u.Stack, u.Spec.Name) }
+// Key returns the key of the service.
+func (u User) Key() string { return state.ServiceKey(u.Stack, u.Spec.Name) }
+
+// UsersOf returns the services of a rendered stack, which may be nil.
+func UsersOf(stack *manifest.Stack) (all []User) {
+	for i := 0; stack != nil && i < len(stack.Services); i++ {
+		all = append(all, User{stack.Name, stack, &stack.Services[i]})
+	}
+	return all
+}
 
 // use is one mount of a User.
 type use struct {
@@ -87,8 +97,8 @@ func (s Service) LinkedServices(spec *manifest.Service) []User {
 		for _, m := range LocalMounts(member.Declarations, member.Spec) {
 			for _, user := range s.usersOfMount(member.Stack, m) {
 				isPerNode := m.Kind == manifest.MountBind && (user.Spec.IsGlobal() || member.Spec.IsGlobal())
-				if !isPerNode && !seen[user.key()] {
-					seen[user.key()] = true
+				if !isPerNode && !seen[user.Key()] {
+					seen[user.Key()] = true
 					group = append(group, user)
 				}
 			}
@@ -100,7 +110,7 @@ func (s Service) LinkedServices(spec *manifest.Service) []User {
 // HomeOfLinked returns the node where one of the services already has data, or "".
 func (l *Locator) HomeOfLinked(linked []User) string {
 	for _, user := range linked {
-		if node := l.Service(user.Stack, user.key(), user.Declarations).FindHome(user.Spec, 1).Node(); node != "" {
+		if node := l.Service(user.Stack, user.Key(), user.Declarations).FindHome(user.Spec, 1).Node(); node != "" {
 			return node
 		}
 	}
@@ -122,7 +132,7 @@ func (s Service) CheckGlobalCopy(spec *manifest.Service, node string, nodes int)
 			continue
 		}
 		users := slices.DeleteFunc(s.usersOfMount(s.Stack, m), func(u User) bool {
-			return u.Spec.IsGlobal() || u.key() == s.Key
+			return u.Spec.IsGlobal() || u.Key() == s.Key
 		})
 		if len(users) == 0 {
 			continue
@@ -131,8 +141,8 @@ func (s Service) CheckGlobalCopy(spec *manifest.Service, node string, nodes int)
 		if len(copies) == 0 && (home == node || home == "" && nodes == 1) {
 			continue
 		}
-		return reasonf(ReasonVolumesApart, "%s is global and would get a separate, empty %s on %s, which %s does not "+
-			"see", s.Key, VolumeName(s.Stack, "", 0, m), s.v.NodeName(node), users[0].key()).
+		return plan.Reasonf(ReasonVolumesApart, "%s is global and would get a separate, empty %s on %s, which %s does not "+
+			"see", s.Key, VolumeName(s.Stack, "", 0, m), s.v.NodeName(node), users[0].Key()).
 			Advise("add the placement constraint `node.hostname == %s`, or give it a volume of its own",
 				s.nodes.Hostname(cmp.Or(home, node)))
 	}

@@ -2,10 +2,10 @@ package data
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -196,10 +196,6 @@ func explainApart(v *state.View, service string, stays, moves *state.Volume) sta
 		fix = "copy " + moves.Name + " to " + v.NodeName(stays.Node) + ", then run `gitopsctl volume forget " +
 			key + " --force`"
 	}
-	return reasonf(ReasonVolumesApart, "%s needs %s on %s and %s on %s, but a task runs on one node",
+	return plan.Reasonf(ReasonVolumesApart, "%s needs %s on %s and %s on %s, but a task runs on one node",
 		service, stays.Name, v.NodeName(stays.Node), moves.Name, v.NodeName(moves.Node)).Advise("%s", fix)
-}
-
-func reasonf(id, format string, args ...any) state.Reason {
-	return state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}
 }

@@ -54,7 +54,7 @@ func (e EmptyStart) Describe(deleted []string) string {
 // spec differs from the applied one after a rollback and while an update waits.
 // What the applied spec abandons in the same way has been approved.
 func (l *Locator) NewlyAbandoned(stack *state.Stack, applied, next User) []EmptyStart {
-	svc, _ := l.v.Services.Get(applied.key())
+	svc, _ := l.v.Services.Get(applied.Key())
 	spec := l.v.FindSpec(svc.Value.Target)
 	if spec == nil || svc.Value.Target == l.v.AppliedRelease(stack).Services[spec.Name] {
 		return l.abandonedData(applied, next)
@@ -68,7 +68,7 @@ func (l *Locator) NewlyAbandoned(stack *state.Stack, applied, next User) []Empty
 
 // abandonedData lists the paths where the old spec has written data that the next one would not find.
 func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
-	imageVolumes := ImageVolumes(l.v, old.key())
+	imageVolumes := ImageVolumes(l.v, old.Key())
 	for i := range old.Spec.Containers {
 		was := &old.Spec.Containers[i]
 		now := next.Spec.Container(was.Name)
@@ -139,7 +139,7 @@ func (l *Locator) writtenMounts(user User, c *manifest.Container) (out []written
 			out = append(out, writtenMount{m, *vol})
 		}
 	}
-	if svc := l.v.Services.Ref(user.key()); svc != nil && svc.Value.Stable != "" { // no node records these
+	if svc := l.v.Services.Ref(user.Key()); svc != nil && svc.Value.Stable != "" { // no node records these
 		for _, m := range remoteMounts(user, c) {
 			out = append(out, writtenMount{m, state.Volume{Kind: m.Kind, Name: m.Source, Stack: user.Stack}})
 		}

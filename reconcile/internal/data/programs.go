@@ -34,7 +34,7 @@ func (l *Locator) movedRabbitData(old, next User, m manifest.Mount) []string {
 	if m.Target != home && m.Target != nodes {
 		return nil
 	}
-	kept, _ := state.Hostnames.Get(l.v, state.SlotKey(old.key(), 1))
+	kept, _ := state.Hostnames.Get(l.v, state.SlotKey(old.Key(), 1))
 	usual := cmp.Or(kept.Value, old.Spec.Name+"-1") // a renamed service inherits it
 	nodeName := func(spec *manifest.Service) string {
 		name := cmp.Or(spec.Main().Env["RABBITMQ_NODENAME"], "rabbit")

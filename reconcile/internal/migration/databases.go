@@ -35,7 +35,7 @@ func DatabasesOf(v *state.View, stack string, client *manifest.Service) (keys []
 			isUsed = refersTo(client, server) || mayUse(client, server) && !hasReferrer(v, stack, server)
 		} else {
 			isShadowed := v.Services.Has(state.ServiceKey(stack, server.Name))
-			isUsed = !isShadowed && sharesNetwork(client, server) && refersTo(client, server)
+			isUsed = !isShadowed && change.SharesNetwork(client, server) && refersTo(client, server)
 		}
 		if isUsed && isDatabase(v, key, server) {
 			keys = append(keys, key)
@@ -79,10 +79,4 @@ func refersTo(client, server *manifest.Service) bool {
 		}
 	}
 	return slices.ContainsFunc(client.DependsOn, func(d manifest.Dependency) bool { return d.Service == server.Name })
-}
-
-func sharesNetwork(a, b *manifest.Service) bool {
-	return slices.ContainsFunc(a.Networks, func(at manifest.Attachment) bool {
-		return slices.ContainsFunc(b.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network })
-	})
 }

@@ -32,12 +32,11 @@ func MayHaveMigrated(v *state.View, key string, svc *state.Service) bool {
 	if svc.Migrated || svc.Stable == svc.Target {
 		return svc.Migrated
 	}
-	stable := v.Specs.Ref(svc.Stable)
-	if stable == nil {
+	if !v.Specs.Has(svc.Stable) {
 		return false
 	}
 	for _, e := range v.TasksOf(key) {
-		if e.Value.Spec != svc.Stable && ranNewImageOnData(v, e.Value, oldVersion{e.Value.Stack, svc.Stable, &stable.Value.Service}) {
+		if e.Value.Spec != svc.Stable && ranNewImageOnData(v, e.Value, oldVersion{e.Value.Stack, svc.Stable}) {
 			return true
 		}
 	}
@@ -45,10 +44,7 @@ func MayHaveMigrated(v *state.View, key string, svc *state.Service) bool {
 }
 
 // oldVersion is a spec that has run in a stack.
-type oldVersion struct {
-	stack, hash string
-	spec        *manifest.Service
-}
+type oldVersion struct{ stack, hash string }
 
 // ranNewImageOnData reports whether a task has run, on local data, an image that the old spec lacks.
 func ranNewImageOnData(v *state.View, t state.Task, old oldVersion) bool {
@@ -68,7 +64,7 @@ func ranNewImageOnData(v *state.View, t state.Task, old oldVersion) bool {
 func hasNewImage(v *state.View, t state.Task, c *manifest.Container, old oldVersion) bool {
 	r, _ := v.Reports.Get(t.ID)
 	digest := r.Value.Images[c.Name]
-	return !slices.ContainsFunc(old.spec.Containers, func(was manifest.Container) bool {
+	return !slices.ContainsFunc(v.ServiceSpec(old.hash).Containers, func(was manifest.Container) bool {
 		if pinned := images.PinOf(v, old.stack, old.hash, was.Name); pinned != "" && digest != "" {
 			return pinned == digest
 		}
@@ -79,14 +75,11 @@ func hasNewImage(v *state.View, t state.Task, c *manifest.Container, old oldVers
 // dataAtRisk describes the data that a task may migrate, or returns "". The task must have another image or command
 // than the stable version. The data is its own or that of a service that it may use.
 func dataAtRisk(v *state.View, t state.Task, stable string) string {
-	entry := v.Specs.Ref(t.Spec)
-	if entry == nil || t.Spec == stable {
+	spec := v.FindSpec(t.Spec)
+	if spec == nil || t.Spec == stable {
 		return ""
 	}
-	spec, old := &entry.Value.Service, &manifest.Service{}
-	if e := v.Specs.Ref(stable); e != nil {
-		old = &e.Value.Service
-	}
+	old := v.ServiceSpec(stable)
 	hasNewCommand := func(c manifest.Container) bool {
 		was := old.Container(c.Name)
 		return was == nil || !reflect.DeepEqual(was.Command, c.Command) || !reflect.DeepEqual(was.Entrypoint, c.Entrypoint)
@@ -120,10 +113,7 @@ func mayUse(client, server *manifest.Service) bool {
 	case len(client.DependsOn) > 0:
 		return dependsOn(client, server)
 	}
-	isShared := func(at manifest.Attachment) bool {
-		return slices.ContainsFunc(server.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network })
-	}
-	return !dependsOn(server, client) && (client.NetworkMode == "host" || slices.ContainsFunc(client.Networks, isShared))
+	return !dependsOn(server, client) && (client.NetworkMode == "host" || change.SharesNetwork(client, server))
 }
 
 // writesData reports whether a task can write to persistent data, including a VOLUME of its image.
@@ -166,10 +156,8 @@ func MigratingData(v *state.View, svc *state.Service, slots []rollout.Slot) stri
 }
 
 func hasAnyNewImage(v *state.View, t state.Task, stable string) bool {
-	spec, _ := v.Specs.Get(t.Spec)
-	old, _ := v.Specs.Get(stable)
-	return slices.ContainsFunc(spec.Value.Service.Containers, func(c manifest.Container) bool {
-		return hasNewImage(v, t, &c, oldVersion{t.Stack, stable, &old.Value.Service})
+	return slices.ContainsFunc(v.ServiceSpec(t.Spec).Containers, func(c manifest.Container) bool {
+		return hasNewImage(v, t, &c, oldVersion{t.Stack, stable})
 	})
 }
 
@@ -279,7 +267,7 @@ func NotRolledBack(why state.Reason, command string) state.Reason {
 // MigratedSince describes the data that a service's new image may have migrated since an old spec, or returns "".
 func MigratedSince(v *state.View, key, oldHash string) string {
 	for _, t := range v.TasksOf(key) {
-		if ranNewImageOnData(v, t.Value, oldVersion{t.Value.Stack, oldHash, v.ServiceSpec(oldHash)}) {
+		if ranNewImageOnData(v, t.Value, oldVersion{t.Value.Stack, oldHash}) {
 			return "local data"
 		}
 		if what := dataAtRisk(v, t.Value, oldHash); what != "" && hasAnyNewImage(v, t.Value, oldHash) {
@@ -294,7 +282,7 @@ func MigratedSince(v *state.View, key, oldHash string) string {
 func HasMigratedPredecessor(d change.Deployment, next *manifest.Service) bool {
 	for _, old := range d.DataPredecessors(next) {
 		for _, e := range d.View.TasksOf(state.ServiceKey(d.Stack.Name, next.Name)) {
-			if ranNewImageOnData(d.View, e.Value, oldVersion{old.Stack, old.Hash, old.Spec}) {
+			if ranNewImageOnData(d.View, e.Value, oldVersion{old.Stack, old.Hash}) {
 				return true
 			}
 		}

@@ -3,6 +3,7 @@ package operate
 import (
 	"fmt"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -11,23 +12,12 @@ import (
 // StoreRelease returns the hash of a rendered stack's release, and the changes that store what the log lacks of it.
 // It fails if the release needs a secret value or a built image that is no longer stored. platforms is by service key.
 func StoreRelease(v *state.View, spec *manifest.Stack, platforms map[string][]string) (string, state.Item, error) {
-	release := state.Release{Stack: *spec, Services: map[string]string{}}
-	release.Stack.Services = nil
-	var item state.Item
-	for i := range spec.Services {
-		svc := &spec.Services[i]
-		hash := manifest.Hash(svc)
-		release.Services[svc.Name] = hash
-		if !v.Specs.Has(hash) {
-			stored := state.Spec{Service: *svc, Platforms: platforms[state.ServiceKey(spec.Name, svc.Name)]}
-			item = append(item, state.Set(hash, stored))
-		}
-	}
+	release := accept.ReleaseOf(spec)
 	hash := manifest.Hash(release)
 	if v.Releases.Has(hash) {
 		return hash, nil, nil
 	}
-	return hash, append(item, state.Set(hash, release)), checkInputs(v, spec)
+	return hash, append(accept.StoreSpecs(v, spec, platforms), state.Set(hash, release)), checkInputs(v, spec)
 }
 
 func checkInputs(v *state.View, spec *manifest.Stack) error {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -68,7 +69,7 @@ func findDataUsers(v *state.View, t *state.Task, stored []data.Mount) (users []d
 		if other.Node != t.Node || converge.IsOneOff(other) || report.Value.HasEnded() || otherSpec == nil {
 			continue
 		}
-		isTwin := repositoryOf(otherSpec) == repositoryOf(spec) &&
+		isTwin := change.RepositoryOf(otherSpec) == change.RepositoryOf(spec) &&
 			slices.ContainsFunc(data.Mounts(data.StackOfTask(v, other), otherSpec, nil), isShared)
 		if other.Key() == t.Key() || isTwin {
 			users = append(users, dataUser{other.Key(), otherSpec, report.Value.Running()})
@@ -78,9 +79,8 @@ func findDataUsers(v *state.View, t *state.Task, stored []data.Mount) (users []d
 }
 
 var (
-	imageVersion = regexp.MustCompile(`(:[^/]*)?(@.*)?$`)
-	shell        = regexp.MustCompile(`^(a|ba|da)?sh$`)
-	interpreter  = regexp.MustCompile(`^(python[\d.]*|node|ruby|perl)$`)
+	shell       = regexp.MustCompile(`^(a|ba|da)?sh$`)
+	interpreter = regexp.MustCompile(`^(python[\d.]*|node|ruby|perl)$`)
 	// wrapper matches a word before the program, and wrapperWithArgument one that takes another word with it.
 	wrapper             = regexp.MustCompile(`^(\w+=.*|--|(.*/)?(exec|env|nohup|tini|dumb-init|[\w-]*entrypoint[\w.-]*))$`)
 	wrapperWithArgument = regexp.MustCompile(`^(gosu|su-exec|s6-setuidgid|timeout)$`)
@@ -89,10 +89,6 @@ var (
 	configFile          = regexp.MustCompile(`\.(conf|cfg|cnf|ini|toml|ya?ml)$`)
 	redirection         = regexp.MustCompile(`\d?>&\d`)
 )
-
-func repositoryOf(spec *manifest.Service) string {
-	return imageVersion.ReplaceAllString(spec.Main().Image, "")
-}
 
 // process is how a service starts.
 type process struct {
