@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"cmp"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -48,9 +50,7 @@ func (d *decision) simulateStop(t state.Task) {
 		return
 	}
 	d.dry.gone[t.ID] = true
-	if spec := d.dry.specs[t.ID]; spec != nil {
-		d.board().Release(t.Node, t.Key(), spec)
-	} else if spec, known := d.spec(t.Spec); known {
+	if spec := cmp.Or(d.dry.specs[t.ID], d.ix.spec(t.Spec)); spec != nil {
 		d.board().Release(t.Node, t.Key(), spec)
 	}
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -82,9 +81,7 @@ func (s *serviceRun) evacuate(
 	}
 	var item state.Item
 	for _, slot := range slots {
-		tasks := slices.DeleteFunc(slices.Clone(slot.Tasks), func(t rollout.Task) bool {
-			return t.Desired == state.DesiredStop
-		})
+		tasks := liveTasks(slot.Tasks)
 		if slot.Extra || moved[slot.Number] || len(tasks) == 0 {
 			continue
 		}
@@ -193,9 +190,7 @@ func (s *serviceRun) stopDrained(tasks []rollout.Task, spare *int, why string) s
 }
 
 func (s *serviceRun) stopDisplaced(t rollout.Task, why string) state.Change {
-	t.Task.Desired, t.Task.StopWhy = state.DesiredStop, state.Reason{ID: ReasonDisplaced, Message: why}
-	s.addStep(plan.TaskStep(ActStop, CauseHeal, &t.Task, t.Task.StopWhy))
-	return state.Put(t.ID, t.Version, t.Task)
+	return s.stopTask(t.Task, t.Version, CauseHeal, state.Reason{ID: ReasonDisplaced, Message: why})
 }
 
 // stopReason adds a task's displacement, if any, to the reason for stopping it.

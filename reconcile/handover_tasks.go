@@ -57,40 +57,21 @@ func (d *decision) appendOutgoing(all []evictionCandidate, stack *state.Stack, a
 			if !known || !t.Value.Ended.IsZero() || d.isNodeAbsent(t.Value.Node) {
 				continue
 			}
-			r := evictionCandidate{task: t.Value, version: t.Version}
-			r.Service = key
-			r.Held = schedule.Held{Node: t.Value.Node, Spec: spec, Leaving: t.Value.Desired == state.DesiredStop}
-			all = append(all, r)
+			all = append(all, candidateOf(t, spec))
 		}
 	}
 	return all
-}
-
-// markWritten records that this plan changes a leaving service or its tasks, so that a handover waits for the next.
-func (d *decision) markWritten(key string) {
-	if d.written == nil {
-		d.written = map[string]bool{}
-	}
-	d.written[key] = true
 }
 
 // placeWithoutOutgoing places a task as if the outgoing tasks were gone.
 func (s *stackRun) placeWithoutOutgoing(ask schedule.Ask) schedule.Placement {
 	b := s.board()
 	for _, r := range s.outgoingTasks() {
-		if r.Leaving {
-			b.Leave(r.Node, r.Service, r.Spec)
-		} else {
-			b.Release(r.Node, r.Service, r.Spec)
-		}
+		b.Adjust(r.Service, r.Held, -1)
 	}
 	place := b.Place(ask)
 	for _, r := range s.outgoingTasks() {
-		if r.Leaving {
-			b.Hold(r.Node, r.Service, r.Spec)
-		} else {
-			b.Take(r.Node, r.Service, r.Spec)
-		}
+		b.Adjust(r.Service, r.Held, 1)
 	}
 	return place
 }
@@ -215,9 +196,6 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 		if r.Leaving || e.Value.Removing || s.handedOver[r.task.ID] || s.written[r.Service] {
 			continue
 		}
-		if s.handedOver == nil {
-			s.handedOver = map[string]bool{}
-		}
 		s.handedOver[r.task.ID] = true
 		isFirstTask := !s.handedOver[r.Service]
 		s.handedOver[r.Service] = true
@@ -227,12 +205,9 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 			was.Baseline = cmp.Or(answers.Baseline(s.v, r.Service), was.Baseline) // in case it returns
 			item = append(item, state.Put(r.Service, e.Version, was))
 		}
-		next := r.task
-		next.Desired = state.DesiredStop
-		next.StopWhy = plan.Reasonf(ReasonPruned, "removed from Git in %s, and %s needs its ports, data or resources",
+		why := plan.Reasonf(ReasonPruned, "removed from Git in %s, and %s needs its ports, data or resources",
 			s.next.Applied.Revision, t.ID)
-		item = append(item, state.Put(next.ID, r.version, next))
-		s.plan.Steps = append(s.plan.Steps, plan.TaskStep(ActStop, CausePrune, &next, next.StopWhy))
+		item = append(item, s.stopTask(r.task, r.version, CausePrune, why))
 	}
 	return item, len(inWay) > 0
 }

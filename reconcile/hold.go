@@ -40,9 +40,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 				maps.Copy(stoppedOn, svc.StoppedOn)
 				stoppedOn[t.Slot], svc.StoppedOn = t.Node, stoppedOn
 			}
-			t.Desired, t.StopWhy = state.DesiredStop, holds[at].Reason
-			*item = append(*item, state.Put(id, e.Version, t))
-			s.addStep(plan.TaskStep(ActStop, CausePerson, &t, t.StopWhy))
+			*item = append(*item, s.stopTask(t, e.Version, CausePerson, holds[at].Reason))
 		}
 	}
 	return true

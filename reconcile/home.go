@@ -82,13 +82,10 @@ func (s *serviceRun) checkUpdate(svc *state.Service, want string) state.Reason {
 // writes the records that it needs, because the changes of another service can be refused.
 func (s *serviceRun) recordVolumes(node string, target *manifest.Service, slot int) state.Item {
 	var item state.Item
+	owner := &state.Task{Stack: s.name, Service: target.Name, Slot: slot, Node: node}
 	for container, m := range data.LocalMounts(s.declarations, target) {
-		name := VolumeName(s.name, container, slot, m)
-		id := state.VolumeKey(node, m.Kind, name)
-		v := &state.Volume{Name: name, Kind: m.Kind, Stack: s.name, Node: node, Own: data.IsOwned(s.declarations, m)}
-		if m.Kind == manifest.MountAnonymous {
-			v.Service, v.Slot = data.OwnerOf(target.Name, slot, m)
-		}
+		v := new(data.VolumeOf(s.declarations, owner, container, m))
+		id := data.CopyKey(*v)
 		e, known := s.v.Volumes.Get(id)
 		recorded := known && !e.Value.Orphan && (e.Value.Own || !v.Own)
 		switch {

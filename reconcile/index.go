@@ -206,14 +206,7 @@ func (ix *Index) quota(s state.Stack) manifest.Quota {
 
 // count adds a task and its images to the board, or removes them. An ended task reserves nothing.
 func (x *tasksIndex) count(ix *Index, t state.Task, by int) {
-	if !t.Ended.IsZero() {
-		if spec := ix.spec(t.Spec); spec != nil {
-			x.board.Have(t.Node, spec, by)
-		}
-		return
-	}
-	leaves := t.Desired == state.DesiredStop
-	if leaves {
+	if t.Desired == state.DesiredStop && t.Ended.IsZero() {
 		tally.AddCount(x.leaving, t.Node, by)
 	}
 	spec := ix.spec(t.Spec)
@@ -221,15 +214,8 @@ func (x *tasksIndex) count(ix *Index, t state.Task, by int) {
 		return
 	}
 	x.board.Have(t.Node, spec, by)
-	switch {
-	case leaves && by > 0:
-		x.board.Hold(t.Node, t.Key(), spec)
-	case leaves:
-		x.board.Leave(t.Node, t.Key(), spec)
-	case by > 0:
-		x.board.Take(t.Node, t.Key(), spec)
-	default:
-		x.board.Release(t.Node, t.Key(), spec)
+	if t.Ended.IsZero() {
+		x.board.Adjust(t.Key(), heldBy(&t, spec), by)
 	}
 }
 

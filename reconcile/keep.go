@@ -178,7 +178,7 @@ func (s *stackRun) keepService(name string) {
 		s.deleteStoppedTasks(name)
 	}
 	if len(s.plan.Items) > planned {
-		s.markWritten(key)
+		s.written[key] = true
 	}
 }
 

@@ -137,9 +137,7 @@ func (s *serviceRun) keepOriginal(slot *rollout.Slot, away []rollout.Task, targe
 	if target.Disconnect != manifest.KeepOriginal || at < 0 {
 		return
 	}
-	hasOlder := slices.ContainsFunc(slot.Tasks, func(t rollout.Task) bool {
-		return t.Desired != state.DesiredStop && t.Gen < away[at].Gen
-	})
+	hasOlder := slices.ContainsFunc(liveTasks(slot.Tasks), func(t rollout.Task) bool { return t.Gen < away[at].Gen })
 	if s.homeVolume(target, slot.Number) != nil || hasOlder {
 		return
 	}
@@ -177,9 +175,7 @@ func (s *serviceRun) resolveReturnedTask(slot *rollout.Slot, target *manifest.Se
 	if len(slot.Tasks) < 2 {
 		return
 	}
-	live := slices.DeleteFunc(slices.Clone(slot.Tasks), func(t rollout.Task) bool {
-		return t.Desired == state.DesiredStop
-	})
+	live := liveTasks(slot.Tasks)
 	slices.SortFunc(live, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
 	if len(live) < 2 || live[0].Done.IsZero() ||
 		!slices.ContainsFunc(live[1:], func(t rollout.Task) bool { return t.Why.ID == ReasonNodeGone }) {
@@ -220,9 +216,7 @@ func (s *serviceRun) resolveReturnedTask(slot *rollout.Slot, target *manifest.Se
 func (s *serviceRun) stopDuplicates() state.Item {
 	var item state.Item
 	for _, o := range s.loss.duplicates {
-		o.task.Desired, o.task.StopWhy = state.DesiredStop, state.Reason{ID: ReasonReturned, Message: o.why}
-		s.addStep(plan.TaskStep(ActStop, CauseHeal, &o.task.Task, o.task.StopWhy))
-		item = append(item, state.Put(o.task.ID, o.task.Version, o.task.Task))
+		item = append(item, s.stopTask(o.task.Task, o.task.Version, CauseHeal, state.Reason{ID: ReasonReturned, Message: o.why}))
 	}
 	return item
 }
@@ -302,20 +296,18 @@ func (s *serviceRun) cleanUpLostTasks() state.Item {
 	for _, t := range s.loss.orphaned {
 		item = append(item, plan.DeleteTask(s.v, t.ID, t.Version)...)
 	}
-	for _, t := range s.loss.replaced {
+	return append(item, s.abandonTasks(s.loss.replaced)...)
+}
+
+// abandonTasks tells the tasks on lost nodes to stop when their nodes return, unless they are kept.
+func (s *serviceRun) abandonTasks(tasks []rollout.Task) (item state.Item) {
+	for _, t := range tasks {
 		if !s.loss.kept[t.ID] {
-			item = append(item, s.abandonTask(t)...)
+			why := plan.Reasonf(ReasonNodeGone, "replaced because it is on %s", nodes.DescribeAbsent(s.v, t.Node))
+			item = append(item, s.stopTask(t.Task, t.Version, CauseHeal, why))
 		}
 	}
 	return item
-}
-
-// abandonTask tells a task on a lost node to stop when the node returns.
-func (s *serviceRun) abandonTask(t rollout.Task) state.Item {
-	why := plan.Reasonf(ReasonNodeGone, "replaced because it is on %s", nodes.DescribeAbsent(s.v, t.Node))
-	t.Task.Desired, t.Task.StopWhy = state.DesiredStop, why
-	s.addStep(plan.TaskStep(ActStop, CauseHeal, &t.Task, why))
-	return state.Item{state.Put(t.ID, t.Version, t.Task)}
 }
 
 // replacementReason returns the reason for a new task, naming the lost task that it replaces, if
@@ -357,4 +349,9 @@ func hasSkippedSlot(slots []rollout.Slot) bool {
 				return t.Desired != state.DesiredStop && !t.Current
 			})
 	})
+}
+
+// liveTasks returns the tasks that have not been told to stop.
+func liveTasks(tasks []rollout.Task) []rollout.Task {
+	return slices.DeleteFunc(slices.Clone(tasks), func(t rollout.Task) bool { return t.Desired == state.DesiredStop })
 }

@@ -38,14 +38,14 @@ func (s *stackRun) slotOccupants(key string, slot int) []schedule.Held {
 			continue
 		}
 		if spec, ok := s.spec(t.Value.Spec); ok && t.Value.Ended.IsZero() {
-			out = append(out, schedule.Held{
-				Node:    t.Value.Node,
-				Spec:    spec,
-				Leaving: t.Value.Desired == state.DesiredStop,
-			})
+			out = append(out, heldBy(&t.Value, spec))
 		}
 	}
 	return out
+}
+
+func heldBy(t *state.Task, spec *manifest.Service) schedule.Held {
+	return schedule.Held{Node: t.Node, Spec: spec, Leaving: t.Desired == state.DesiredStop}
 }
 
 // stackOf returns the stack-level declarations of the release in which a service had the spec.

@@ -78,6 +78,11 @@ type evictionCandidate struct {
 	violatedPolicy string // describes the update policy that stopping it would violate
 }
 
+func candidateOf(e state.Entry[state.Task], spec *manifest.Service) evictionCandidate {
+	evictable := schedule.Evictable{Held: heldBy(&e.Value, spec), Service: e.Value.Key()}
+	return evictionCandidate{Evictable: evictable, task: e.Value, version: e.Version}
+}
+
 const preemptionUseless = "; preempting lower-priority tasks would not help"
 
 // preempt returns a node and the tasks to stop there, or extends the refusal. It never preempts for
@@ -150,12 +155,7 @@ func (d *decision) preemptionCandidates() []evictionCandidate {
 		if !known || d.isNodeAbsent(e.Value.Node) || finished {
 			continue
 		}
-		rv := evictionCandidate{task: e.Value, version: e.Version}
-		rv.Service, rv.Held = e.Value.Key(), schedule.Held{
-			Node:    e.Value.Node,
-			Spec:    spec,
-			Leaving: e.Value.Desired == state.DesiredStop,
-		}
+		rv := candidateOf(e, spec)
 		if !rv.Leaving {
 			rank, named := d.rankOf(e.Value.Stack, e.Value.Service)
 			if !named || spec.IsGlobal() || d.homeOfTask(e.Value, spec) != nil {
@@ -208,9 +208,6 @@ func (d *decision) rankOf(stack, service string) (rank int, named bool) {
 				ranks[name] = some[name]
 			}
 		}
-		if d.ranks == nil {
-			d.ranks = map[string]map[string]int{}
-		}
 		d.ranks[stack] = ranks
 	}
 	rank, named = ranks[service]
@@ -233,13 +230,7 @@ func (s *serviceRun) evict(task string, target *manifest.Service, room []evictio
 		if r.violatedPolicy != "" {
 			why.Message += fmt.Sprintf(". This violates the update policy of %s, which %s", r.Service, r.violatedPolicy)
 		}
-		next := r.task
-		next.Desired, next.StopWhy = state.DesiredStop, why
-		item = append(item, state.Put(r.task.ID, r.version, next))
-		s.plan.Steps = append(s.plan.Steps, plan.TaskStep(ActStop, CauseHeal, &r.task, why))
-		if s.preempted == nil {
-			s.preempted = map[string]bool{}
-		}
+		item = append(item, s.stopTask(r.task, r.version, CauseHeal, why))
 		s.preempted[r.Service] = true
 		s.simulateStop(r.task)
 		s.markEvicted(r)

@@ -1,13 +1,17 @@
 package reconcile
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -62,7 +66,7 @@ func (s *stackRun) removeService(name string, why state.Reason) bool {
 	if s.handedOver[key] {
 		return false
 	}
-	s.markWritten(key)
+	s.written[key] = true
 	e, _ := s.v.Services.Get(key)
 	var item state.Item
 	left := 0
@@ -138,14 +142,9 @@ func (s *stackRun) dependenciesInUse() map[string]bool {
 
 // hasRunningTask reports whether a task of the service runs, or is still stopping, on a reachable node.
 func (s *stackRun) hasRunningTask(key string) bool {
-	for id, t := range s.v.TasksOf(key) {
-		r, _ := s.v.Reports.Get(id)
-		running := r.Value.Phase == state.PhaseRunning || r.Value.Phase == state.PhaseStopping
-		if node, known := s.v.Nodes.Get(t.Value.Node); running && known && node.Value.Gone == nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(deployment.TasksOf(s.v, key), func(t rollout.Task) bool {
+		return t.Report.Running() || t.Report.Phase == state.PhaseStopping
+	})
 }
 
 // removeStack removes a stack's services, then its networks and secrets, and releases its volumes.

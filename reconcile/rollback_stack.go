@@ -33,8 +33,7 @@ var rollbackCauses = []rollbackCause{
 	{find: (*stackRun).findFailedTakeover, isGuarded: true},
 	{find: (*stackRun).findFailedTie, isGuarded: true},
 	{find: (*stackRun).findAnnouncedRollback, needsRoutes: true},
-	{find: (*stackRun).findSplitChange, needsRoutes: true, isGuarded: true},
-	{find: (*stackRun).findBrokenSite, needsRoutes: true, isGuarded: true},
+	{find: (*stackRun).findBrokenChange, needsRoutes: true, isGuarded: true},
 }
 
 // rollBackStack starts the rollback of the whole stack if one of the causes applies, and reports whether one does. The
@@ -166,25 +165,19 @@ func (s *stackRun) findAnnouncedRollback(change.Deployment, *answers.Result) *st
 	return new(s.next.Outcome.Reason)
 }
 
-// findSplitChange finds a service that has rolled back alone, although the services that are still new do not work
-// with it.
-func (s *stackRun) findSplitChange(d change.Deployment, routes *answers.Result) *state.Reason {
+// findBrokenChange finds a site that the deployment may have broken, or a service that has rolled back alone although
+// those that are still new do not work with it.
+func (s *stackRun) findBrokenChange(d change.Deployment, routes *answers.Result) *state.Reason {
 	if !routes.MustUndo && !s.splitsServices(d) {
 		return nil
 	}
-	first := s.collectResults().rolledBack
-	if first == nil || len(deployment.StillNew(s.v, &s.next)) == 0 {
-		return nil
+	switch first := s.collectResults().rolledBack; {
+	case first == nil && routes.MustUndo:
+		return new(answers.Describe(routes.Site, s.name))
+	case first != nil && len(deployment.StillNew(s.v, &s.next)) > 0:
+		return &first.Reason
 	}
-	return &first.Reason
-}
-
-// findBrokenSite finds a site that the deployment may have broken, although no service has rolled back.
-func (s *stackRun) findBrokenSite(_ change.Deployment, routes *answers.Result) *state.Reason {
-	if !routes.MustUndo || s.collectResults().rolledBack != nil {
-		return nil
-	}
-	return new(answers.Describe(routes.Site, s.name))
+	return nil
 }
 
 // splitsServices reports whether a service has rolled back, while one of the stable release has been stopped for its

@@ -79,6 +79,10 @@ func (ix *Index) decision(now Now) *decision {
 		nets:           map[string]*state.Network{},
 		changedVolumes: map[string]bool{},
 		ports:          map[uint16]bool{},
+		ranks:          map[string]map[string]int{},
+		preempted:      map[string]bool{},
+		handedOver:     map[string]bool{},
+		written:        map[string]bool{},
 	}
 }
 

@@ -28,6 +28,14 @@ func (s *stackRun) isItemFull(item state.Item) bool {
 	return true
 }
 
+// stopTask adds the step that stops a task, and returns the change.
+func (d *decision) stopTask(t state.Task, version uint64, cause Cause, why state.Reason) state.Change {
+	t.Desired = state.DesiredStop
+	t.StopWhy = why
+	d.plan.Steps = append(d.plan.Steps, plan.TaskStep(ActStop, cause, &t, why))
+	return state.Put(t.ID, version, t)
+}
+
 // tendTasks records the digests that tasks have reported, and deletes the tasks that are gone.
 func (s *serviceRun) tendTasks(slots []rollout.Slot) state.Item {
 	var item state.Item
@@ -81,12 +89,7 @@ func (s *serviceRun) applyMoves(
 			item = append(item, task...)
 			if len(task) > 0 { // an unplaced task does not count toward the limit
 				made++
-				for _, t := range s.loss.lost[m.Slot] {
-					if s.loss.kept[t.ID] {
-						continue
-					}
-					item = append(item, s.abandonTask(t)...)
-				}
+				item = append(item, s.abandonTasks(s.loss.lost[m.Slot])...)
 			}
 		case rollout.Run:
 			if t.End.ID != "" || s.cancelReason(svc, t.Task).ID != "" { // see endJobs
@@ -106,10 +109,8 @@ func (s *serviceRun) applyMoves(
 			item = append(item, state.Put(t.ID, t.Version, t.Task))
 		case rollout.Stop:
 			m.Why = s.stopReason(m)
-			t.Task.Desired, t.Task.StopWhy = state.DesiredStop, m.Why
-			item = append(item, state.Put(t.ID, t.Version, t.Task))
+			item = append(item, s.stopTask(t.Task, t.Version, causeOf(m.Why), m.Why))
 			s.simulateStop(t.Task)
-			s.addStep(plan.TaskStep(ActStop, causeOf(m.Why), &t.Task, m.Why))
 		}
 	}
 	return item

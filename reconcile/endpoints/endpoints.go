@@ -164,13 +164,6 @@ func (s Service) withhold(v *state.View) {
 	}
 }
 
-func specOf(v *state.View, hash string) *manifest.Service {
-	if e := v.Specs.Ref(hash); e != nil {
-		return &e.Value.Service
-	}
-	return nil
-}
-
 // reportOf returns the newest report of a task that may get traffic, and the one in the Raft log.
 func (o Observer) reportOf(v *state.View, svc *state.Service, t *state.Task) (newest, logged state.Report, ok bool) {
 	if t.Desired != state.DesiredRun || slices.Contains(svc.Aside, t.Spec) {

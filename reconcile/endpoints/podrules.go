@@ -15,7 +15,7 @@ func init() { state.Declare(PodRules) }
 
 // enforcedSpec returns a spec of a service with the network policy that is in force, or nil.
 func enforcedSpec(v *state.View, service, hash string) *manifest.Service {
-	spec := specOf(v, hash)
+	spec := v.FindSpec(hash)
 	if spec == nil || spec.Allow == nil {
 		return spec
 	}

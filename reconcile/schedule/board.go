@@ -197,7 +197,7 @@ func (b *Board) Fail(node, service string, n int) {
 	if i, ok := b.at[node]; ok {
 		b.closeQuery()
 		b.failing[service] = append(b.failing[service], failure{int32(i), int32(n)})
-		b.record(step{failed, node, service, nil})
+		b.record(step{failed, service, Held{Node: node}, 1})
 	}
 }
 
@@ -229,32 +229,32 @@ func (b *Board) countImage(ref string, i int, by int32) {
 	}
 }
 
+// Adjust records a running or stopping task if by is 1, and removes it if by is -1.
+func (b *Board) Adjust(service string, h Held, by int) {
+	b.adjustTask(service, h, int32(by))
+	b.record(step{adjusted, service, h, by})
+}
+
 // Take records a task that should run on a node. Like the methods below, it ignores an unknown
 // node.
 func (b *Board) Take(node, service string, spec *manifest.Service) {
-	b.reserve(node, service, spec, 1, false)
-	b.count(node, service, 1)
-	b.record(step{took, node, service, spec})
+	b.Adjust(service, Held{Node: node, Spec: spec}, 1)
 }
 
 // Release undoes a Take.
 func (b *Board) Release(node, service string, spec *manifest.Service) {
-	b.count(node, service, -1)
-	b.reserve(node, service, spec, -1, false)
-	b.record(step{released, node, service, spec})
+	b.Adjust(service, Held{Node: node, Spec: spec}, -1)
 }
 
 // Hold records a stopping task. It keeps its reservations and ports, but no longer counts as a
 // replica.
 func (b *Board) Hold(node, service string, spec *manifest.Service) {
-	b.reserve(node, service, spec, 1, true)
-	b.record(step{held, node, service, spec})
+	b.Adjust(service, Held{Node: node, Spec: spec, Leaving: true}, 1)
 }
 
 // Leave undoes a Hold.
 func (b *Board) Leave(node, service string, spec *manifest.Service) {
-	b.reserve(node, service, spec, -1, true)
-	b.record(step{left, node, service, spec})
+	b.Adjust(service, Held{Node: node, Spec: spec, Leaving: true}, -1)
 }
 
 // Publish reserves the host ports of a spec for a service that already runs on the node. It reports
@@ -290,7 +290,7 @@ func (b *Board) TakePorts(node, service string, spec *manifest.Service, donors [
 		return false
 	}
 	b.publish(i, service, spec, 1)
-	b.record(step{published, node, service, spec})
+	b.record(step{published, service, Held{Node: node, Spec: spec}, 1})
 	return true
 }
 

@@ -1,7 +1,5 @@
 package schedule
 
-import "github.com/gitopsd/gitopsd/sync/manifest"
-
 // Try starts to record changes so that Undo can revert them.
 func (b *Board) Try() { b.trying = true }
 
@@ -25,19 +23,16 @@ const keepClasses = 1000
 // step is a recorded change of the board.
 type step struct {
 	verb    verb
-	node    string
 	service string
-	spec    *manifest.Service
+	Held
+	by int
 }
 
 // verb is the kind of a step.
 type verb int
 
 const (
-	took verb = iota
-	released
-	held
-	left
+	adjusted verb = iota
 	published
 	failed
 )
@@ -50,16 +45,10 @@ func (b *Board) record(s step) {
 
 func (s step) undo(b *Board) {
 	switch s.verb {
-	case took:
-		b.Release(s.node, s.service, s.spec)
-	case released:
-		b.Take(s.node, s.service, s.spec)
-	case held:
-		b.Leave(s.node, s.service, s.spec)
-	case left:
-		b.Hold(s.node, s.service, s.spec)
+	case adjusted:
+		b.Adjust(s.service, s.Held, -s.by)
 	case published:
-		b.publish(b.at[s.node], s.service, s.spec, -1)
+		b.publish(b.at[s.Node], s.service, s.Spec, -s.by)
 	case failed:
 		if all := b.failing[s.service]; len(all) > 1 {
 			b.failing[s.service] = all[:len(all)-1]

@@ -2,11 +2,11 @@ package accept
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -100,9 +100,6 @@ func (a *acceptance) checkFormat(spec *manifest.Stack) *state.Reason {
 	if key == "" {
 		return nil
 	}
-	return &state.Reason{
-		ID: ReasonUpgrade,
-		Message: fmt.Sprintf("%s uses %s, which an older gitopsd in the cluster does not support: "+
-			"upgrade all nodes, then run `gitopsctl sync %s`", who, key, spec.Name),
-	}
+	return new(plan.Reasonf(ReasonUpgrade, "%s uses %s, which an older gitopsd in the cluster does not support: "+
+		"upgrade all nodes, then run `gitopsctl sync %s`", who, key, spec.Name))
 }

@@ -1,7 +1,6 @@
 package accept
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -112,11 +111,8 @@ func (a *acceptance) checkVolumeOwners(spec *manifest.Stack) *state.Reason {
 	}
 	for _, vol := range spec.Volumes {
 		if h, ok := a.owners[vol.Name]; ok && h.source != a.in.Source && (h.own || vol.Own()) {
-			return &state.Reason{
-				ID: ReasonVolume,
-				Message: fmt.Sprintf("volume %s belongs to stack %s of source %s: rename one of the volumes, "+
-					"or keep both stacks in one source", vol.Name, h.stack, h.source),
-			}
+			return new(plan.Reasonf(ReasonVolume, "volume %s belongs to stack %s of source %s: rename one of the volumes, "+
+				"or keep both stacks in one source", vol.Name, h.stack, h.source))
 		}
 	}
 	return nil

@@ -17,12 +17,12 @@ import (
 const ReasonErrorsRose = "route.errors-rose"
 
 // trustedFaults returns the faults of a stack's routes.
-func trustedFaults(v *state.View, records state.Records[state.RouteFault], stack string) (all []state.Entry[state.RouteFault]) {
+func trustedFaults(v *state.View, stack string) (all []state.Entry[state.RouteFault]) {
 	for id, node := range v.Nodes.All() {
 		if !sites.IsTrusted(&node.Value) {
 			continue
 		}
-		for _, e := range records.OnNode(id).Below(v, stack+"/") {
+		for _, e := range state.RouteRegressions.OnNode(id).Below(v, stack+"/") {
 			all = append(all, e)
 		}
 	}
@@ -34,7 +34,7 @@ func RegressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 	if s.Outcome.Kind == "" || v.Records.Len() == 0 {
 		return state.Reason{}
 	}
-	for _, e := range trustedFaults(v, state.RouteRegressions, s.Name) {
+	for _, e := range trustedFaults(v, s.Name) {
 		fault := e.Value
 		spec := v.Specs.Ref(rel.Services[fault.Service])
 		if spec == nil || spec.Value.Service.IgnoresAnswers || !fault.Deployment.Equal(s.Outcome.Started) {

@@ -50,12 +50,18 @@ func VolumeName(stack, container string, slot int, m manifest.Mount) string {
 	return m.Source
 }
 
-// OwnerOf returns the service and slot that an anonymous volume belongs to, given those of a task that mounts it.
-func OwnerOf(service string, slot int, m manifest.Mount) (string, int) {
-	if m.Slot > 0 {
-		service, _, _ = strings.Cut(m.Source, "/")
+// VolumeOf returns the record of the data that a container of a task mounts.
+func VolumeOf(stack *manifest.Stack, t *state.Task, container string, m manifest.Mount) state.Volume {
+	name := VolumeName(t.Stack, container, t.Slot, m)
+	vol := state.Volume{Name: name, Kind: m.Kind, Stack: t.Stack, Node: t.Node, Own: IsOwned(stack, m)}
+	if m.Kind == manifest.MountAnonymous {
+		vol.Service = t.Service
+		vol.Slot = cmp.Or(m.Slot, t.Slot)
+		if m.Slot > 0 { // it belongs to another service
+			vol.Service, _, _ = strings.Cut(m.Source, "/")
+		}
 	}
-	return service, cmp.Or(m.Slot, slot)
+	return vol
 }
 
 // SlotVolumes returns the name prefix of a container's anonymous volumes in a slot.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -74,13 +74,10 @@ func DrainImpact(v *state.View, node string, now plan.Now, simulate Simulator) [
 func nodeLocalPorts(v *state.View, key string, spec *manifest.Service) string {
 	svc, _ := v.Services.Get(key)
 	var out []string
-	for _, p := range spec.Ports {
+	for _, p := range endpoints.Ports(&svc.Value, spec) {
 		anyAddress := p.HostIP == "" || p.HostIP == "0.0.0.0" || p.HostIP == "::"
 		if svc.Value.Balanced && p.Mode != manifest.PortModeHost && anyAddress {
 			continue
-		}
-		if p.Published == 0 {
-			p.Published = svc.Value.Ports[converge.PortName(p)]
 		}
 		out = append(out, fmt.Sprintf("%d/%s", p.Published, p.Proto()))
 	}

@@ -75,22 +75,27 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 
 // describePorts lists the ports that a new service publishes.
 func describePorts(ports manifest.Ports) string {
-	const maxListed = 10
 	var list []string
-	for _, p := range ports[:min(len(ports), maxListed)] {
+	for _, p := range ports {
 		if p.Published == 0 {
 			list = append(list, fmt.Sprintf("%d/%s on an assigned port", p.Target, p.Proto()))
 		} else {
 			list = append(list, fmt.Sprintf("%d:%d/%s", p.Published, p.Target, p.Proto()))
 		}
 	}
-	if more := len(ports) - maxListed; more > 0 {
-		list = append(list, state.Count(more, "more port"))
-	}
-	if len(list) == 0 {
+	return describeList(", publishing ", list, "more port")
+}
+
+// describeList returns the first items after a prefix and counts the rest, or returns "" if there are none.
+func describeList(prefix string, items []string, rest string) string {
+	const maxListed = 10
+	if len(items) == 0 {
 		return ""
 	}
-	return ", publishing " + strings.Join(list, ", ")
+	if more := len(items) - maxListed; more > 0 {
+		items = append(items[:maxListed], state.Count(more, rest))
+	}
+	return prefix + strings.Join(items, ", ")
 }
 
 // withHeldChanges plans the suspended and pinned stacks as if they followed Git, each after its wait.

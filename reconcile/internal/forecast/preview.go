@@ -110,14 +110,8 @@ func standingRefusals(v *state.View, in accept.Intake, told plan.Plan) []plan.St
 	for name, e := range v.Stacks.All() {
 		if w := e.Value.Wanted; e.Value.Source == in.Source && change.AwaitsSuccessor(w) && !e.Value.Removing &&
 			!slices.Contains(news, name) {
-			out = append(out, plan.Step{
-				Action:   plan.ActWait,
-				Cause:    plan.CausePrune,
-				Source:   in.Source,
-				Stack:    name,
-				Revision: w.Revision,
-				Reason:   w.Reasons[0],
-			})
+			of := plan.Step{Source: in.Source, Stack: name, Revision: w.Revision}
+			out = append(out, stepLike(of, plan.ActWait, plan.CausePrune, w.Reasons[0]))
 		}
 	}
 	for _, f := range in.Bundle.Found {
@@ -126,22 +120,13 @@ func standingRefusals(v *state.View, in accept.Intake, told plan.Plan) []plan.St
 		if _, is := slices.BinarySearch(news, f.Name); is || !ok || e.Value.Source != in.Source || len(w.Reasons) == 0 {
 			continue
 		}
-		s := plan.Step{
-			Action:   plan.ActBlock,
-			Cause:    plan.CauseRevision,
-			Source:   in.Source,
-			Stack:    f.Name,
-			Revision: in.Bundle.Revision,
-			Reason:   w.Reasons[0],
-		}
+		of := plan.Step{Source: in.Source, Stack: f.Name, Revision: in.Bundle.Revision}
 		switch w.Decision {
 		case state.DecisionFailed:
-			s.Action = plan.ActFail
+			out = append(out, stepLike(of, plan.ActFail, plan.CauseRevision, w.Reasons[0]))
 		case state.DecisionBlocked:
-		default:
-			continue
+			out = append(out, stepLike(of, plan.ActBlock, plan.CauseRevision, w.Reasons[0]))
 		}
-		out = append(out, s)
 	}
 	return out
 }
@@ -174,10 +159,12 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 		}
 		effect, fields := manifest.Compare(&was.Value.Service, &spec.Value.Service)
 		step.Fields = fields
+		step.Action = plan.ActReplace
+		step.Reason.ID = plan.ReasonRevision
 		svc.Value.Scale = deployment.InitialScale(svc.Value, &was.Value.Service, &spec.Value.Service)
 		switch dep, freed := follows[name], countReleasedByPartition(before, svc.Value, &spec.Value.Service, s.Stack); {
 		case dep != "" && effect != manifest.Replace:
-			step.Action, step.Reason = plan.ActReplace, plan.Reasonf(rollout.ReasonRestart,
+			step.Reason = plan.Reasonf(rollout.ReasonRestart,
 				"restarts after its dependency %s is replaced (depends_on with restart: true)", dep)
 		case effect == manifest.Same:
 			relocated := ""
@@ -188,17 +175,11 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 			if relocated == "" {
 				continue
 			}
-			step.Action, step.Reason = plan.ActReplace, state.Reason{
-				ID:      plan.ReasonRevision,
-				Message: relocated + " has a new location; existing data is not copied",
-			}
+			step.Reason.Message = relocated + " has a new location; existing data is not copied"
 		case deployment.MayRepairJob(&was.Value.Service, &spec.Value.Service) && hasFailedTask(before, state.ServiceKey(s.Stack, name)):
-			step.Action, step.Reason = plan.ActReplace, state.Reason{ID: plan.ReasonRevision, Message: "the failed Job runs again"}
+			step.Reason.Message = "the failed Job runs again"
 		case effect == manifest.InPlace && freed > 0:
-			step.Action, step.Reason = plan.ActReplace, state.Reason{
-				ID:      plan.ReasonRevision,
-				Message: state.Count(freed, "task") + " that the partition kept at an older version",
-			}
+			step.Reason.Message = state.Count(freed, "task") + " that the partition kept at an older version"
 		case effect == manifest.InPlace:
 			step.Action, step.Reason = plan.ActUpdate, plan.InPlaceReason
 		default:
@@ -209,10 +190,7 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 			} else if next.Kind == "CronJob" {
 				update = "from its next run"
 			}
-			step.Action, step.Reason = plan.ActReplace, state.Reason{
-				ID:      plan.ReasonRevision,
-				Message: update + describeDigests(before, s.Stack, next),
-			}
+			step.Reason.Message = update + describeDigests(before, s.Stack, next)
 		}
 		out = append(out, step)
 	}
@@ -398,18 +376,11 @@ func changesAccessRules(v *state.View, stack *state.Stack, next *manifest.Stack)
 
 // describeRoutes lists the routes of a new service in a plan.
 func describeRoutes(s *manifest.Service) string {
-	const maxListed = 10
-	if len(s.Routes) == 0 {
-		return ""
-	}
 	var urls []string
-	for i := range min(len(s.Routes), maxListed) {
+	for i := range s.Routes {
 		urls = append(urls, s.Routes[i].URL(s.Name))
 	}
-	if more := len(s.Routes) - maxListed; more > 0 {
-		urls = append(urls, state.Count(more, "more route"))
-	}
-	return ", at " + strings.Join(urls, ", ")
+	return describeList(", at ", urls, "more route")
 }
 
 // appendVolumeRemovals appends a step for each volume that the pruning step would delete.

@@ -42,12 +42,7 @@ func CurrentDigest(v *state.View, stack, service string, c *manifest.Container) 
 		return ""
 	}
 	for _, hash := range []string{svc.Value.Target, svc.Value.Stable} {
-		spec := v.Specs.Ref(hash)
-		if spec == nil {
-			continue
-		}
-		if old := spec.Value.Service.Container(c.Name); old != nil && old.Image == c.Image &&
-			old.Platform == c.Platform {
+		if old := v.ServiceSpec(hash).Container(c.Name); old != nil && old.Image == c.Image && old.Platform == c.Platform {
 			return PinOf(v, stack, hash, c.Name)
 		}
 	}

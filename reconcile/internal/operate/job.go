@@ -14,10 +14,7 @@ func RunJob(
 	v *state.View, stack, service, request string, why state.Reason, now time.Time,
 ) (state.Item, string, error) {
 	item, message, err := runOneJob(v, stack, service, request, why, now)
-	gangOf := func(svc state.Service) string {
-		spec, _ := v.Specs.Get(svc.Target)
-		return spec.Value.Service.JobLimit.Gang
-	}
+	gangOf := func(svc state.Service) string { return v.ServiceSpec(svc.Target).JobLimit.Gang }
 	own, _ := v.Services.Get(state.ServiceKey(stack, service))
 	for key, e := range v.Services.Below(stack + "/") {
 		if name := key[len(stack)+1:]; err == nil && name != service && gangOf(e.Value) != "" && gangOf(e.Value) == gangOf(own.Value) {

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -31,12 +32,8 @@ func (o *Overrides) Apply(c *manifest.Container, isPod bool) {
 	case len(o.Command) > 0:
 		c.Command = &o.Command
 	}
-	if o.User != "" {
-		c.User = o.User
-	}
-	if o.WorkingDir != "" {
-		c.WorkingDir = o.WorkingDir
-	}
+	c.User = cmp.Or(o.User, c.User)
+	c.WorkingDir = cmp.Or(o.WorkingDir, c.WorkingDir)
 	env := map[string]string{}
 	maps.Copy(env, c.Env)
 	c.Env = env

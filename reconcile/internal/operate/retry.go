@@ -172,11 +172,9 @@ func hasLastRunFailed(v *state.View, key, spec string) bool {
 }
 
 func findRunningTask(v *state.View, key string) string {
-	for id, t := range v.TasksOf(key) {
-		report, _ := v.Reports.Get(id)
-		node, _ := v.Nodes.Get(t.Value.Node)
-		if report.Value.Running() && t.Value.Desired != state.DesiredStop && node.Value.Gone == nil {
-			return id
+	for _, t := range deployment.TasksOf(v, key) {
+		if t.Report.Running() && t.Desired != state.DesiredStop {
+			return t.ID
 		}
 	}
 	return ""

@@ -8,8 +8,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
@@ -75,12 +77,7 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 		st.DependsOn = append(st.DependsOn, d.Service)
 	}
 	st.Containers = podContainers(v, &stack, b.target)
-	for _, p := range b.target.Ports {
-		if p.Published == 0 {
-			p.Published = svc.Ports[converge.PortName(p)]
-		}
-		st.Ports = append(st.Ports, p)
-	}
+	st.Ports = endpoints.Ports(&svc, b.target)
 	b.addTasks(key)
 	if b.target.Schedule != nil {
 		scheduleStatus(st, svc, b.target.Schedule)
@@ -468,7 +465,7 @@ func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *mani
 }
 
 func serviceHealth(svc state.Service, st ServiceStatus) Health {
-	moving := svc.Step == state.StepUpdating || svc.Step == state.StepMonitoring || svc.Step == state.StepRollback
+	moving := deployment.IsRollingOut(svc.Step)
 	switch {
 	case svc.Removing:
 		return Progressing

@@ -93,7 +93,7 @@ func oneOffClaims(v *state.View) (all []Claim) {
 // OfTask returns the recorded volumes that a task with a spec mounts.
 func OfTask(v *state.View, t *state.Task, spec *manifest.Service) (mounted []state.Volume) {
 	for _, e := range v.Volumes.Below(t.Node + "/") {
-		if !data.IsOfOtherSlot(e.Value, t.Service, t.Slot) && data.UsesVolume(t.Stack, spec, e.Value) {
+		if MountsVolume(*t, spec, e.Value) {
 			mounted = append(mounted, e.Value)
 		}
 	}
@@ -129,10 +129,7 @@ func SharesCopy(a, b []state.Volume) bool {
 
 // ContainsVolume reports whether the data of one volume includes that of another, regardless of the node.
 func ContainsVolume(outer, inner state.Volume) bool {
-	isPath := func(vol state.Volume) bool {
-		return vol.Kind == manifest.MountData || vol.Kind == manifest.MountContent
-	}
-	if isPath(outer) && isPath(inner) {
+	if data.IsPathKind(outer.Kind) && data.IsPathKind(inner.Kind) {
 		return strings.HasPrefix(path.Clean(inner.Name)+"/", path.Clean(outer.Name)+"/")
 	}
 	return outer.Kind == inner.Kind && outer.Name == inner.Name

@@ -73,24 +73,14 @@ func Unrecorded(v *state.View) (volumes []state.Volume) {
 func volumesOfTask(
 	stack *manifest.Stack, t *state.Task, spec *manifest.Service, imageVolumes map[string][]string,
 ) (volumes []state.Volume) {
-	add := func(container string, m manifest.Mount) {
-		vol := state.Volume{
-			Name: data.VolumeName(t.Stack, container, t.Slot, m), Kind: m.Kind, Stack: t.Stack, Node: t.Node,
-			Own: data.IsOwned(stack, m),
-		}
-		if m.Kind == manifest.MountAnonymous {
-			vol.Service, vol.Slot = data.OwnerOf(t.Service, t.Slot, m)
-		}
-		volumes = append(volumes, vol)
-	}
 	for container, m := range data.LocalMounts(stack, spec) {
-		add(container, m)
+		volumes = append(volumes, data.VolumeOf(stack, t, container, m))
 	}
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
 		for _, target := range imageVolumes[c.Name] {
 			if data.MountAt(c, target) == nil && len(c.VolumesFrom) == 0 { // otherwise it may be another task's
-				add(c.Name, manifest.Mount{Kind: manifest.MountAnonymous, Target: target})
+				volumes = append(volumes, data.VolumeOf(stack, t, c.Name, manifest.Mount{Kind: manifest.MountAnonymous, Target: target}))
 			}
 		}
 	}
