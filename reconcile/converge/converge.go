@@ -83,7 +83,7 @@ func (c Container) Ends(spec *manifest.Service) bool {
 	case c.ExitCode != 0 || c.OOM || c.Name == spec.Main().Name:
 		return true
 	}
-	if own := findSpec(spec, c.Name); own != nil && own.EndsRun {
+	if own := spec.Container(c.Name); own != nil && own.EndsRun {
 		return !c.Init
 	}
 	return !c.Init && !spec.Job() && spec.Restart.Condition == manifest.RestartAny
@@ -236,7 +236,7 @@ func Next(in Input) Output {
 		rep.Node = in.Node
 		out.Reports[a.ID] = rep
 	}
-	out.reap(in, assigned)
+	out.reap(in, assigned, byTask)
 	return out
 }
 
@@ -247,33 +247,35 @@ func (out *Output) wake(at time.Time) {
 	}
 }
 
+// awaitsRetry reports whether a failed action, which may be nil, is too recent to be retried. It then schedules a call.
+func (out *Output) awaitsRetry(task string, t *Trouble, now time.Time) bool {
+	if t == nil {
+		return false
+	}
+	at := t.At.Add(backoff(task, t.Count, time.Second))
+	if now.Before(at) {
+		out.wake(at)
+	}
+	return now.Before(at)
+}
+
 // reap removes the containers and network namespaces of tasks that are not assigned to this node. It
 // does nothing until the local replica has caught up.
-func (out *Output) reap(in Input, assigned map[string]bool) {
+func (out *Output) reap(in Input, assigned map[string]bool, found map[string][]Container) {
 	if !in.Settled {
 		return
 	}
-	found := map[string][]string{}
-	for _, c := range in.Containers {
-		found[c.Task] = append(found[c.Task], c.ID)
-	}
 	for _, task := range slices.Sorted(maps.Keys(in.Memory)) {
 		if in.Memory[task].Network && found[task] == nil {
-			found[task] = []string{}
+			found[task] = []Container{}
 		}
 	}
 	for _, task := range slices.Sorted(maps.Keys(found)) {
 		m := in.Memory[task]
-		if assigned[task] || m.Busy {
+		if assigned[task] || m.Busy || out.awaitsRetry(task, m.Trouble, in.Now) {
 			continue
 		}
-		if t := m.Trouble; t != nil {
-			if at := t.At.Add(backoff(task, t.Count, time.Second)); in.Now.Before(at) {
-				out.wake(at)
-				continue
-			}
-		}
-		out.Actions = append(out.Actions, Action{Verb: Reap, Task: task, Containers: found[task]})
+		out.Actions = append(out.Actions, Action{Verb: Reap, Task: task, Containers: ids(found[task])})
 	}
 }
 

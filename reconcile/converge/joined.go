@@ -33,7 +33,7 @@ func FindHost(v *state.View, stack, joined string) *manifest.Service {
 		return nil
 	}
 	for _, e := range v.Services.Below(stack + "/") {
-		if spec := v.Specs.Ref(e.Value.Target); spec != nil && findSpec(&spec.Value.Service, joined) != nil {
+		if spec := v.Specs.Ref(e.Value.Target); spec != nil && spec.Value.Service.Container(joined) != nil {
 			return &spec.Value.Service
 		}
 	}
@@ -53,21 +53,14 @@ func CheckJoined(v *state.View, stack string, host *manifest.Service, joined str
 	return nil
 }
 
-func findSpec(spec *manifest.Service, name string) *manifest.Container {
-	if at := slices.IndexFunc(spec.Containers, func(c manifest.Container) bool { return c.Name == name }); at >= 0 {
-		return &spec.Containers[at]
-	}
-	return nil
-}
-
 func isOptional(spec *manifest.Service, name string) bool {
-	own := findSpec(spec, name)
+	own := spec.Container(name)
 	return own != nil && own.Optional
 }
 
 // RestartsAlone reports whether a container can be recreated while the rest of its task runs.
 func RestartsAlone(spec *manifest.Service, name string) bool {
-	own := findSpec(spec, name)
+	own := spec.Container(name)
 	if own == nil || own.InitContainer || own.SharesIPC || spec.Job() {
 		return false
 	}
@@ -114,17 +107,12 @@ func (p *taskPlanner) separateJoined() {
 	p.cur = slices.DeleteFunc(p.cur, func(c Container) bool { return p.findApart(c.Name) != nil })
 }
 
-func (p *taskPlanner) findApart(name string) *Container {
-	if at := slices.IndexFunc(p.apart, func(c Container) bool { return c.Name == name }); at >= 0 {
-		return &p.apart[at]
-	}
-	return nil
-}
+func (p *taskPlanner) findApart(name string) *Container { return findContainer(p.apart, name) }
 
 // isAwaited reports whether a container that has not had its first start depends on the named one.
 func (p *taskPlanner) isAwaited(name string) bool {
 	return slices.ContainsFunc(p.cur, func(c Container) bool {
-		own := findSpec(&p.a.Spec, c.Name)
+		own := p.a.Spec.Container(c.Name)
 		waits := own != nil && c.Phase == Created && c.Renewals == 0 && !p.a.Joined[c.Name].Stopped
 		return waits && slices.ContainsFunc(own.DependsOn, func(d manifest.Dependency) bool { return d.Service == name })
 	})

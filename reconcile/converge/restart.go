@@ -169,10 +169,8 @@ func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 	case c.KilledFor != "":
 		return reasonf(ReasonKilled, "was killed by a runtime rule for running %s%s", c.KilledFor, which)
 	case c.OOM:
-		for i := range p.a.Spec.Containers {
-			if spec := &p.a.Spec.Containers[i]; spec.Name == c.Name && spec.Resources.Memory > 0 {
-				which += fmt.Sprintf(" (limit %s)", spec.Resources.Memory)
-			}
+		if spec := p.a.Spec.Container(c.Name); spec != nil && spec.Resources.Memory > 0 {
+			which += fmt.Sprintf(" (limit %s)", spec.Resources.Memory)
 		}
 		return reasonf(ReasonOOM, "ran out of memory%s", which)
 	case killed:

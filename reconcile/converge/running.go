@@ -2,7 +2,6 @@ package converge
 
 import (
 	"slices"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -152,18 +151,9 @@ func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
 	return true
 }
 
-// isBackingOff reports whether the last action on a running task failed too recently to be retried.
+// isBackingOff reports whether the last action on the task failed too recently to be retried.
 func (p *taskPlanner) isBackingOff() bool {
-	t := p.mem.Trouble
-	if t == nil {
-		return false
-	}
-	at := t.At.Add(backoff(p.a.ID, t.Count, time.Second))
-	if p.in.Now.Before(at) {
-		p.wake(at)
-		return true
-	}
-	return false
+	return p.out.awaitsRetry(p.a.ID, p.mem.Trouble, p.in.Now)
 }
 
 // correctDrift corrects one kind of drift per call.

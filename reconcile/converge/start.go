@@ -44,25 +44,17 @@ func (p *taskPlanner) planCreate(rep state.Report, attempt, streak, failures int
 		p.emit(Pull, Action{})
 		return rep
 	}
-	if p.a.Desired != state.DesiredRun && p.sharesAddress() {
-		rep.Phase = state.PhaseCreated // the old task holds the address until it is gone
+	awaitsFiles := p.awaitsFiles()
+	isJoined := p.a.Spec.JoinedService() != "" // it can be created only once that service has started
+	switch {
+	case p.a.Desired != state.DesiredRun && (awaitsFiles || isJoined || p.sharesAddress()):
+		rep.Phase = state.PhaseCreated // an old task holds its address and files until it is gone
 		return rep
-	}
-	if p.awaitsFiles() {
-		if p.a.Desired != state.DesiredRun {
-			rep.Phase = state.PhaseCreated
-		}
+	case awaitsFiles:
 		return rep
-	}
-	if p.a.Spec.JoinedService() != "" { // it can be created only once that service has started
-		if p.a.Desired != state.DesiredRun {
-			rep.Phase = state.PhaseCreated
-			return rep
-		}
-		if p.a.Gate.ID != "" {
-			rep.Phase, rep.Reason = state.PhaseWaiting, p.a.Gate
-			return rep
-		}
+	case isJoined && p.a.Gate.ID != "":
+		rep.Phase, rep.Reason = state.PhaseWaiting, p.a.Gate
+		return rep
 	}
 	p.emit(Create, Action{Attempt: attempt, Streak: streak, Failures: failures, Containers: ids(p.all)})
 	return rep
@@ -141,12 +133,13 @@ func (p *taskPlanner) planStart(rep state.Report) state.Report {
 }
 
 // container returns the named container of the newest attempt, or nil if it has finished.
-func (p *taskPlanner) container(name string) *Container {
-	at := slices.IndexFunc(p.cur, func(c Container) bool { return c.Name == name })
-	if at < 0 {
-		return nil
+func (p *taskPlanner) container(name string) *Container { return findContainer(p.cur, name) }
+
+func findContainer(all []Container, name string) *Container {
+	if at := slices.IndexFunc(all, func(c Container) bool { return c.Name == name }); at >= 0 {
+		return &all[at]
 	}
-	return &p.cur[at]
+	return nil
 }
 
 // health returns the result of a container's health check.

@@ -35,7 +35,7 @@ func (p *taskPlanner) findAttempt() (attempt int) {
 // lacksCompletion reports whether a container that must complete has not. Until it has, only a failure ends the attempt.
 func (p *taskPlanner) lacksCompletion() bool {
 	return slices.ContainsFunc(p.cur, func(c Container) bool {
-		own := findSpec(&p.a.Spec, c.Name)
+		own := p.a.Spec.Container(c.Name)
 		return own != nil && own.MustComplete && !c.hasSucceeded()
 	})
 }
@@ -171,12 +171,8 @@ func (p *taskPlanner) hasPhase(phase ContainerPhase) bool {
 
 // isUp reports whether all containers of the attempt are running or paused.
 func (p *taskPlanner) isUp() bool {
-	for _, c := range p.cur {
-		if !c.isLive() {
-			return false
-		}
-	}
-	return len(p.cur) > 0 && p.complete
+	isDown := func(c Container) bool { return !c.isLive() }
+	return len(p.cur) > 0 && p.complete && !slices.ContainsFunc(p.cur, isDown)
 }
 
 // hasExited reports whether a container has exited and ended the attempt.
@@ -195,8 +191,7 @@ func (p *taskPlanner) planRemoval(rep state.Report) state.Report {
 	if t := p.mem.Trouble; t != nil {
 		rep.Reason = t.Reason
 		tried := p.a.Last.Phase == state.PhaseStopping // errors from before the stop request do not delay it
-		if at := t.At.Add(backoff(p.a.ID, t.Count, time.Second)); tried && p.in.Now.Before(at) {
-			p.wake(at)
+		if tried && p.isBackingOff() {
 			return rep
 		}
 	}
@@ -239,11 +234,7 @@ func (p *taskPlanner) waitAfterError(rep *state.Report, t *Trouble) bool {
 		return true
 	}
 	rep.Retry = true
-	if at := t.At.Add(backoff(p.a.ID, t.Count, time.Second)); p.in.Now.Before(at) {
-		p.wake(at)
-		return true
-	}
-	return false
+	return p.isBackingOff()
 }
 
 // hasRunEnded reports whether the task is a run of a job that finished in this attempt. It does not rely on

@@ -1,10 +1,10 @@
 package rollout
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -191,8 +191,7 @@ func (m *machine) finishStep() {
 	if found, _ := evaluateAnalysis(step.Analysis, svc.Metrics); found == Unmeasured || found == Inconclusive {
 		return
 	}
-	if end := PausedUntil(*svc, &m.in.Target); m.in.Now.Before(end) {
-		m.wakeAt(end)
+	if m.isBefore(PausedUntil(*svc, &m.in.Target)) {
 		return
 	}
 	advanceStage(svc, m.in.Now)
@@ -213,8 +212,7 @@ func (m *machine) isGreenReady() bool {
 		if cur == nil || cur.Done.IsZero() || !cur.Report.Ready() {
 			return false
 		}
-		if end := m.startOf(cur, cur.Done).Add(m.policy.Monitor.Std()); m.in.Now.Before(end) {
-			m.wakeAt(end)
+		if m.isBefore(m.startOf(cur, cur.Done).Add(m.policy.Monitor.Std())) {
 			all = false
 		}
 	}
@@ -303,10 +301,7 @@ func (m *machine) keepStableServing(slot Slot, cur *Task, old []*Task) bool {
 				}
 			}
 		}
-		why := state.Reason{
-			ID:      ReasonMissing,
-			Message: fmt.Sprintf("%s serves traffic until the switch to the new version", svc.StableRevision),
-		}
+		why := plan.Reasonf(ReasonMissing, "%s serves traffic until the switch to the new version", svc.StableRevision)
 		m.addMove(Move{
 			Verb: Make,
 			Slot: slot.Number,

@@ -39,11 +39,10 @@ func (m *machine) updateStep() {
 		}
 		return
 	}
-	if until := m.monitorEnd(); m.in.Now.Before(until) {
+	if m.isBefore(m.monitorEnd()) {
 		if svc.Step == state.StepUpdating {
 			svc.Step = state.StepMonitoring
 		}
-		m.wakeAt(until)
 		return
 	}
 	if m.in.Away.ID == ReasonLease { // the lease expires within seconds
@@ -74,8 +73,7 @@ func (m *machine) recoverFromPause() {
 	}
 	for _, slot := range m.in.Slots { // a crash-looping task is briefly healthy each time
 		for _, t := range slot.Tasks {
-			if end := t.Since.Add(m.policy.Monitor.Std()); m.in.Now.Before(end) {
-				m.wakeAt(end)
+			if m.isBefore(t.Since.Add(m.policy.Monitor.Std())) {
 				return
 			}
 		}
@@ -142,12 +140,9 @@ func (m *machine) hasSurplusTasks() bool {
 			if t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseGone {
 				continue
 			}
-			if t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseStopping {
-				end := t.Since.Add(limit)
-				if !m.in.Now.Before(end) {
-					continue
-				}
-				m.wakeAt(end)
+			isStopping := t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseStopping
+			if isStopping && !m.isBefore(t.Since.Add(limit)) {
+				continue
 			}
 			live++
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -73,14 +74,10 @@ func (m *machine) checkRolloutDeadline() bool {
 	if limit == 0 || svc.Step == state.StepRollback || Waits(svc) || idleCanary {
 		return false
 	}
-	if end := svc.Started.Add(limit.Std()); m.in.Now.Before(end) {
-		m.wakeAt(end)
+	if m.isBefore(svc.Started.Add(limit.Std())) {
 		return false
 	}
-	svc.Reason = state.Reason{
-		ID:      ReasonDeadline,
-		Message: fmt.Sprintf("the rollout did not finish within its deadline of %s", limit),
-	}
+	svc.Reason = plan.Reasonf(ReasonDeadline, "the rollout did not finish within its deadline of %s", limit)
 	return true
 }
 
@@ -131,11 +128,8 @@ func (m *machine) deadlineOf(t *Task) time.Time {
 // checkTask reports whether a task has failed: it exited or turned unhealthy before the rollout
 // ended, or missed the progress deadline.
 func (m *machine) checkTask(t *Task) (state.Reason, bool) {
-	if !t.FailAt.IsZero() {
-		if !m.in.Now.Before(t.FailAt) {
-			return t.blame(t.Report.Reason.ID, ": ").Quote(t.Report.Reason), true
-		}
-		m.wakeAt(t.FailAt)
+	if !t.FailAt.IsZero() && !m.isBefore(t.FailAt) {
+		return t.blame(t.Report.Reason.ID, ": ").Quote(t.Report.Reason), true
 	}
 	if m.isRestartedPod(t) {
 		return m.checkRestartedPod(t)

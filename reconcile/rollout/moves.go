@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -266,9 +267,8 @@ func (m *machine) applyDelay(t *Task) {
 	if !m.isActive() {
 		return
 	}
-	if d := m.policy.Delay.Std(); d > 0 && !t.Made.Before(m.in.Service.Started) && m.in.Now.Before(done.Add(d)) {
+	if d := m.policy.Delay.Std(); d > 0 && !t.Made.Before(m.in.Service.Started) && m.isBefore(done.Add(d)) {
 		m.busy++
-		m.wakeAt(done.Add(d))
 	}
 }
 
@@ -299,8 +299,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 				last.ID, last.Report.Reason.Message)
 			switch svc := &m.out.Service; {
 			case svc.Step != state.StepDone || svc.Reason.ID != "": // the rollout reports it
-			case m.in.Now.Before(end):
-				m.wakeAt(end)
+			case m.isBefore(end):
 			default:
 				svc.Reason = cur.blame(ReasonLeaving, " is waiting for "+last.ID+", which has not stopped")
 			}
@@ -352,11 +351,7 @@ func (m *machine) awaitsGate(cur *Task) bool {
 // failAfter fails a replacement that is still unable to start at the given time.
 func (m *machine) failAfter(t *Task, end time.Time, format string, args ...any) {
 	svc := &m.out.Service
-	if m.in.Now.Before(end) {
-		m.wakeAt(end)
-		return
-	}
-	if m.isActive() && !slices.Contains(svc.Failed, t.ID) {
+	if !m.isBefore(end) && m.isActive() && !slices.Contains(svc.Failed, t.ID) {
 		svc.Failed = append(slices.Clone(svc.Failed), t.ID)
 		slices.Sort(svc.Failed)
 		svc.Reason = t.blame(ReasonDeadline, " "+strings.TrimSuffix(fmt.Sprintf(format, args...), ": "))
@@ -416,10 +411,7 @@ func (m *machine) startReplacement(slot Slot) {
 		})
 	}
 	if m.in.Target.Job() {
-		m.stop(slot, old, state.Reason{
-			ID:      ReasonSuperseded,
-			Message: fmt.Sprintf("superseded by a new run for %s", m.in.Service.Revision),
-		})
+		m.stop(slot, old, plan.Reasonf(ReasonSuperseded, "superseded by a new run for %s", m.in.Service.Revision))
 		return
 	}
 	m.stop(slot, m.neverReady(old), state.Reason{ID: ReasonSuperseded, Message: "never became ready"})
@@ -447,23 +439,15 @@ func (m *machine) awaitStoppingTasks(slot Slot) {
 	if len(who) == 0 { // this plan stops the surplus tasks
 		return
 	}
-	why := state.Reason{
-		ID: ReasonLeaving,
-		Message: fmt.Sprintf("slot %d is waiting for one of these tasks to stop: %s",
-			slot.Number, strings.Join(who, ", ")),
-		Cause: state.Cause{Task: who[0]},
-	}
+	why := plan.OfTask(who[0], plan.Reasonf(ReasonLeaving, "slot %d is waiting for one of these tasks to stop: %s",
+		slot.Number, strings.Join(who, ", ")))
 	svc := &m.out.Service
 	failed := len(svc.Failed) > len(m.in.Service.Failed) // a new failure keeps its reason for the next decision
 	explainsOutage := svc.Bad == "" && !failed && !anyServing(slot.Tasks)
 	if svc.Step != state.StepPaused && (svc.Reason.ID == "" || explainsOutage) {
 		svc.Reason = why
 	}
-	switch {
-	case end.IsZero():
-	case m.in.Now.Before(end):
-		m.wakeAt(end)
-	default:
+	if !end.IsZero() && !m.isBefore(end) {
 		m.blocked = why
 	}
 }
