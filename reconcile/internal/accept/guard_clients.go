@@ -90,31 +90,22 @@ func (a *acceptance) findPortHolder(next publisher, deployed, kept []publisher) 
 	return ""
 }
 
-// members has the stacks on each network.
-type members map[string]map[string]bool
-
-func indexMembers(users []data.User) members {
-	index := members{}
-	for _, user := range users {
-		for _, at := range user.Spec.Networks {
-			if index[at.Network] == nil {
-				index[at.Network] = map[string]bool{}
-			}
-			index[at.Network][user.Stack] = true
-		}
+func networksOf(spec *manifest.Service) (names []string) {
+	for _, at := range spec.Networks {
+		names = append(names, at.Network)
 	}
-	return index
+	return names
 }
 
-func (m members) hasOtherStack(network, stack string) bool {
-	return len(m[network]) > 1 || len(m[network]) == 1 && !m[network][stack]
+func hasOtherStack(members []data.User, stack string) bool {
+	return slices.ContainsFunc(members, func(user data.User) bool { return user.Stack != stack })
 }
 
 // checkDesertedNetworks holds each stack whose service leaves a shared network for an external one that nobody else
 // uses, as after a typo in its name.
 func (a *acceptance) checkDesertedNetworks() []hold {
 	const format = "the revision would move a service from a shared network to an external one that nobody else uses: %s"
-	var before, after members
+	var before, after map[string][]data.User // by network
 	return a.holdEach(ReasonDesertedNetwork, format, func(next *manifest.Stack, found *findings) {
 		for _, user := range data.UsersOf(next) {
 			for _, old := range a.revision.Predecessors(user) {
@@ -124,18 +115,18 @@ func (a *acceptance) checkDesertedNetworks() []hold {
 					continue
 				}
 				if before == nil {
-					before = indexMembers(a.revision.DeployedServices())
-					after = indexMembers(a.revision.ServicesInGit())
+					before = data.GroupBy(a.revision.DeployedServices(), networksOf)
+					after = data.GroupBy(a.revision.ServicesInGit(), networksOf)
 				}
 				to := slices.IndexFunc(joined, func(network string) bool {
-					return isExternal(next, network) && len(before[network]) == 0 && !after.hasOtherStack(network, next.Name)
+					return isExternal(next, network) && len(before[network]) == 0 && !hasOtherStack(after[network], next.Name)
 				})
 				if to < 0 {
 					continue
 				}
 				from := slices.IndexFunc(left, func(network string) bool {
 					leavesOthersBehind := isExternal(old.Declarations, network) && len(after[network]) > 0
-					return before.hasOtherStack(network, old.Stack) || leavesOthersBehind
+					return hasOtherStack(before[network], old.Stack) || leavesOthersBehind
 				})
 				if from >= 0 {
 					found.add(fmt.Sprintf("%s leaves %s for %s", user.Key(), left[from], joined[to]), old.Stack)
@@ -146,13 +137,8 @@ func (a *acceptance) checkDesertedNetworks() []hold {
 }
 
 // networksNotIn returns the networks of a service that the other one lacks.
-func networksNotIn(spec, other *manifest.Service) (names []string) {
-	for _, at := range spec.Networks {
-		if !slices.ContainsFunc(other.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network }) {
-			names = append(names, at.Network)
-		}
-	}
-	return names
+func networksNotIn(spec, other *manifest.Service) []string {
+	return slices.DeleteFunc(networksOf(spec), func(name string) bool { return slices.Contains(networksOf(other), name) })
 }
 
 func isExternal(stack *manifest.Stack, network string) bool {

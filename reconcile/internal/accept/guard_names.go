@@ -17,15 +17,12 @@ const ReasonNameTakeover = "name.takeover"
 type nameIndex map[change.Holding][]data.User
 
 func indexNames(users []data.User) nameIndex {
-	index := nameIndex{}
-	for _, user := range users {
-		for _, h := range change.Holdings(user.Spec) {
-			if h.Kind == change.KindName && !user.Spec.IsPod() && hasTasks(user.Spec) { // the clients of pods use Services
-				index[h] = append(index[h], user)
-			}
+	return data.GroupBy(users, func(spec *manifest.Service) []change.Holding {
+		if spec.IsPod() || !hasTasks(spec) { // the clients of pods use Services
+			return nil
 		}
-	}
-	return index
+		return change.Holdings(spec)
+	})
 }
 
 func (index nameIndex) has(name change.Holding, stack string) bool {

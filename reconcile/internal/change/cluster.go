@@ -12,9 +12,7 @@ import (
 type Cluster struct {
 	View *state.View
 
-	// These are built on first use.
-	leaving []leavingService
-	writers []Writer
+	leaving []leavingService // built on first use
 }
 
 type leavingService struct {
@@ -141,8 +139,6 @@ type Writer struct {
 	Task       *state.Task
 	IsRetained bool   // it runs until a user acts
 	Target     string // where the new task mounts the data that both use
-
-	mounts []data.Mount
 }
 
 // WritersOf is the filter that keeps one writer on data. It returns the writers of any source that use one of the
@@ -151,31 +147,23 @@ func (c *Cluster) WritersOf(mounts []data.Mount, node string) (found []Writer) {
 	if len(mounts) == 0 {
 		return nil
 	}
-	for _, w := range c.allWriters() {
-		if m, isShared := data.SharedMount(mounts, w.mounts, w.Task.Node == node); isShared {
-			w.Target = m.Target
-			found = append(found, w)
+	for _, old := range c.leavingServices() {
+		for _, e := range c.View.TasksOf(old.key) {
+			if target := writtenTarget(c.View, &e.Value, mounts, node); target != "" && old.hasLeftGit() {
+				found = append(found, Writer{Task: &e.Value, IsRetained: old.isRetained(), Target: target})
+			}
 		}
 	}
 	return found
 }
 
-func (c *Cluster) allWriters() []Writer {
-	if c.writers != nil {
-		return c.writers
+// writtenTarget returns the path of the first of some mounts on a node whose data a task may be writing to, or "".
+func writtenTarget(v *state.View, t *state.Task, mounts []data.Mount, node string) string {
+	if !t.Ended.IsZero() || !v.Nodes.Has(t.Node) {
+		return ""
 	}
-	c.writers = []Writer{}
-	for _, old := range c.leavingServices() {
-		for _, e := range c.View.TasksOf(old.key) {
-			t, spec := &e.Value, c.View.FindSpec(e.Value.Spec)
-			mayRun := spec != nil && t.Ended.IsZero() && c.View.Nodes.Has(t.Node)
-			if old.hasLeftGit() && mayRun {
-				mounts := data.Mounts(data.StackOfTask(c.View, t), spec, nil)
-				c.writers = append(c.writers, Writer{Task: t, IsRetained: old.isRetained(), mounts: mounts})
-			}
-		}
-	}
-	return c.writers
+	m, _ := data.SharedMount(mounts, data.Mounts(data.StackOfTask(v, t), v.ServiceSpec(t.Spec), nil), t.Node == node)
+	return m.Target
 }
 
 // HeirWriting is the filter that keeps a rollback from starting a second writer. It returns a task in another stack that
@@ -187,13 +175,11 @@ func HeirWriting(v *state.View, stack string, spec *manifest.Service, mounts []d
 	for id := range v.Tasks.All() {
 		t := &v.Tasks.Ref(id).Value
 		other := v.FindSpec(t.Spec)
-		mayRun := other != nil && !other.Job() && t.Ended.IsZero() && v.Nodes.Has(t.Node)
-		if t.Stack == stack || !mayRun || !linkSpecs(spec, other).keepsRepository() {
+		if t.Stack == stack || other == nil || other.Job() || !linkSpecs(spec, other).keepsRepository() {
 			continue
 		}
-		m, isShared := data.SharedMount(mounts, data.Mounts(data.StackOfTask(v, t), other, nil), t.Node == node)
-		if isShared && data.MountAt(other.Main(), m.Target) != nil {
-			return &Writer{Task: t, Target: m.Target}
+		if target := writtenTarget(v, t, mounts, node); target != "" && data.MountAt(other.Main(), target) != nil {
+			return &Writer{Task: t, Target: target}
 		}
 	}
 	return nil

@@ -33,8 +33,8 @@ func (r *Revision) mayDeny(updates map[string]Update) bool {
 // The keys are those of the updated services, which may be either end.
 func (f *lossFinder) findDenials(updates map[string]Update) map[string][]string {
 	denials := map[string][]string{}
-	before := indexCallees(f.DeployedServices())
-	after := indexCallees(f.all)
+	before := data.GroupBy(f.DeployedServices(), calledNames)
+	after := data.GroupBy(f.all, calledNames)
 	for _, callee := range f.all {
 		for _, name := range calledNames(callee.Spec) {
 			if after[name][0] != callee { // several may share a name
@@ -67,16 +67,6 @@ func (f *lossFinder) findDenials(updates map[string]Update) map[string][]string 
 // calledNames returns the names by which clients call a service. Those of a pod use its Services.
 func calledNames(spec *manifest.Service) []Holding {
 	return slices.DeleteFunc(Holdings(spec), func(h Holding) bool { return h.Network == "" || h.Kind == KindName && spec.IsPod() })
-}
-
-func indexCallees(users []data.User) map[Holding][]data.User {
-	index := map[Holding][]data.User{}
-	for _, user := range users {
-		for _, name := range calledNames(user.Spec) {
-			index[name] = append(index[name], user)
-		}
-	}
-	return index
 }
 
 // canReach reports whether the policies let a caller connect to some port behind a name.

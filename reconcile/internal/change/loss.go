@@ -28,28 +28,24 @@ const (
 type lossFinder struct {
 	*Revision
 	files   MountedFiles
-	holders map[Holding]string     // a stack that has it
-	all     []data.User            // the services of all sources
-	callers map[string][]data.User // all, by each word of their settings; built on first use
+	holders map[Holding][]data.User // all, by what they hold
+	all     []data.User             // the services of all sources
+	callers map[string][]data.User  // all, by each word of their settings; built on first use
 }
 
 // Losses is the filter of the plan's first lines. By the key of an updated service, it describes the names that leave a
 // network where they are called, the ports and routes that close, and the callers that a
 // network policy cuts off.
 func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[string][]string {
-	var f *lossFinder
+	f := r.newLossFinder(updates, files)
 	losses := map[string][]string{}
 	if r.mayDeny(updates) {
-		f = r.newLossFinder(updates, files)
 		losses = f.findDenials(updates)
 	}
 	for _, key := range state.Keys(updates) {
 		dropped := updates[key].droppedHoldings()
 		if len(dropped) == 0 {
 			continue
-		}
-		if f == nil {
-			f = r.newLossFinder(updates, files)
 		}
 		losses[key] = slices.Concat(losses[key], f.describeEntrances(updates[key], dropped), f.describeNames(updates[key], dropped))
 	}
@@ -77,25 +73,19 @@ func (u Update) droppedHoldings() (dropped []Holding) {
 }
 
 func (r *Revision) newLossFinder(updates map[string]Update, files MountedFiles) *lossFinder {
-	f := &lossFinder{Revision: r, files: files, holders: map[Holding]string{}}
+	f := &lossFinder{Revision: r, files: files}
 	for _, user := range r.DeployedServices() {
 		if _, isUpdated := updates[state.ServiceKey(user.Stack, user.Spec.Name)]; !isUpdated {
-			f.add(user)
+			f.all = append(f.all, user)
 		}
 	}
 	for _, key := range state.Keys(updates) {
 		if u := updates[key]; u.Next != nil {
-			f.add(data.User{Stack: u.Stack, Spec: u.Next})
+			f.all = append(f.all, data.User{Stack: u.Stack, Spec: u.Next})
 		}
 	}
+	f.holders = data.GroupBy(f.all, Holdings)
 	return f
-}
-
-func (f *lossFinder) add(user data.User) {
-	f.all = append(f.all, user)
-	for _, h := range Holdings(user.Spec) {
-		f.holders[h] = user.Stack
-	}
 }
 
 // describeEntrances describes the ports and routes that close.
@@ -103,14 +93,14 @@ func (f *lossFinder) describeEntrances(u Update, dropped []Holding) []string {
 	var closed []string
 	for _, h := range dropped {
 		switch {
-		case f.holders[h] != "":
+		case f.holders[h] != nil:
 		case h.Kind == KindRoute:
 			hostAndPath, _, _ := strings.Cut(h.Value, " ")
 			closed = append(closed, "route "+hostAndPath)
 		case h.Kind == KindPort:
 			protocol, address, _ := strings.Cut(h.Value, "/")
 			onAllAddresses := Holding{Kind: KindPort, Value: protocol + "/" + address[strings.LastIndexByte(address, ':')+1:]}
-			if f.holders[onAllAddresses] == "" {
+			if f.holders[onAllAddresses] == nil {
 				closed = append(closed, "port "+address+"/"+protocol)
 			}
 		}
@@ -124,7 +114,7 @@ func (f *lossFinder) describeEntrances(u Update, dropped []Holding) []string {
 // describeNames describes each name that nobody takes over, if a service calls it.
 func (f *lossFinder) describeNames(u Update, dropped []Holding) (texts []string) {
 	for _, h := range dropped {
-		if h.Network == "" || f.holders[h] != "" {
+		if h.Network == "" || f.holders[h] != nil {
 			continue
 		}
 		text := fmt.Sprintf("the name %s of %s leaves network %s", h.Value, state.ServiceKey(u.Stack, u.Service), h.Network)
@@ -166,7 +156,7 @@ func (f *lossFinder) isOfOtherSource(caller data.User) bool {
 // possibleCallers returns the services on the network of a name whose settings have its first label as a word.
 func (f *lossFinder) possibleCallers(name Holding) []data.User {
 	if f.callers == nil {
-		f.indexCallers()
+		f.callers = data.GroupBy(f.all, f.wordsOf) // once, so that the cost does not grow with the number of lost names
 	}
 	firstLabel, _, _ := strings.Cut(name.Value, ".")
 	return slices.DeleteFunc(slices.Clone(f.callers[firstLabel]), func(u data.User) bool { return !isAttached(u.Spec, name.Network) })
@@ -175,21 +165,16 @@ func (f *lossFinder) possibleCallers(name Holding) []data.User {
 // findsElsewhere reports whether a caller still resolves a name on another of its networks.
 func (f *lossFinder) findsElsewhere(caller *manifest.Service, name Holding) bool {
 	return slices.ContainsFunc(caller.Networks, func(at manifest.Attachment) bool {
-		return f.holders[Holding{name.Kind, at.Network, name.Value}] != ""
+		return f.holders[Holding{name.Kind, at.Network, name.Value}] != nil
 	})
 }
 
-// indexCallers reads the settings of each service once, so that the cost does not grow with the number of lost names.
-func (f *lossFinder) indexCallers() {
+// wordsOf returns the distinct words in the settings of a service.
+func (f *lossFinder) wordsOf(spec *manifest.Service) (words []string) {
 	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '_' && r != '-' }
-	f.callers = map[string][]data.User{}
-	for _, user := range f.all {
-		for _, s := range settingsOf(user.Spec, f.files) {
-			for word := range strings.FieldsFuncSeq(s.text, isSeparator) {
-				if known := f.callers[word]; len(known) == 0 || known[len(known)-1] != user {
-					f.callers[word] = append(known, user)
-				}
-			}
-		}
+	for _, s := range settingsOf(spec, f.files) {
+		words = append(words, strings.FieldsFunc(s.text, isSeparator)...)
 	}
+	slices.Sort(words)
+	return slices.Compact(words)
 }

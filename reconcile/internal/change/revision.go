@@ -24,7 +24,7 @@ type Revision struct {
 	unlisted     []string
 	predecessors map[string][]data.User // by the key of a new service
 	deployed     []data.User
-	arrivals     map[string][]data.User // the new services that CountUnreplaced has not used up, by repository
+	arrivals     []data.User // the new services that CountUnreplaced has not used up
 }
 
 // Rendered returns a stack of the revision, or nil if it is missing or does not render.
@@ -108,19 +108,14 @@ func (r *Revision) CountUnreplaced(applied *state.Release, next *manifest.Stack)
 	}
 	for _, name := range Dropped(applied, next) {
 		old := r.View.FindSpec(applied.Services[name])
-		if old == nil {
-			count++
-			continue
-		}
-		candidates := r.arrivals[RepositoryOf(old)]
-		at := slices.IndexFunc(candidates, func(u data.User) bool {
-			return u.Spec.Main().Image == old.Main().Image && (u.Stack == applied.Stack.Name || u.Spec.Name == name)
+		at := slices.IndexFunc(r.arrivals, func(u data.User) bool {
+			return old != nil && u.Spec.Main().Image == old.Main().Image && (u.Stack == applied.Stack.Name || u.Spec.Name == name)
 		})
 		if at < 0 {
 			count++
 			continue
 		}
-		r.arrivals[RepositoryOf(old)] = slices.Delete(candidates, at, at+1)
+		r.arrivals = slices.Delete(r.arrivals, at, at+1)
 	}
 	return count
 }
@@ -135,7 +130,7 @@ func (r *Revision) Predecessors(next data.User) []data.User {
 	}
 	if r.predecessors == nil {
 		r.predecessors = map[string][]data.User{}
-		added := r.addedServices()
+		added := data.GroupBy(r.addedServices(), func(spec *manifest.Service) []string { return []string{RepositoryOf(spec)} })
 		for _, old := range r.removedServices() {
 			for _, key := range r.likeliestSuccessors(old, added[RepositoryOf(old.Spec)]) {
 				r.predecessors[key] = append(r.predecessors[key], old)
@@ -175,19 +170,13 @@ func (r *Revision) removedServices() (removed []data.User) {
 	return removed
 }
 
-// addedServices returns the services of the revision that their stacks do not have yet, by image repository.
-func (r *Revision) addedServices() map[string][]data.User {
-	added := map[string][]data.User{}
+// addedServices returns the services of the revision that their stacks do not have yet.
+func (r *Revision) addedServices() []data.User {
+	added := []data.User{}
 	for i := range r.Bundle.Stacks {
-		stack := &r.Bundle.Stacks[i]
-		applied := lookup.Applied(r.View, stack.Name)
-		for k := range stack.Services {
-			if spec := &stack.Services[k]; applied.Services[spec.Name] == "" {
-				added[RepositoryOf(spec)] = append(added[RepositoryOf(spec)], data.User{Stack: stack.Name, Spec: spec})
-			}
-		}
+		added = append(added, data.UsersOf(&r.Bundle.Stacks[i])...)
 	}
-	return added
+	return slices.DeleteFunc(added, func(u data.User) bool { return lookup.Applied(r.View, u.Stack).Services[u.Spec.Name] != "" })
 }
 
 // likeliestSuccessors returns the keys of those new services with a removed one's image that resemble it most.

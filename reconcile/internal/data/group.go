@@ -29,6 +29,17 @@ func UsersOf(stack *manifest.Stack) (all []User) {
 	return all
 }
 
+// GroupBy lists services under each of their keys.
+func GroupBy[K comparable](users []User, keysOf func(*manifest.Service) []K) map[K][]User {
+	groups := map[K][]User{}
+	for _, user := range users {
+		for _, key := range keysOf(user.Spec) {
+			groups[key] = append(groups[key], user)
+		}
+	}
+	return groups
+}
+
 // use is one mount of a User.
 type use struct {
 	User
