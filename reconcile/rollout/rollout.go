@@ -14,11 +14,11 @@
 package rollout
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -278,15 +278,10 @@ func resumeIfUnblocked(in Input) state.Service {
 		return svc
 	}
 	svc.Step = state.StepUpdating
-	if svc.Bad != "" {
-		svc.Step = state.StepRollback
-	}
 	svc.Started, svc.Failed, svc.Reason = in.Now, nil, state.Reason{}
 	if svc.Bad != "" { // the pause overwrote the original cause
-		svc.Reason = state.Reason{
-			ID:      ReasonFailed,
-			Message: fmt.Sprintf("%s failed, and its rollback was delayed", svc.BadRevision),
-		}
+		svc.Step = state.StepRollback
+		svc.Reason = plan.Reasonf(ReasonFailed, "%s failed, and its rollback was delayed", svc.BadRevision)
 	}
 	return svc
 }

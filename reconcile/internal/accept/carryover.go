@@ -51,13 +51,9 @@ func seedNotices(next, previous *manifest.Stack, reported []manifest.Problem) (n
 			continue
 		}
 		for container, target := range manifest.ChangedSeeds(was, &next.Services[i]) {
-			pos := next.Origin(container + ".mounts[" + target + "]")
-			notices = append(notices, manifest.Problem{
-				Severity: manifest.Notice, Rule: seedChangedRule, Stack: next.Name, Service: container,
-				File: pos.File, Line: pos.Line,
-				Message: "the seed of " + target + " changed, which has no effect on existing copies; " +
-					"edit the copy, or remove x-gitops seed to follow the repository's files",
-			})
+			message := "the seed of " + target + " changed, which has no effect on existing copies; " +
+				"edit the copy, or remove x-gitops seed to follow the repository's files"
+			notices = append(notices, compat.NoticeAt(next, container, ".mounts["+target+"]", seedChangedRule, message))
 		}
 	}
 	earlier := slices.DeleteFunc(slices.Clone(reported), func(p manifest.Problem) bool {

@@ -1,6 +1,7 @@
 package accept
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,21 +14,7 @@ import (
 
 // This file decides whether a revision needs approval before any stack follows it.
 
-// A guard holds a whole revision until a user approves its commit.
-type guard struct {
-	check  func(a *acceptance) (why state.Reason, holds bool)
-	advice string // the format of the next step; its argument is the approve command
-}
-
 const ifIntended = "if this is intended, run `%s`"
-
-// guards are reported in this order.
-var guards = []guard{
-	{(*acceptance).checkRewind, ifIntended + ", otherwise push the newer commit again"},
-	{(*acceptance).checkUnknownHistory, "review `gitopsctl plan`, then run `%s`"},
-	{(*acceptance).checkPruneBudget, ifIntended},
-	{(*acceptance).checkChangeBudget, "review `gitopsctl plan`, then run `%s`"},
-}
 
 // WaitsOf returns a step for each approval that [Revision] would wait for. The bundle must be carried over.
 func WaitsOf(v *state.View, in Intake, src state.Source) []plan.Step {
@@ -72,17 +59,24 @@ func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 	if a.isApproved() {
 		return nil
 	}
+	const afterReview = "review `gitopsctl plan`, then run `%s`"
 	approve := approveCommand(a.in.Source, a.in.Bundle.Revision)
 	if a.src.Accepted.Commit == "" && !a.src.Yes {
-		reasons = append(reasons, state.Reason{
-			ID:      ReasonFirst,
-			Message: "the first revision of a new source needs approval: review `gitopsctl plan`, then run `" + approve + "`",
-		})
+		reasons = append(reasons, plan.Reasonf(ReasonFirst, "the first revision of a new source needs approval: "+afterReview, approve))
 	}
-	for _, g := range guards {
-		if why, holds := g.check(a); holds {
-			reasons = append(reasons, why.Advise(g.advice, approve))
-		}
+	if why, holds := a.checkRewind(); holds {
+		reasons = append(reasons, why.Advise(ifIntended+", otherwise push the newer commit again", approve))
+	}
+	if a.in.Relation == RelationUnknown {
+		why := plan.Reasonf(ReasonRewind, "cannot determine whether %s is older than the deployed commit %s: "+
+			"the commits between them are missing", a.in.Bundle.Revision, plan.ShortCommit(a.src.Accepted))
+		reasons = append(reasons, why.Advise(afterReview, approve))
+	}
+	if why, holds := a.checkPruneBudget(); holds {
+		reasons = append(reasons, why.Advise(ifIntended, approve))
+	}
+	if why, holds := a.checkChangeBudget(); holds {
+		reasons = append(reasons, why.Advise(afterReview, approve))
 	}
 	return reasons
 }
@@ -96,12 +90,6 @@ func (a *acceptance) checkRewind() (state.Reason, bool) {
 	}
 	return plan.Reasonf(ReasonRewind, "%s is older than the deployed commit %s because %s was moved back",
 		rev, plan.ShortCommit(a.src.Accepted), rev.Ref), a.in.Relation == RelationRewind
-}
-
-func (a *acceptance) checkUnknownHistory() (state.Reason, bool) {
-	return plan.Reasonf(ReasonRewind, "cannot determine whether %s is older than the deployed commit %s: "+
-		"the commits between them are missing", a.in.Bundle.Revision, plan.ShortCommit(a.src.Accepted),
-	), a.in.Relation == RelationUnknown
 }
 
 func (a *acceptance) isApproved() bool {
@@ -149,10 +137,7 @@ func (a *acceptance) checkPruneBudget() (state.Reason, bool) {
 	if len(a.gone) == 0 && !a.revision.DropsServices() {
 		return state.Reason{}, false
 	}
-	budget := a.in.Bundle.Settings.PruneBudget
-	if budget == 0 {
-		budget = manifest.DefaultPruneBudget
-	}
+	budget := cmp.Or(a.in.Bundle.Settings.PruneBudget, manifest.DefaultPruneBudget)
 	gone := slices.DeleteFunc(slices.Clone(a.gone), func(name string) bool { // stacks that never ran do not count
 		s, _ := a.v.Stacks.Get(name)
 		return s.Value.Applied == nil

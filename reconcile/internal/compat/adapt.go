@@ -69,28 +69,23 @@ func MayAdapt(next *manifest.Stack, former []manifest.FormerMount) bool {
 // AdaptStack applies the shims for former mounts, log sinks and sensitive marks, and returns their notices. It replaces
 // next.Services instead of modifying its elements. The format is that of [AdaptBundle].
 func AdaptStack(next *manifest.Stack, deployed *Deployed, former []manifest.FormerMount, format int) []manifest.Problem {
-	c := stackAdapter{canMark: format == 0 || format >= state.SensitiveFormat}
+	canMark := format == 0 || format >= state.SensitiveFormat
+	var notices []manifest.Problem
 	if deployed.MayBeOld && len(former) > 0 {
-		c.keepFormerMounts(next, &deployed.Stack, former)
+		notices = keepFormerMounts(next, &deployed.Stack, former)
 	}
-	c.deferLogSinks(next, &deployed.Stack, deployed.Problems)
-	c.deferMarks(next, deployed)
-	return c.notices
-}
-
-// stackAdapter holds the state of one call of AdaptStack.
-type stackAdapter struct {
-	canMark bool // the log accepts manifest.Service.Sensitive
-	notices []manifest.Problem
+	notices = append(notices, deferLogSinks(next, &deployed.Stack, deployed.Problems, canMark)...)
+	deferMarks(next, deployed, canMark)
+	return notices
 }
 
 func hasMarks(s manifest.Service) bool { return len(s.Sensitive) > 0 }
 
 // deferMarks removes the sensitive marks while some node cannot read them, and from a stack that was deployed without
 // them until it changes.
-func (c *stackAdapter) deferMarks(next *manifest.Stack, deployed *Deployed) {
+func deferMarks(next *manifest.Stack, deployed *Deployed, canMark bool) {
 	predatesMarks := deployed.MayBeOld && !slices.ContainsFunc(deployed.Stack.Services, hasMarks)
-	if !slices.ContainsFunc(next.Services, hasMarks) || (c.canMark && !predatesMarks) {
+	if !slices.ContainsFunc(next.Services, hasMarks) || (canMark && !predatesMarks) {
 		return
 	}
 	unmarked := *next
@@ -98,7 +93,7 @@ func (c *stackAdapter) deferMarks(next *manifest.Stack, deployed *Deployed) {
 	for i := range unmarked.Services {
 		unmarked.Services[i].Sensitive = nil
 	}
-	if !c.canMark || manifest.Hash(&unmarked) == manifest.Hash(&deployed.Stack) {
+	if !canMark || manifest.Hash(&unmarked) == manifest.Hash(&deployed.Stack) {
 		*next = unmarked
 	}
 }

@@ -11,10 +11,10 @@
 //
 //   - [keepOlderKeysDormant]: post_start, pre_stop and pull_policy: build were ignored.
 //   - [keepUnfetchedFiles]: LFS pointers were mounted as they were, and directories without their submodules.
-//   - [stackAdapter.deferLogSinks]: log drivers were ignored. For the same reason, sync/compose only warns about
+//   - [deferLogSinks]: log drivers were ignored. For the same reason, sync/compose only warns about
 //     mistakes in their options (shippedLogging).
-//   - [stackAdapter.deferMarks]: services had no sensitive marks.
-//   - [stackAdapter.keepFormerMounts]: a directory of placeholders was mounted as content, and a mount of the
+//   - [deferMarks]: services had no sensitive marks.
+//   - [keepFormerMounts]: a directory of placeholders was mounted as content, and a mount of the
 //     repository root lost the leading dots of its names (formerDigest). The renderer reports both as
 //     [manifest.FormerMount] and computes the release from them; sync/manifest/former.go applies them.
 //   - [IgnoresComposeFile] and sync/compose/project.go: COMPOSE_FILE, COMPOSE_PROJECT_NAME and DOCKER_DEFAULT_PLATFORM

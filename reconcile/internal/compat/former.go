@@ -13,7 +13,7 @@ const (
 
 // keepFormerMounts restores the former mounts unless a service that has one is replaced anyway. All
 // services switch together, because they may share the directory.
-func (c *stackAdapter) keepFormerMounts(next, previous *manifest.Stack, former []manifest.FormerMount) {
+func keepFormerMounts(next, previous *manifest.Stack, former []manifest.FormerMount) (notices []manifest.Problem) {
 	services := make([]manifest.Service, len(next.Services))
 	for i := range next.Services {
 		var affected bool
@@ -22,26 +22,23 @@ func (c *stackAdapter) keepFormerMounts(next, previous *manifest.Stack, former [
 		}
 		was := previous.Service(services[i].Name)
 		if was == nil || manifest.EffectOf(was, &services[i]) == manifest.Replace {
-			return
+			return nil
 		}
 	}
 	next.Services = services
 	for _, f := range former {
-		c.noteFormer(next, f)
+		notices = append(notices, formerNotice(next, f))
 	}
+	return notices
 }
 
-// noteFormer reports a mount or variable that a deployed stack keeps in its former rendering.
-func (c *stackAdapter) noteFormer(stack *manifest.Stack, f manifest.FormerMount) {
+// formerNotice describes a mount or variable that a deployed stack keeps in its former rendering.
+func formerNotice(stack *manifest.Stack, f manifest.FormerMount) manifest.Problem {
 	const stays = " stays as an earlier version of gitopsd deployed it; it is updated by the next commit that " +
 		"replaces the service's tasks"
 	rule, field, what := mountKeptRule, ".mounts["+f.Mount.Target+"]", "the mount at "+f.Mount.Target
 	if name, _, isVariable := strings.Cut(f.Env, "="); isVariable {
 		rule, field, what = dormantValueRule, ".env."+name, "the capitalized boolean in "+name
 	}
-	pos := stack.Origin(f.Container + field)
-	c.notices = append(c.notices, manifest.Problem{
-		Severity: manifest.Notice, Rule: rule, Stack: stack.Name, Service: f.Container,
-		File: pos.File, Line: pos.Line, Message: what + stays,
-	})
+	return NoticeAt(stack, f.Container, field, rule, what+stays)
 }

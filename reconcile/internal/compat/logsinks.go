@@ -16,16 +16,16 @@ func shipsLogs(s manifest.Service) bool { return s.ShipsLogs() }
 
 // deferLogSinks removes the log sinks while some node cannot read them, and from a stack that was
 // deployed with its drivers ignored until one of its services changes.
-func (c *stackAdapter) deferLogSinks(next, previous *manifest.Stack, reported []manifest.Problem) {
+func deferLogSinks(next, previous *manifest.Stack, reported []manifest.Problem, canMark bool) []manifest.Problem {
 	first := slices.IndexFunc(next.Services, shipsLogs)
 	if first < 0 {
-		return
+		return nil
 	}
 	wasIgnored := slices.ContainsFunc(reported, func(p manifest.Problem) bool {
 		return p.Rule == logDriverPendingRule || ignoredLogDriver.MatchString(p.Message)
 	})
-	if c.canMark && !wasIgnored {
-		return
+	if canMark && !wasIgnored {
+		return nil
 	}
 	defaults := manifest.Logging{MaxSize: manifest.DefaultLogMaxSize, MaxFile: manifest.DefaultLogMaxFile}
 	services := make([]manifest.Service, len(next.Services))
@@ -36,13 +36,13 @@ func (c *stackAdapter) deferLogSinks(next, previous *manifest.Stack, reported []
 		_, changes := manifest.Compare(&was, &now)
 		return len(changes) == 0
 	})
-	if c.canMark && !unchanged {
-		return
+	if canMark && !unchanged {
+		return nil
 	}
 	next.Services = services
 	pos := next.Origin(services[first].Name + ".logging")
-	c.notices = append(c.notices, manifest.Problem{
+	return []manifest.Problem{{
 		Severity: manifest.Notice, Rule: logDriverPendingRule, Stack: next.Name, File: pos.File, Line: pos.Line,
 		Message: "logs are not shipped yet; upgrade all nodes, then commit a change to any service of this stack",
-	})
+	}}
 }

@@ -27,3 +27,11 @@ func WithDeferralNotices(problems, earlier []manifest.Problem) []manifest.Proble
 	}
 	return problems
 }
+
+// NoticeAt returns a notice about a field of a service or container, such as ".mounts[/data]".
+func NoticeAt(stack *manifest.Stack, service, field, rule, message string) manifest.Problem {
+	pos := stack.Origin(service + field)
+	return manifest.Problem{
+		Severity: manifest.Notice, Rule: rule, Stack: stack.Name, Service: service, File: pos.File, Line: pos.Line, Message: message,
+	}
+}

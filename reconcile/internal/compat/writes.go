@@ -26,7 +26,8 @@ func hasContainerFiles(s manifest.Service) bool { return s.ContainerFiles != "" 
 // WithoutWrites returns the bundle with the stacks that may predate writable mounts and kept files in their former
 // rendering, and the indexes of those stacks. The format is that of [AdaptBundle]. It does not modify b.
 func WithoutWrites(v *state.View, b *manifest.Bundle, format int) (out *manifest.Bundle, changed []int) {
-	out = b
+	out = new(*b)
+	out.Stacks = slices.Clone(b.Stacks)
 	for i := range b.Stacks {
 		next := &b.Stacks[i]
 		if !slices.ContainsFunc(next.Services, func(s manifest.Service) bool { return hasContainerFiles(s) || hasWorkCopies(&s) }) {
@@ -34,10 +35,6 @@ func WithoutWrites(v *state.View, b *manifest.Bundle, format int) (out *manifest
 		}
 		if canStoreWrites(format) && !predatesWrites(v, next.Name) {
 			continue
-		}
-		if out == b {
-			out = new(*b)
-			out.Stacks = slices.Clone(b.Stacks)
 		}
 		out.Stacks[i].Services, changed = slices.Clone(next.Services), append(changed, i)
 		out.Stacks[i].Networks = slices.Clone(next.Networks)
@@ -122,11 +119,8 @@ func readOnlyNotice(stack *manifest.Stack, container, target string, canStore bo
 	if !canStore {
 		until = "all nodes are upgraded and " + until
 	}
-	pos := stack.Origin(container + ".mounts[" + target + "]")
-	return manifest.Problem{
-		Severity: manifest.Notice, Rule: readOnlyKeptRule, Stack: stack.Name, Service: container, File: pos.File,
-		Line: pos.Line, Message: target + " stays read-only until " + until + "; add :ro to keep it so",
-	}
+	message := target + " stays read-only until " + until + "; add :ro to keep it so"
+	return NoticeAt(stack, container, ".mounts["+target+"]", readOnlyKeptRule, message)
 }
 
 func hasWorkCopies(s *manifest.Service) bool {

@@ -14,14 +14,16 @@ import (
 
 // LocalMounts yields the mounts that tie a slot to a node, with their containers. See also [WorkCopies].
 func LocalMounts(stack *manifest.Stack, spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
+	return matchingMounts(spec, func(m manifest.Mount) bool { return !m.Checkout && stack.KindOfMount(m).Has(manifest.GuardNode) })
+}
+
+// matchingMounts yields some mounts of a service, nested ones included, with their containers.
+func matchingMounts(spec *manifest.Service, matches func(manifest.Mount) bool) iter.Seq2[string, manifest.Mount] {
 	return func(yield func(string, manifest.Mount) bool) {
 		for i := range spec.Containers {
 			c := &spec.Containers[i]
 			for _, m := range c.AllMounts() {
-				if m.Checkout || !stack.KindOfMount(m).Has(manifest.GuardNode) {
-					continue
-				}
-				if !yield(c.Name, m) {
+				if matches(m) && !yield(c.Name, m) {
 					return
 				}
 			}

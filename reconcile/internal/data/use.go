@@ -82,17 +82,11 @@ func UsesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
 	for i := range spec.Containers {
 		for _, m := range spec.Containers[i].AllMounts() {
 			name := VolumeName(stack, "", 0, m)
-			switch vol.Kind {
-			case manifest.MountData, manifest.MountContent: // the paths may be nested
-				seeded := m.Kind == manifest.MountContent && m.Seed
-				nested := isWithin(name, vol.Name) || isWithin(vol.Name, name)
-				if (m.Kind == manifest.MountData || seeded) && nested {
-					return true
-				}
-			default:
-				if m.VolumeKind() == vol.Kind && name == vol.Name {
-					return true
-				}
+			isDirectory := m.Kind == manifest.MountData || m.Kind == manifest.MountContent && m.Seed
+			isNested := IsPathKind(vol.Kind) && isDirectory && (isWithin(name, vol.Name) || isWithin(vol.Name, name))
+			isSame := !IsPathKind(vol.Kind) && m.VolumeKind() == vol.Kind && name == vol.Name
+			if isNested || isSame {
+				return true
 			}
 		}
 	}

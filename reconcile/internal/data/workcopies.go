@@ -13,16 +13,7 @@ import (
 
 // WorkCopies yields the mounts of work copies, with their containers.
 func WorkCopies(spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
-	return func(yield func(string, manifest.Mount) bool) {
-		for i := range spec.Containers {
-			c := &spec.Containers[i]
-			for _, m := range c.AllMounts() {
-				if m.Checkout && !yield(c.Name, m) {
-					return
-				}
-			}
-		}
-	}
+	return matchingMounts(spec, func(m manifest.Mount) bool { return m.Checkout })
 }
 
 // MountKey returns the home key of a mount that all slots share.

@@ -328,7 +328,7 @@ func (r *cronRun) startRun(tick time.Time) {
 	for i := range r.tasks {
 		t := &r.tasks[i]
 		switch {
-		case !r.mayBeRunning(t):
+		case t.Report.HasEnded():
 		case r.isLost(t):
 			r.cancel(t,
 				plan.Reasonf(plan.ReasonNodeGone, "%s started without waiting for this run, which was on %s",
@@ -373,10 +373,8 @@ func (r *cronRun) reportBlockedSchedule(tick time.Time) {
 	r.addStep(plan.Step{Action: plan.ActRefuse, Service: r.Service, Revision: r.svc.Revision, Reason: r.svc.Reason})
 }
 
-// mayBeRunning reports whether the task has not been seen to end.
-func (r *cronRun) mayBeRunning(t *rollout.Task) bool {
-	return !t.Report.HasEnded()
-}
+// isActive reports whether a run has not been seen to end, and is not lost.
+func (r *cronRun) isActive(t *rollout.Task) bool { return !t.Report.HasEnded() && !r.isLost(t) }
 
 // isLost reports whether a task is on a lost node that is not held.
 func (r *cronRun) isLost(t *rollout.Task) bool {
@@ -387,7 +385,7 @@ func (r *cronRun) isLost(t *rollout.Task) bool {
 // activeRun returns the ID of the newest run that is still active, or "".
 func (r *cronRun) activeRun() string {
 	for i := range slices.Backward(r.tasks) {
-		if t := &r.tasks[i]; r.mayBeRunning(t) && !r.isLost(t) {
+		if t := &r.tasks[i]; r.isActive(t) {
 			return t.ID
 		}
 	}
@@ -399,7 +397,7 @@ func (r *cronRun) activeRun() string {
 func (r *cronRun) freeSlot() (slot int, busy bool) {
 	taken := map[int]bool{}
 	for i := range r.tasks {
-		if t := &r.tasks[i]; r.mayBeRunning(t) && !r.isLost(t) {
+		if t := &r.tasks[i]; r.isActive(t) {
 			busy = true
 			taken[t.Slot] = true
 		}
@@ -418,7 +416,7 @@ func (r *cronRun) startPreparedRuns() {
 		if t.Desired != state.DesiredReady || t.End.ID != "" {
 			continue
 		}
-		if slices.ContainsFunc(r.tasks[:i], func(o rollout.Task) bool { return r.mayBeRunning(&o) && !r.isLost(&o) }) {
+		if slices.ContainsFunc(r.tasks[:i], func(o rollout.Task) bool { return r.isActive(&o) }) {
 			continue
 		}
 		t.Desired, t.Made = state.DesiredRun, r.Now.Log
