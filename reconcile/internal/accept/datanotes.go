@@ -81,7 +81,8 @@ func (a *acceptance) newData(st *manifest.Stack) (out []DataNote) {
 	for i := range st.Services {
 		for _, m := range data.LocalMounts(st, &st.Services[i]) {
 			isShown := m.Kind == manifest.MountVolume || m.Kind == manifest.MountData
-			if isShown && !volumes.HasFoundData(a.v, st, m) && !slices.ContainsFunc(a.locator.ExistingKeys(st.Name, m), a.locator.IsIntact) {
+			if isShown && !volumes.HasFoundData(a.v, st, m) &&
+				!slices.ContainsFunc(a.locator.ExistingKeys(st.Name, m), a.locator.IsIntact) {
 				add(m.Kind, data.VolumeName(st.Name, "", 0, m), sentence.StartsEmpty)
 			}
 		}

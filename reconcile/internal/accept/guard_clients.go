@@ -157,7 +157,8 @@ func (a *acceptance) checkLostBackends(old *state.Stack, next *manifest.Stack) *
 				return manifest.RouteSubject(r.Host, r.Path) == p.Subject
 			})
 		}
-		if slices.ContainsFunc(data.UsersOf(&applied), servesRoute) && !slices.ContainsFunc(a.revision.ServicesInGit(), servesRoute) {
+		isServed := slices.ContainsFunc(data.UsersOf(&applied), servesRoute)
+		if isServed && !slices.ContainsFunc(a.revision.ServicesInGit(), servesRoute) {
 			why := plan.Reasonf(ReasonBackendLost, "%s:%d: %s would close: %s",
 				p.File, p.Line, strings.TrimPrefix(p.Subject, manifest.SubjectRoute), truncateProblem(p).Message)
 			return new(why.Advise("correct the Service, or remove the rule"))

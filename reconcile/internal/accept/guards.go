@@ -62,7 +62,8 @@ func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 	const afterReview = "review `gitopsctl plan`, then run `%s`"
 	approve := approveCommand(a.in.Source, a.in.Bundle.Revision)
 	if a.src.Accepted.Commit == "" && !a.src.Yes {
-		reasons = append(reasons, plan.Reasonf(ReasonFirst, "the first revision of a new source needs approval: "+afterReview, approve))
+		why := plan.Reasonf(ReasonFirst, "the first revision of a new source needs approval: "+afterReview, approve)
+		reasons = append(reasons, why)
 	}
 	if why, holds := a.checkRewind(); holds {
 		reasons = append(reasons, why.Advise(ifIntended+", otherwise push the newer commit again", approve))

@@ -159,7 +159,8 @@ func (f *lossFinder) possibleCallers(name Holding) []data.User {
 		f.callers = data.GroupBy(f.all, f.wordsOf) // once, so that the cost does not grow with the number of lost names
 	}
 	firstLabel, _, _ := strings.Cut(name.Value, ".")
-	return slices.DeleteFunc(slices.Clone(f.callers[firstLabel]), func(u data.User) bool { return !isAttached(u.Spec, name.Network) })
+	isElsewhere := func(u data.User) bool { return !isAttached(u.Spec, name.Network) }
+	return slices.DeleteFunc(slices.Clone(f.callers[firstLabel]), isElsewhere)
 }
 
 // findsElsewhere reports whether a caller still resolves a name on another of its networks.

@@ -67,7 +67,8 @@ func predatesWrites(v *state.View, stack string) bool {
 		return false
 	}
 	lacksMarks := func(spec *manifest.Service) bool { return spec.ContainerFiles == "" }
-	return slices.ContainsFunc(lookup.Specs(v, &release.Value), lacksMarks) || slices.ContainsFunc(e.Value.Wanted.Problems, showsReadOnlyMounts)
+	return slices.ContainsFunc(lookup.Specs(v, &release.Value), lacksMarks) ||
+		slices.ContainsFunc(e.Value.Wanted.Problems, showsReadOnlyMounts)
 }
 
 // RestoreWrites completes the stacks that [WithoutWrites] changed in rendered. A service gets writable mounts when it is

@@ -14,7 +14,8 @@ import (
 
 // LocalMounts yields the mounts that tie a slot to a node, with their containers. See also [WorkCopies].
 func LocalMounts(stack *manifest.Stack, spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
-	return matchingMounts(spec, func(m manifest.Mount) bool { return !m.Checkout && stack.KindOfMount(m).Has(manifest.GuardNode) })
+	isLocal := func(m manifest.Mount) bool { return !m.Checkout && stack.KindOfMount(m).Has(manifest.GuardNode) }
+	return matchingMounts(spec, isLocal)
 }
 
 // matchingMounts yields some mounts of a service, nested ones included, with their containers.

@@ -10,7 +10,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
-	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -371,7 +370,8 @@ func shortDigest(digest string) string { return digest[:min(len(digest), len("sh
 // changesAccessRules reports whether a release has other access rules than the applied one. A plan always shows them,
 // because they affect other stacks.
 func changesAccessRules(v *state.View, stack *state.Stack, next *manifest.Stack) bool {
-	return stack.Applied != nil && manifest.Hash(lookup.Release(v, stack.Applied).Stack.AccessRules) != manifest.Hash(next.AccessRules)
+	applied := v.AppliedRelease(stack)
+	return applied != nil && manifest.Hash(applied.Stack.AccessRules) != manifest.Hash(next.AccessRules)
 }
 
 // describeRoutes lists the routes of a new service in a plan.

@@ -168,7 +168,8 @@ func CanRestore(v *state.View, vol state.Volume) bool {
 			continue
 		}
 		coversHostPaths := spec.Backup.MaxSize > 0 || len(spec.Backup.Include) > 0
-		isCovered = isCovered || IsPortable(&release.Stack, vol) || coversHostPaths || spec.Backup.Consistency == manifest.ConsistencyDump
+		isDump := spec.Backup.Consistency == manifest.ConsistencyDump
+		isCovered = isCovered || IsPortable(&release.Stack, vol) || coversHostPaths || isDump
 		hasSnapshot = hasSnapshot || HasSnapshot(v, state.ServiceKey(vol.Stack, spec.Name))
 	}
 	return isCovered && hasSnapshot
