@@ -168,7 +168,7 @@ func (s *stackRun) findAnnouncedRollback(change.Deployment, *answers.Result) *st
 // findBrokenChange finds a site that the deployment may have broken, or a service that has rolled back alone although
 // those that are still new do not work with it.
 func (s *stackRun) findBrokenChange(d change.Deployment, routes *answers.Result) *state.Reason {
-	if !routes.MustUndo && !s.splitsServices(d) {
+	if !routes.MustUndo && !s.splitsServices(d) && !s.hasFailedOnNewDependency() {
 		return nil
 	}
 	switch first := s.collectResults().rolledBack; {
