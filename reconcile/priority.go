@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -75,6 +76,11 @@ type evictionCandidate struct {
 	task           state.Task
 	version        uint64
 	violatedPolicy string // describes the update policy that stopping it would violate
+}
+
+func candidateOf(e state.Entry[state.Task], spec *manifest.Service) evictionCandidate {
+	evictable := schedule.Evictable{Held: heldBy(&e.Value, spec), Service: e.Value.Key()}
+	return evictionCandidate{Evictable: evictable, task: e.Value, version: e.Version}
 }
 
 const preemptionUseless = "; preempting lower-priority tasks would not help"
@@ -149,15 +155,10 @@ func (d *decision) preemptionCandidates() []evictionCandidate {
 		if !known || d.isNodeAbsent(e.Value.Node) || finished {
 			continue
 		}
-		rv := evictionCandidate{task: e.Value, version: e.Version}
-		rv.Service, rv.Held = e.Value.Key(), schedule.Held{
-			Node:    e.Value.Node,
-			Spec:    spec,
-			Leaving: e.Value.Desired == state.DesiredStop,
-		}
+		rv := candidateOf(e, spec)
 		if !rv.Leaving {
 			rank, named := d.rankOf(e.Value.Stack, e.Value.Service)
-			if !named || spec.IsGlobal() || d.hasData(e.Value, spec) {
+			if !named || spec.IsGlobal() || d.homeOfTask(e.Value, spec) != nil {
 				continue
 			}
 			rv.Priority, rv.Serves = rank, r.Value.Ready() && e.Value.Desired == state.DesiredRun
@@ -207,25 +208,15 @@ func (d *decision) rankOf(stack, service string) (rank int, named bool) {
 				ranks[name] = some[name]
 			}
 		}
-		if d.ranks == nil {
-			d.ranks = map[string]map[string]int{}
-		}
 		d.ranks[stack] = ranks
 	}
 	rank, named = ranks[service]
 	return rank, named
 }
 
-// hasData reports whether a task's slot has local data.
-func (d *decision) hasData(t state.Task, spec *manifest.Service) bool {
-	return d.homeOfTask(t, spec) != nil
-}
-
+// homeOfTask returns a volume that ties a task's slot to its node, or nil.
 func (d *decision) homeOfTask(t state.Task, spec *manifest.Service) *state.Volume {
-	declarations := &manifest.Stack{}
-	if e := d.v.Stacks.Ref(t.Stack); e != nil && e.Value.Applied != nil {
-		declarations = &d.v.ReleaseOf(&e.Value, t.Service, t.Spec).Stack
-	}
+	declarations := data.StackOfTask(d.v, &t)
 	return d.findHome(d.locator().Service(t.Stack, t.Key(), declarations), spec, t.Slot).Volume
 }
 
@@ -239,13 +230,7 @@ func (s *serviceRun) evict(task string, target *manifest.Service, room []evictio
 		if r.violatedPolicy != "" {
 			why.Message += fmt.Sprintf(". This violates the update policy of %s, which %s", r.Service, r.violatedPolicy)
 		}
-		next := r.task
-		next.Desired, next.StopWhy = state.DesiredStop, why
-		item = append(item, state.Put(r.task.ID, r.version, next))
-		s.plan.Steps = append(s.plan.Steps, plan.TaskStep(ActStop, CauseHeal, &r.task, why))
-		if s.preempted == nil {
-			s.preempted = map[string]bool{}
-		}
+		item = append(item, s.stopTask(r.task, r.version, CauseHeal, why))
 		s.preempted[r.Service] = true
 		s.simulateStop(r.task)
 		s.markEvicted(r)

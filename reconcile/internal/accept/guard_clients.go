@@ -50,19 +50,12 @@ func indexPublishers(users []data.User) map[hostPort][]publisher {
 	return index
 }
 
-func servicesOf(stack *manifest.Stack) (all []data.User) {
-	for i := range stack.Services {
-		all = append(all, data.User{Stack: stack.Name, Declarations: stack, Spec: &stack.Services[i]})
-	}
-	return all
-}
-
 // checkTakenPorts holds each stack that begins to publish a port which another stack has, and keeps in Git.
 func (a *acceptance) checkTakenPorts() []hold {
 	const format = "the revision would take clients from a stack that still publishes the port: %s"
 	var deployed, kept map[hostPort][]publisher
 	return a.holdEach(ReasonPortTakeover, format, func(next *manifest.Stack, found *findings) {
-		for _, user := range servicesOf(next) {
+		for _, user := range data.UsersOf(next) {
 			own := indexPublishers([]data.User{user})
 			if len(own) > 0 && deployed == nil {
 				deployed = indexPublishers(a.revision.DeployedServices())
@@ -74,8 +67,7 @@ func (a *acceptance) checkTakenPorts() []hold {
 					continue
 				}
 				if holder := a.findPortHolder(publisher{user, p}, deployed[key], kept[key]); holder != "" {
-					found.add(fmt.Sprintf("%s takes %d/%s from %s",
-						state.ServiceKey(next.Name, user.Spec.Name), key.number, key.protocol, holder), "")
+					found.add(fmt.Sprintf("%s takes %d/%s from %s", user.Key(), key.number, key.protocol, holder), "")
 				}
 			}
 		}
@@ -92,39 +84,30 @@ func (a *acceptance) findPortHolder(next publisher, deployed, kept []publisher) 
 		staysInGit := slices.ContainsFunc(kept, func(p publisher) bool { return p.Stack == old.Stack && p.overlaps(next) })
 		isOnOtherNodes := old.port.Mode == manifest.PortModeHost && !a.canShareNode(next.Spec, old.Spec)
 		if old.overlaps(next) && staysInGit && !isOnOtherNodes {
-			return state.ServiceKey(old.Stack, old.Spec.Name)
+			return old.Key()
 		}
 	}
 	return ""
 }
 
-// members has the stacks on each network.
-type members map[string]map[string]bool
-
-func indexMembers(users []data.User) members {
-	index := members{}
-	for _, user := range users {
-		for _, at := range user.Spec.Networks {
-			if index[at.Network] == nil {
-				index[at.Network] = map[string]bool{}
-			}
-			index[at.Network][user.Stack] = true
-		}
+func networksOf(spec *manifest.Service) (names []string) {
+	for _, at := range spec.Networks {
+		names = append(names, at.Network)
 	}
-	return index
+	return names
 }
 
-func (m members) hasOtherStack(network, stack string) bool {
-	return len(m[network]) > 1 || len(m[network]) == 1 && !m[network][stack]
+func hasOtherStack(members []data.User, stack string) bool {
+	return slices.ContainsFunc(members, func(user data.User) bool { return user.Stack != stack })
 }
 
 // checkDesertedNetworks holds each stack whose service leaves a shared network for an external one that nobody else
 // uses, as after a typo in its name.
 func (a *acceptance) checkDesertedNetworks() []hold {
 	const format = "the revision would move a service from a shared network to an external one that nobody else uses: %s"
-	var before, after members
+	var before, after map[string][]data.User // by network
 	return a.holdEach(ReasonDesertedNetwork, format, func(next *manifest.Stack, found *findings) {
-		for _, user := range servicesOf(next) {
+		for _, user := range data.UsersOf(next) {
 			for _, old := range a.revision.Predecessors(user) {
 				left := networksNotIn(old.Spec, user.Spec)
 				joined := networksNotIn(user.Spec, old.Spec)
@@ -132,22 +115,21 @@ func (a *acceptance) checkDesertedNetworks() []hold {
 					continue
 				}
 				if before == nil {
-					before = indexMembers(a.revision.DeployedServices())
-					after = indexMembers(a.revision.ServicesInGit())
+					before = data.GroupBy(a.revision.DeployedServices(), networksOf)
+					after = data.GroupBy(a.revision.ServicesInGit(), networksOf)
 				}
 				to := slices.IndexFunc(joined, func(network string) bool {
-					return isExternal(next, network) && len(before[network]) == 0 && !after.hasOtherStack(network, next.Name)
+					return isExternal(next, network) && len(before[network]) == 0 && !hasOtherStack(after[network], next.Name)
 				})
 				if to < 0 {
 					continue
 				}
 				from := slices.IndexFunc(left, func(network string) bool {
 					leavesOthersBehind := isExternal(old.Declarations, network) && len(after[network]) > 0
-					return before.hasOtherStack(network, old.Stack) || leavesOthersBehind
+					return hasOtherStack(before[network], old.Stack) || leavesOthersBehind
 				})
 				if from >= 0 {
-					key := state.ServiceKey(next.Name, user.Spec.Name)
-					found.add(fmt.Sprintf("%s leaves %s for %s", key, left[from], joined[to]), old.Stack)
+					found.add(fmt.Sprintf("%s leaves %s for %s", user.Key(), left[from], joined[to]), old.Stack)
 				}
 			}
 		}
@@ -155,13 +137,8 @@ func (a *acceptance) checkDesertedNetworks() []hold {
 }
 
 // networksNotIn returns the networks of a service that the other one lacks.
-func networksNotIn(spec, other *manifest.Service) (names []string) {
-	for _, at := range spec.Networks {
-		if !slices.ContainsFunc(other.Networks, func(o manifest.Attachment) bool { return o.Network == at.Network }) {
-			names = append(names, at.Network)
-		}
-	}
-	return names
+func networksNotIn(spec, other *manifest.Service) []string {
+	return slices.DeleteFunc(networksOf(spec), func(name string) bool { return slices.Contains(networksOf(other), name) })
 }
 
 func isExternal(stack *manifest.Stack, network string) bool {
@@ -170,25 +147,18 @@ func isExternal(stack *manifest.Stack, network string) bool {
 
 // checkLostBackends returns a reason if a stack still declares a route that it serves, but no longer has its backend.
 func (a *acceptance) checkLostBackends(old *state.Stack, next *manifest.Stack) *state.Reason {
-	if a.unbacked == nil {
-		a.unbacked = map[string][]manifest.Problem{}
-		for _, p := range a.in.Bundle.Problems {
-			if strings.HasPrefix(p.Subject, manifest.SubjectRoute) {
-				a.unbacked[p.Stack] = append(a.unbacked[p.Stack], p)
-			}
+	for _, p := range a.problems[next.Name] {
+		if old.Applied == nil || !strings.HasPrefix(p.Subject, manifest.SubjectRoute) {
+			continue
 		}
-	}
-	if old.Applied == nil || len(a.unbacked[next.Name]) == 0 {
-		return nil
-	}
-	applied, _ := a.v.Rendered(old.Applied.Release)
-	for _, p := range a.unbacked[next.Name] {
+		applied, _ := a.v.Rendered(old.Applied.Release)
 		servesRoute := func(user data.User) bool {
 			return slices.ContainsFunc(user.Spec.Routes, func(r manifest.Route) bool {
 				return manifest.RouteSubject(r.Host, r.Path) == p.Subject
 			})
 		}
-		if slices.ContainsFunc(servicesOf(&applied), servesRoute) && !slices.ContainsFunc(a.revision.ServicesInGit(), servesRoute) {
+		isServed := slices.ContainsFunc(data.UsersOf(&applied), servesRoute)
+		if isServed && !slices.ContainsFunc(a.revision.ServicesInGit(), servesRoute) {
 			why := plan.Reasonf(ReasonBackendLost, "%s:%d: %s would close: %s",
 				p.File, p.Line, strings.TrimPrefix(p.Subject, manifest.SubjectRoute), truncateProblem(p).Message)
 			return new(why.Advise("correct the Service, or remove the rule"))

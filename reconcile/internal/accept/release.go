@@ -1,9 +1,12 @@
 package accept
 
 import (
-	"fmt"
+	"cmp"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -27,15 +30,11 @@ func Earlier(v *state.View, stack string) (manifest.Stack, bool) {
 	if !ok || e.Value.Applied == nil {
 		return manifest.Stack{}, false
 	}
-	applied, _ := v.Releases.Get(e.Value.Applied.Release)
-	stable := applied
-	if e.Value.Stable != nil {
-		stable, _ = v.Releases.Get(e.Value.Stable.Release)
-	}
-	out := stable.Value.Stack
+	stable := lookup.Release(v, cmp.Or(e.Value.Stable, e.Value.Applied))
+	out := stable.Stack
 	seen := map[string]bool{}
-	for _, name := range applied.Value.Names() { // already evaluated with the revision
-		seen[applied.Value.Services[name]] = true
+	for _, hash := range lookup.Hashes(lookup.Applied(v, stack)) { // already evaluated with the revision
+		seen[hash] = true
 	}
 	add := func(hash string) {
 		if s, ok := v.Specs.Get(hash); ok && !seen[hash] {
@@ -43,8 +42,8 @@ func Earlier(v *state.View, stack string) (manifest.Stack, bool) {
 			out.Services = append(out.Services, s.Value.Service)
 		}
 	}
-	for _, name := range stable.Value.Names() {
-		add(stable.Value.Services[name])
+	for _, hash := range lookup.Hashes(stable) {
+		add(hash)
 	}
 	for _, svc := range v.Services.Below(stack + "/") {
 		add(svc.Value.Stable)
@@ -58,19 +57,23 @@ func Earlier(v *state.View, stack string) (manifest.Stack, bool) {
 // storeRelease returns the change that stores a release. New specs are added to the plan as
 // separate items, because a large stack needs several log entries.
 func (a *acceptance) storeRelease(r state.Release, spec *manifest.Stack) state.Item {
-	for i := range spec.Services {
-		h := manifest.Hash(&spec.Services[i])
-		if !a.v.Specs.Has(h) {
-			a.plan.Items = append(a.plan.Items, state.Item{state.Set(h, state.Spec{
-				Service:   spec.Services[i],
-				Platforms: a.in.Platforms[state.ServiceKey(spec.Name, spec.Services[i].Name)],
-			})})
-		}
+	for _, c := range StoreSpecs(a.v, spec, a.in.Platforms) {
+		a.plan.Items = append(a.plan.Items, state.Item{c})
 	}
 	if h := manifest.Hash(r); !a.v.Releases.Has(h) {
 		return state.Item{state.Set(h, r)}
 	}
 	return nil
+}
+
+// StoreSpecs returns the changes that store the new specs of a stack. platforms is by service key.
+func StoreSpecs(v *state.View, stack *manifest.Stack, platforms map[string][]string) (item state.Item) {
+	for _, user := range data.UsersOf(stack) {
+		if hash := manifest.Hash(user.Spec); !v.Specs.Has(hash) {
+			item = append(item, state.Set(hash, state.Spec{Service: *user.Spec, Platforms: platforms[user.Key()]}))
+		}
+	}
+	return item
 }
 
 // recordPlatforms adds image platforms to specs that were stored without them.
@@ -97,9 +100,6 @@ func (a *acceptance) checkFormat(spec *manifest.Stack) *state.Reason {
 	if key == "" {
 		return nil
 	}
-	return &state.Reason{
-		ID: ReasonUpgrade,
-		Message: fmt.Sprintf("%s uses %s, which an older gitopsd in the cluster does not support: "+
-			"upgrade all nodes, then run `gitopsctl sync %s`", who, key, spec.Name),
-	}
+	return new(plan.Reasonf(ReasonUpgrade, "%s uses %s, which an older gitopsd in the cluster does not support: "+
+		"upgrade all nodes, then run `gitopsctl sync %s`", who, key, spec.Name))
 }

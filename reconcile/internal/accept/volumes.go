@@ -1,13 +1,13 @@
 package accept
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -47,12 +47,8 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 
 // isKeptByAnotherStack reports whether a stack other than a volume's own uses it after the revision.
 func (a *acceptance) isKeptByAnotherStack(vol state.Volume, gone []string) bool {
-	for i := range a.in.Bundle.Stacks {
-		stack := &a.in.Bundle.Stacks[i]
-		usesVolume := func(svc manifest.Service) bool { return data.UsesVolume(stack.Name, &svc, vol) }
-		if stack.Name != vol.Stack && slices.ContainsFunc(stack.Services, usesVolume) {
-			return true
-		}
+	if slices.ContainsFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return s.Name != vol.Stack && stackUses(&s, vol) }) {
+		return true
 	}
 	return slices.ContainsFunc(data.ServicesUsing(a.v, vol), func(user string) bool {
 		stack, _, _ := strings.Cut(user, "/")
@@ -65,8 +61,11 @@ func (a *acceptance) isKeptByAnotherStack(vol state.Volume, gone []string) bool 
 // dropsVolume reports whether only services that the revision removes use the volume.
 func (a *acceptance) dropsVolume(vol state.Volume, next *manifest.Stack, rel state.Release) bool {
 	usedIt := func(name string) bool { return data.UsesVolume(next.Name, a.v.ServiceSpec(rel.Services[name]), vol) }
-	usesIt := func(svc manifest.Service) bool { return data.UsesVolume(next.Name, &svc, vol) }
-	return slices.ContainsFunc(change.Dropped(&rel, next), usedIt) && !slices.ContainsFunc(next.Services, usesIt)
+	return slices.ContainsFunc(change.Dropped(&rel, next), usedIt) && !stackUses(next, vol)
+}
+
+func stackUses(stack *manifest.Stack, vol state.Volume) bool {
+	return slices.ContainsFunc(stack.Services, func(s manifest.Service) bool { return data.UsesVolume(stack.Name, &s, vol) })
 }
 
 // findDonors returns, by changed stack, the other stacks that give up a named volume which it declares.
@@ -112,11 +111,8 @@ func (a *acceptance) checkVolumeOwners(spec *manifest.Stack) *state.Reason {
 	}
 	for _, vol := range spec.Volumes {
 		if h, ok := a.owners[vol.Name]; ok && h.source != a.in.Source && (h.own || vol.Own()) {
-			return &state.Reason{
-				ID: ReasonVolume,
-				Message: fmt.Sprintf("volume %s belongs to stack %s of source %s: rename one of the volumes, "+
-					"or keep both stacks in one source", vol.Name, h.stack, h.source),
-			}
+			return new(plan.Reasonf(ReasonVolume, "volume %s belongs to stack %s of source %s: rename one of the volumes, "+
+				"or keep both stacks in one source", vol.Name, h.stack, h.source))
 		}
 	}
 	return nil
@@ -138,12 +134,8 @@ func volumeOwners(v *state.View) map[string]volumeOwner {
 		}
 	}
 	for _, own := range []bool{true, false} {
-		for name, st := range v.Stacks.All() {
-			if st.Value.Applied == nil {
-				continue
-			}
-			rel, _ := v.Releases.Get(st.Value.Applied.Release)
-			for _, vol := range rel.Value.Stack.Volumes {
+		for name := range v.Stacks.All() {
+			for _, vol := range lookup.Applied(v, name).Stack.Volumes {
 				if vol.Own() == own {
 					add(vol.Name, name, own)
 				}
@@ -159,12 +151,10 @@ const ReasonPluginOptions = "volume.plugin-options"
 // checkPluginOptions returns a reason if a stack changes options that the plugin would never receive.
 func (a *acceptance) checkPluginOptions(spec *manifest.Stack) *state.Reason {
 	for _, vol := range spec.Volumes {
-		e := a.v.Stacks.Ref(spec.Name)
-		if !vol.IsPlugin() || e == nil || e.Value.Applied == nil {
+		if !vol.IsPlugin() {
 			continue
 		}
-		applied, _ := a.v.Releases.Get(e.Value.Applied.Release)
-		for _, was := range applied.Value.Stack.Volumes {
+		for _, was := range lookup.Applied(a.v, spec.Name).Stack.Volumes {
 			if was.Name == vol.Name && !maps.Equal(was.Options, vol.Options) {
 				pos := spec.Origin("volumes." + vol.Key)
 				return new(plan.Reasonf(ReasonPluginOptions, "%s:%d: plugin %s cannot change the driver_opts of volume %s; "+

@@ -28,9 +28,8 @@ const (
 type lossFinder struct {
 	*Revision
 	files   MountedFiles
-	holders map[Holding]string      // a stack that has it
+	holders map[Holding][]data.User // all, by what they hold
 	all     []data.User             // the services of all sources
-	callees map[Holding][]data.User // all, by the names that clients call; built on first use
 	callers map[string][]data.User  // all, by each word of their settings; built on first use
 }
 
@@ -38,32 +37,17 @@ type lossFinder struct {
 // network where they are called, the ports and routes that close, and the callers that a
 // network policy cuts off.
 func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[string][]string {
-	var f *lossFinder
+	f := r.newLossFinder(updates, files)
 	losses := map[string][]string{}
 	if r.mayDeny(updates) {
-		f = r.newLossFinder(updates, files)
-		for _, d := range f.findDenials(updates) {
-			if len(losses[d.cause]) < maxDenials {
-				losses[d.cause] = append(losses[d.cause], d.String())
-			}
-		}
+		losses = f.findDenials(updates)
 	}
 	for _, key := range state.Keys(updates) {
 		dropped := updates[key].droppedHoldings()
-		closed := r.closedAddresses(updates[key])
-		if len(dropped)+len(closed) == 0 {
+		if len(dropped) == 0 {
 			continue
 		}
-		if f == nil {
-			f = r.newLossFinder(updates, files)
-		}
 		losses[key] = slices.Concat(losses[key], f.describeEntrances(updates[key], dropped), f.describeNames(updates[key], dropped))
-		for _, address := range closed {
-			if mentions := f.findMentions(updates[key], address); len(mentions) > 0 {
-				text := fmt.Sprintf("%s appears to stop listening at %s, but ", key, address.Value)
-				losses[key] = append(losses[key], text+strings.Join(mentions, ", and "))
-			}
-		}
 	}
 	return losses
 }
@@ -89,25 +73,19 @@ func (u Update) droppedHoldings() (dropped []Holding) {
 }
 
 func (r *Revision) newLossFinder(updates map[string]Update, files MountedFiles) *lossFinder {
-	f := &lossFinder{Revision: r, files: files, holders: map[Holding]string{}}
+	f := &lossFinder{Revision: r, files: files}
 	for _, user := range r.DeployedServices() {
 		if _, isUpdated := updates[state.ServiceKey(user.Stack, user.Spec.Name)]; !isUpdated {
-			f.add(user)
+			f.all = append(f.all, user)
 		}
 	}
 	for _, key := range state.Keys(updates) {
 		if u := updates[key]; u.Next != nil {
-			f.add(data.User{Stack: u.Stack, Spec: u.Next})
+			f.all = append(f.all, data.User{Stack: u.Stack, Spec: u.Next})
 		}
 	}
+	f.holders = data.GroupBy(f.all, Holdings)
 	return f
-}
-
-func (f *lossFinder) add(user data.User) {
-	f.all = append(f.all, user)
-	for _, h := range Holdings(user.Spec) {
-		f.holders[h] = user.Stack
-	}
 }
 
 // describeEntrances describes the ports and routes that close.
@@ -115,14 +93,14 @@ func (f *lossFinder) describeEntrances(u Update, dropped []Holding) []string {
 	var closed []string
 	for _, h := range dropped {
 		switch {
-		case f.holders[h] != "":
+		case f.holders[h] != nil:
 		case h.Kind == KindRoute:
 			hostAndPath, _, _ := strings.Cut(h.Value, " ")
 			closed = append(closed, "route "+hostAndPath)
 		case h.Kind == KindPort:
 			protocol, address, _ := strings.Cut(h.Value, "/")
 			onAllAddresses := Holding{Kind: KindPort, Value: protocol + "/" + address[strings.LastIndexByte(address, ':')+1:]}
-			if f.holders[onAllAddresses] == "" {
+			if f.holders[onAllAddresses] == nil {
 				closed = append(closed, "port "+address+"/"+protocol)
 			}
 		}
@@ -136,7 +114,7 @@ func (f *lossFinder) describeEntrances(u Update, dropped []Holding) []string {
 // describeNames describes each name that nobody takes over, if a service calls it.
 func (f *lossFinder) describeNames(u Update, dropped []Holding) (texts []string) {
 	for _, h := range dropped {
-		if h.Network == "" || f.holders[h] != "" {
+		if h.Network == "" || f.holders[h] != nil {
 			continue
 		}
 		text := fmt.Sprintf("the name %s of %s leaves network %s", h.Value, state.ServiceKey(u.Stack, u.Service), h.Network)
@@ -149,65 +127,55 @@ func (f *lossFinder) describeNames(u Update, dropped []Holding) (texts []string)
 
 // findMentions says where the other services on a name's network mention it.
 func (f *lossFinder) findMentions(u Update, name Holding) (mentions []string) {
-	callers := f.findCallers(u, name)
-	if slices.ContainsFunc(callers, f.isOfOtherSource) { // the plan must reveal none of its settings
-		mentions = append(mentions, "a service of another source mentions it")
-	}
-	for _, caller := range slices.DeleteFunc(callers, f.isOfOtherSource) {
-		if len(mentions) == maxMentions {
-			return append(mentions, "so do others")
+	isUpdated := func(user data.User) bool { return user.Stack == u.Stack && user.Spec.Name == u.Service }
+	var foreign []string
+	for _, caller := range f.possibleCallers(name) {
+		isSelf := isUpdated(caller) || slices.ContainsFunc(f.Predecessors(caller), isUpdated)
+		if isSelf || f.findsElsewhere(caller.Spec, name) {
+			continue
 		}
-		key := state.ServiceKey(caller.Stack, caller.Service)
-		mentions = append(mentions, fmt.Sprintf("%s mentions it in its %s", key, caller.Where))
+		switch where := Call(caller.Spec, name, u.Stack, f.files); {
+		case where == "":
+		case f.isOfOtherSource(caller): // the plan must reveal none of its settings
+			foreign = []string{"a service of another source mentions it"}
+		default:
+			mentions = append(mentions, fmt.Sprintf("%s mentions it in its %s", caller.Key(), where))
+		}
+	}
+	if mentions = slices.Concat(foreign, mentions); len(mentions) > maxMentions {
+		return append(mentions[:maxMentions], "so do others")
 	}
 	return mentions
 }
 
-func (f *lossFinder) isOfOtherSource(caller state.LostName) bool {
+func (f *lossFinder) isOfOtherSource(caller data.User) bool {
 	e := f.View.Stacks.Ref(caller.Stack)
 	return e != nil && e.Value.Source != f.Source
 }
 
-// findCallers returns the services that mention a name which an update drops, and that can no longer resolve it.
-func (f *lossFinder) findCallers(u Update, name Holding) (all []state.LostName) {
+// possibleCallers returns the services on the network of a name whose settings have its first label as a word.
+func (f *lossFinder) possibleCallers(name Holding) []data.User {
 	if f.callers == nil {
-		f.indexCallers()
+		f.callers = data.GroupBy(f.all, f.wordsOf) // once, so that the cost does not grow with the number of lost names
 	}
-	host, _, _ := strings.Cut(name.Value, ":")
-	firstLabel, _, _ := strings.Cut(host, ".")
-	for _, caller := range f.callers[firstLabel] {
-		isUpdated := func(user data.User) bool { return user.Stack == u.Stack && user.Spec.Name == u.Service }
-		isSelf := isUpdated(caller) || slices.ContainsFunc(f.Predecessors(caller), isUpdated)
-		if isSelf || !isAttached(caller.Spec, name.Network) || f.findsElsewhere(caller.Spec, name) {
-			continue
-		}
-		if where := Call(caller.Spec, name, u.Stack, f.files); where != "" {
-			all = append(all, state.LostName{
-				Name: name.Value, Network: name.Network, Stack: caller.Stack, Service: caller.Spec.Name, Where: where,
-			})
-		}
-	}
-	return all
+	firstLabel, _, _ := strings.Cut(name.Value, ".")
+	isElsewhere := func(u data.User) bool { return !isAttached(u.Spec, name.Network) }
+	return slices.DeleteFunc(slices.Clone(f.callers[firstLabel]), isElsewhere)
 }
 
 // findsElsewhere reports whether a caller still resolves a name on another of its networks.
 func (f *lossFinder) findsElsewhere(caller *manifest.Service, name Holding) bool {
 	return slices.ContainsFunc(caller.Networks, func(at manifest.Attachment) bool {
-		return f.holders[Holding{name.Kind, at.Network, name.Value}] != ""
+		return f.holders[Holding{name.Kind, at.Network, name.Value}] != nil
 	})
 }
 
-// indexCallers reads the settings of each service once, so that the cost does not grow with the number of lost names.
-func (f *lossFinder) indexCallers() {
+// wordsOf returns the distinct words in the settings of a service.
+func (f *lossFinder) wordsOf(spec *manifest.Service) (words []string) {
 	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '_' && r != '-' }
-	f.callers = map[string][]data.User{}
-	for _, user := range f.all {
-		for _, s := range settingsOf(user.Spec, f.files) {
-			for word := range strings.FieldsFuncSeq(s.text, isSeparator) {
-				if known := f.callers[word]; len(known) == 0 || known[len(known)-1] != user {
-					f.callers[word] = append(known, user)
-				}
-			}
-		}
+	for _, s := range settingsOf(spec, f.files) {
+		words = append(words, strings.FieldsFunc(s.text, isSeparator)...)
 	}
+	slices.Sort(words)
+	return slices.Compact(words)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -29,12 +30,8 @@ type pendingStack struct {
 
 // holder is a service of the revision, in a pending stack.
 type holder struct {
+	data.User
 	stack *pendingStack
-	spec  *manifest.Service
-}
-
-func (h holder) user() data.User {
-	return data.User{Stack: h.stack.name, Declarations: h.stack.next, Spec: h.spec}
 }
 
 // loss is what a service that has served gives up.
@@ -48,10 +45,10 @@ type loss struct {
 // tying is one run of Revision.Ties.
 type tying struct {
 	*Revision
-	in         TieInput
-	pending    []*pendingStack
-	unreadable []*pendingStack // those of them that do not render
-	ties       map[string]*state.Ties
+	in      TieInput
+	pending []*pendingStack
+	broken  []string // those of them that no longer render with this revision
+	ties    map[string]*state.Ties
 
 	// These are built only if something is lost.
 	holders     map[Holding][]holder
@@ -112,8 +109,7 @@ func (t *tying) await(stack, other string) {
 	if stack != other {
 		t.of(stack).Awaits = append(t.of(stack).Awaits, other)
 	}
-	isUnreadable := slices.ContainsFunc(t.unreadable, func(p *pendingStack) bool { return p.name == other })
-	if isUnreadable && t.in.IsChanged(other) {
+	if slices.Contains(t.broken, other) {
 		t.of(stack).IsTentative = false
 	}
 }
@@ -130,14 +126,11 @@ func (t *tying) findPendingStacks() {
 		if isKnown && e.Value.Source != t.Source {
 			return
 		}
-		p := &pendingStack{name: name, stored: &e.Value, stable: &state.Release{}, isRemoved: isRemoved}
+		p := &pendingStack{name: name, stored: &e.Value, stable: lookup.Release(t.View, e.Value.Stable), isRemoved: isRemoved}
 		p.next = t.Rendered(name)
-		if to := e.Value.Stable; to != nil && t.View.Releases.Has(to.Release) {
-			p.stable = &t.View.Releases.Ref(to.Release).Value
-		}
 		t.pending = append(t.pending, p)
-		if p.isUnreadable() {
-			t.unreadable = append(t.unreadable, p)
+		if p.isUnreadable() && t.in.IsChanged(name) {
+			t.broken = append(t.broken, name)
 		}
 	}
 	for _, f := range t.Bundle.Found {
@@ -186,7 +179,7 @@ func (t *tying) findLosses() (losses []loss) {
 			isRetained := l.next == nil && !p.isRemoved && p.next.PruneOff
 			isLoss := len(l.holdings) > 0 || l.next == nil && !old.Job()
 			if isLoss && !isRetained {
-				l.old = data.User{Stack: p.name, Declarations: &t.View.ReleaseOf(p.stored, name, hash).Stack, Spec: old}
+				l.old = userOf(t.View, p.stored, hash)
 				losses = append(losses, l)
 			}
 		}
@@ -208,11 +201,7 @@ func without(all, others []Holding) []Holding {
 // needsSubnetOf reports whether a network of the revision cannot exist beside one of a removed stack. That stack must
 // then go first.
 func (r *Revision) needsSubnetOf(removed string) bool {
-	applied := r.applied(removed)
-	if applied == nil {
-		return false
-	}
-	return slices.ContainsFunc(applied.Stack.Networks, func(old manifest.Network) bool {
+	return slices.ContainsFunc(lookup.Applied(r.View, removed).Stack.Networks, func(old manifest.Network) bool {
 		subnet, err := netip.ParsePrefix(old.Subnet)
 		overlaps := func(n manifest.Network) bool {
 			other, otherErr := netip.ParsePrefix(n.Subnet)
@@ -235,19 +224,19 @@ func (t *tying) indexHoldings() {
 				isOn[at.Network] = true
 			}
 		}
-		for _, name := range p.stable.Names() {
-			spec := t.View.ServiceSpec(p.stable.Services[name])
+		for _, spec := range lookup.Specs(t.View, p.stable) {
 			addNetworks(spec)
 			for _, h := range Holdings(spec) {
 				t.served[p][h] = true
 			}
 		}
-		for _, to := range p.services() {
-			addNetworks(to.spec)
-			if p.stable.Services[to.spec.Name] == "" && !to.spec.Job() {
+		for _, user := range data.UsersOf(p.next) {
+			to := holder{user, p}
+			addNetworks(to.Spec)
+			if p.stable.Services[to.Spec.Name] == "" && !to.Spec.Job() {
 				t.newServices = append(t.newServices, to)
 			}
-			for _, h := range Holdings(to.spec) {
+			for _, h := range Holdings(to.Spec) {
 				t.holders[h] = append(t.holders[h], to)
 			}
 		}
@@ -258,13 +247,6 @@ func (t *tying) indexHoldings() {
 			}
 		}
 	}
-}
-
-func (p *pendingStack) services() (all []holder) {
-	for i := 0; p.next != nil && i < len(p.next.Services); i++ {
-		all = append(all, holder{p, &p.next.Services[i]})
-	}
-	return all
 }
 
 // tieSuccessors ties a loss to the services that take over from it. It returns the stacks for which the old service
@@ -303,7 +285,7 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 		return nil
 	}
 	for _, to := range t.newServices {
-		pair := link{l.old, to.user()}
+		pair := link{l.old, to.User}
 		needsStop := pair.needsStop()
 		if needsStop {
 			stoppers = append(stoppers, to.stack.name)
@@ -320,11 +302,8 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 
 // tieUnreadable keeps a port or route while a stack that the revision has broken may be its successor.
 func (t *tying) tieUnreadable(l loss, h Holding) {
-	for _, p := range t.unreadable {
-		if !t.in.IsChanged(p.name) {
-			continue
-		}
-		t.await(l.stack.name, p.name)
+	for _, name := range t.broken {
+		t.await(l.stack.name, name)
 		if l.next != nil {
 			t.of(l.stack.name).Keeps = append(t.of(l.stack.name).Keeps, h.Value)
 		}

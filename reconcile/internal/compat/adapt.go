@@ -10,11 +10,33 @@ import (
 // AdaptBundle applies the shims that consider a whole bundle. [AdaptStack] must follow for each stack. The format is
 // the newest log format that all nodes read; 0 means that of this build. It does not modify b.
 func AdaptBundle(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
-	b = keepUnfetchedFiles(v, b)
-	b = deferLifetimes(v, deferJobRules(b, format), format)
-	b = deferAppProtocols(deferLateKeys(v, b), format)
-	b = keepOlderKeysDormant(v, b)
-	return deferNames(v, keepDefaultPorts(v, b, format), format)
+	return EditStacks(keepUnfetchedFiles(v, b), func(next *manifest.Stack) []manifest.Problem {
+		deferJobRules(next, format)
+		deferLifetimes(v, b, next, format)
+		notices := deferLateKeys(v, next, b.FormerMounts[next.Name])
+		deferAppProtocols(next, format)
+		notices = append(notices, keepOlderKeysDormant(v, next, b.FormerMounts[next.Name])...)
+		notices = append(notices, keepDefaultPorts(v, next, format)...)
+		deferNames(v, next, format)
+		return notices
+	})
+}
+
+// EditStacks returns a bundle with the stacks that edit has changed, and with their notices. It does not modify b. edit
+// gets a shallow copy of each stack.
+func EditStacks(b *manifest.Bundle, edit func(next *manifest.Stack) (notices []manifest.Problem)) *manifest.Bundle {
+	out := *b
+	out.Stacks = slices.Clone(b.Stacks)
+	var notices []manifest.Problem
+	for i := range out.Stacks {
+		notices = append(notices, edit(&out.Stacks[i])...)
+	}
+	if len(notices) > 0 {
+		out.Problems = slices.Concat(b.Problems, notices)
+		manifest.SortProblems(out.Problems)
+		out.Problems = slices.Compact(out.Problems)
+	}
+	return &out
 }
 
 // Deployed is what the cluster has of a stack.
@@ -47,28 +69,23 @@ func MayAdapt(next *manifest.Stack, former []manifest.FormerMount) bool {
 // AdaptStack applies the shims for former mounts, log sinks and sensitive marks, and returns their notices. It replaces
 // next.Services instead of modifying its elements. The format is that of [AdaptBundle].
 func AdaptStack(next *manifest.Stack, deployed *Deployed, former []manifest.FormerMount, format int) []manifest.Problem {
-	c := stackAdapter{canMark: format == 0 || format >= state.SensitiveFormat}
+	canMark := format == 0 || format >= state.SensitiveFormat
+	var notices []manifest.Problem
 	if deployed.MayBeOld && len(former) > 0 {
-		c.keepFormerMounts(next, &deployed.Stack, former)
+		notices = keepFormerMounts(next, &deployed.Stack, former)
 	}
-	c.deferLogSinks(next, &deployed.Stack, deployed.Problems)
-	c.deferMarks(next, deployed)
-	return c.notices
-}
-
-// stackAdapter holds the state of one call of AdaptStack.
-type stackAdapter struct {
-	canMark bool // the log accepts manifest.Service.Sensitive
-	notices []manifest.Problem
+	notices = append(notices, deferLogSinks(next, &deployed.Stack, deployed.Problems, canMark)...)
+	deferMarks(next, deployed, canMark)
+	return notices
 }
 
 func hasMarks(s manifest.Service) bool { return len(s.Sensitive) > 0 }
 
 // deferMarks removes the sensitive marks while some node cannot read them, and from a stack that was deployed without
 // them until it changes.
-func (c *stackAdapter) deferMarks(next *manifest.Stack, deployed *Deployed) {
+func deferMarks(next *manifest.Stack, deployed *Deployed, canMark bool) {
 	predatesMarks := deployed.MayBeOld && !slices.ContainsFunc(deployed.Stack.Services, hasMarks)
-	if !slices.ContainsFunc(next.Services, hasMarks) || (c.canMark && !predatesMarks) {
+	if !slices.ContainsFunc(next.Services, hasMarks) || (canMark && !predatesMarks) {
 		return
 	}
 	unmarked := *next
@@ -76,7 +93,7 @@ func (c *stackAdapter) deferMarks(next *manifest.Stack, deployed *Deployed) {
 	for i := range unmarked.Services {
 		unmarked.Services[i].Sensitive = nil
 	}
-	if !c.canMark || manifest.Hash(&unmarked) == manifest.Hash(&deployed.Stack) {
+	if !canMark || manifest.Hash(&unmarked) == manifest.Hash(&deployed.Stack) {
 		*next = unmarked
 	}
 }

@@ -14,14 +14,17 @@ import (
 
 // LocalMounts yields the mounts that tie a slot to a node, with their containers. See also [WorkCopies].
 func LocalMounts(stack *manifest.Stack, spec *manifest.Service) iter.Seq2[string, manifest.Mount] {
+	isLocal := func(m manifest.Mount) bool { return !m.Checkout && stack.KindOfMount(m).Has(manifest.GuardNode) }
+	return matchingMounts(spec, isLocal)
+}
+
+// matchingMounts yields some mounts of a service, nested ones included, with their containers.
+func matchingMounts(spec *manifest.Service, matches func(manifest.Mount) bool) iter.Seq2[string, manifest.Mount] {
 	return func(yield func(string, manifest.Mount) bool) {
 		for i := range spec.Containers {
 			c := &spec.Containers[i]
 			for _, m := range c.AllMounts() {
-				if m.Checkout || !stack.KindOfMount(m).Has(manifest.GuardNode) {
-					continue
-				}
-				if !yield(c.Name, m) {
+				if matches(m) && !yield(c.Name, m) {
 					return
 				}
 			}
@@ -143,6 +146,15 @@ func volumeDevice(v manifest.Volume) string {
 		}
 	}
 	return device
+}
+
+// ImageVolumes returns what the tasks of a service have reported as [state.Report.Volumes].
+func ImageVolumes(v *state.View, service string) (all map[string][]string) {
+	for id := range v.TasksOf(service) {
+		r, _ := v.Reports.Get(id)
+		all = MergeVolumes(all, r.Value.Volumes)
+	}
+	return all
 }
 
 // MergeVolumes adds the paths of more to all, which it may modify.
