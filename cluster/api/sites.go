@@ -40,7 +40,7 @@ const ReasonSiteUnproven = "site.unproven"
 func siteConcerns(s reconcile.StackStatus) []Concern {
 	for _, site := range s.Sites {
 		isServerError := strings.HasPrefix(string(site.Answer), "5")
-		isWrong := site.Answer == state.AnswerNoRoute || site.Answer == state.AnswerLoop || site.Answer == state.AnswerCutOff
+		isWrong := site.Answer == state.AnswerNoRoute || site.Answer == state.AnswerLoop
 		isDoubted := site.Grade == state.SiteDoubted && (isServerError || isWrong && site.AddedBy != "" || site.Good != "")
 		if s.Outcome.Kind == "" || !isDoubted && site.Answer != state.AnswerUnknown {
 			continue

@@ -70,7 +70,7 @@ const (
 	AnswerInvalid   SiteAnswer = "invalid"    // it is not HTTP, or breaks off
 	AnswerLoop      SiteAnswer = "loop"       // of redirects
 	AnswerNoRoute   SiteAnswer = "no-route"   // the 404 page of Traefik itself
-	AnswerCutOff    SiteAnswer = "cut-off"    // a login, in front of a task that the proxy cannot reach
+	AnswerCutOff    SiteAnswer = "cut-off"    // a login or an error of a proxy that cannot reach the task
 	AnswerWrongText SiteAnswer = "wrong-text" // the page lacks the declared text
 	AnswerErrors    SiteAnswer = "errors"     // of clients; see [RouteFault]
 )
@@ -86,7 +86,7 @@ var answerTexts = map[SiteAnswer]string{
 	AnswerInvalid:   "gives no valid answer",
 	AnswerLoop:      "redirects in a loop",
 	AnswerNoRoute:   "gets the proxy's own 404 page",
-	AnswerCutOff:    "shows its login, but the proxy is not on the network of the task behind it",
+	AnswerCutOff:    "is unreachable, because the proxy is not on the network of its task",
 	AnswerWrongText: "lacks the expected text",
 }
 

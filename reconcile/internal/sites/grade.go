@@ -1,6 +1,7 @@
 package sites
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -42,6 +43,7 @@ func (t *target) grade(s *state.Site, isChanging bool) state.SiteGrade {
 	mayBeRewritten := t.kind == kindBehind && t.Path != "/"
 	hasLostPage := s.Answer == notFound && hasWorked && !mayBeRewritten && (isChanging || s.Grade == state.SiteFailing)
 	isNotUp := status >= 500 || s.Answer == state.AnswerTimeout || s.Answer == state.AnswerRefused && t.kind == kindBehind
+	isNotUp = isNotUp || s.Answer == state.AnswerCutOff
 	switch {
 	case s.Answer == state.AnswerIdle, s.Answer == state.AnswerUnknown, s.Answer == state.AnswerNoTask && !hasWorked:
 		return ""
@@ -64,8 +66,8 @@ func (t *target) grade(s *state.Site, isChanging bool) state.SiteGrade {
 // mayBeStarting reports whether programs or their proxies give an answer during a normal start.
 func mayBeStarting(answer state.SiteAnswer) bool {
 	status := statusOf(answer)
-	isFromProgram := answer == state.AnswerLoop || answer == state.AnswerErrors || answer == state.AnswerStalled
-	return status == 0 && !isFromProgram || status >= 502
+	lasting := []state.SiteAnswer{state.AnswerLoop, state.AnswerErrors, state.AnswerStalled, state.AnswerCutOff}
+	return status == 0 && !slices.Contains(lasting, answer) || status >= 502
 }
 
 // graceOf returns how long a site must fail while nothing changes.

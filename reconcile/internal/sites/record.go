@@ -29,7 +29,8 @@ func (r *round) record(id string, t *target) {
 	if s.Answer == state.AnswerNoRoute && !r.isFromProxy(t) {
 		s.Answer = notFound
 	}
-	if t.isCutOff && mayBeLogin(s.Answer) {
+	isOfProxy := mayBeLogin(s.Answer) || s.Answer == state.AnswerTimeout || s.Answer == "502" || s.Answer == "504"
+	if t.isCutOff && isOfProxy {
 		s.Answer = state.AnswerCutOff
 	}
 	if t.kind != kindClients {
