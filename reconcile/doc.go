@@ -26,7 +26,7 @@
 //	dependency, jobs, migration   waits for other services, schedules, and data that a new image may have changed
 //	data, volumes                 where local data is, and who may use or delete it
 //	plan         Plan, Step and the shared reasons
-//	lookup, graph, tally   releases and ties that may be missing, chains of references, and counters
+//	lookup, graph, tally   stacks and releases that may be missing, chains of references, and counters
 //	compat       what earlier releases have stored
 //
 // # The files of Decide

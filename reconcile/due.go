@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -31,8 +32,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		changed, complete := v.Since(decided, table)
 		all = all || !complete
 		for _, k := range changed {
-			name, _, _ := strings.Cut(k, "/")
-			set[name] = true
+			set[lookup.StackName(k)] = true
 		}
 	}
 	builds.AddChangedStacks(v, decided, set)
@@ -60,8 +60,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 	if len(specs) > 0 && !all {
 		for key, s := range v.Services.All() {
 			if _, is := slices.BinarySearch(specs, s.Value.Target); is {
-				name, _, _ := strings.Cut(key, "/")
-				set[name] = true
+				set[lookup.StackName(key)] = true
 			}
 		}
 	}
@@ -104,8 +103,7 @@ func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 		kind, name, _ := strings.Cut(key, "/")
 		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) ||
 			kind == string(StandbyCovers) || kind == string(state.Undos) || volumes.IsSnapshotRecord(kind) {
-			stack, _, _ := strings.Cut(name, "/")
-			stacks = append(stacks, stack)
+			stacks = append(stacks, lookup.StackName(name))
 		}
 	}
 	return stacks

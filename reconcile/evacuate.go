@@ -211,7 +211,7 @@ func (s *serviceRun) stopReason(m rollout.Move) state.Reason {
 // canarySlots returns 1 while a service with a single task needs a second slot for its canary.
 func (s *serviceRun) canarySlots(svc *state.Service, target *manifest.Service) int {
 	isUpdating := svc.Step != state.StepDone && svc.Bad == "" && s.dry == nil
-	if !isUpdating || !target.AddsCanaryTask() || !s.canRollBack(*svc) {
+	if !isUpdating || !target.AddsCanaryTask() || !deployment.CanRollBack(s.v, svc) {
 		return 0
 	}
 	if stable, ok := s.spec(svc.Stable); !ok || manifest.EffectOf(stable, target) != manifest.Replace {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -44,8 +45,7 @@ func (s *stackRun) gangSlots(gang string) (out []gangSlot) {
 			for id, e := range s.v.TasksIn(state.SlotKey(key, slot)) {
 				t := &s.v.Tasks.Ref(id).Value
 				was, known := s.spec(e.Value.Spec)
-				report, _ := s.v.Reports.Get(id)
-				isLost := s.isNodeAbsent(t.Node) && !report.Value.HasFinished()
+				isLost := s.isNodeAbsent(t.Node) && !lookup.Report(s.v, id).HasFinished()
 				if known && t.Desired != state.DesiredStop && t.Restart >= svc.Value.Restart && !isLost &&
 					manifest.EffectOf(was, spec) != manifest.Replace && (at.task == nil || t.Gen > at.task.Gen) {
 					at.task = t

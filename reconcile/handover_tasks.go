@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -224,8 +225,7 @@ func (s *serviceRun) inStopOrder(tasks []evictionCandidate) (first []evictionCan
 		isSeen[r.task.ID] = true
 		isNeeded := false
 		for _, other := range s.outgoingTasks() {
-			isDependent := other.task.Stack == r.task.Stack && slices.ContainsFunc(other.Spec.DependsOn,
-				func(d manifest.Dependency) bool { return d.Service == r.task.Service })
+			isDependent := other.task.Stack == r.task.Stack && lookup.DependsOn(other.Spec.DependsOn, r.task.Service)
 			isRemoved := change.IsKept(&s.v.Stacks.Ref(r.task.Stack).Value)
 			if isDependent && isRemoved && !other.Spec.Job() && s.hasRunningTask(other.Service) {
 				isNeeded = true

@@ -113,9 +113,7 @@ func (s *serviceRun) restrictToData(ask *schedule.Ask, slot int) state.Reason {
 		return local.CheckGlobalCopy(ask.Spec, ask.Node, len(s.slotNodes))
 	}
 	home := s.findHome(local, ask.Spec, slot)
-	if home.Volume != nil {
-		ask.Home = home.Volume.Node
-	}
+	ask.Home = home.Node()
 	if home.Volume != nil || home.Blocker.ID != "" || s.v.Nodes.Len() == 1 {
 		return home.Blocker
 	}

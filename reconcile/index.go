@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/tally"
@@ -455,8 +456,7 @@ func (x *servicesIndex) count(ix *Index, key string, s state.Service, by int) {
 		}
 	}
 	if plan.IsUnschedulable(s.Reason) || rollout.Awaits(s.Reason) || s.Watches {
-		stack, _, _ := strings.Cut(key, "/")
-		x.watch = x.watch.Add(stack, by)
+		x.watch = x.watch.Add(lookup.StackName(key), by)
 	}
 }
 

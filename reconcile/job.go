@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -82,8 +83,7 @@ func (s *stackRun) lastRun(key, spec string) (completed, failed bool) {
 // cancelReason returns why a task of a rolled-back job must end: a user asked for the rollback, or
 // the task has not started. An automatic rollback lets a started task finish.
 func (s *stackRun) cancelReason(svc *state.Service, t state.Task) state.Reason {
-	r, _ := s.v.Reports.Get(t.ID)
-	isUnstarted := t.Desired == state.DesiredReady || r.Value.Reason.ID == rollout.ReasonSuperseded
+	isUnstarted := t.Desired == state.DesiredReady || lookup.Report(s.v, t.ID).Reason.ID == rollout.ReasonSuperseded
 	switch pinned := s.entry.Value.Pinned; {
 	case svc.Instead == "" || t.Spec != svc.Instead || t.End.ID != "":
 	case svc.Reason.ID == rollout.ReasonAborted, svc.Bad != "" && isUnstarted:

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -102,7 +103,7 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 	back := (policy.FailureAction == "" || policy.FailureAction == manifest.ActionRollback) && !target.Job()
 	back = back && !migration.MustNotDowngrade(s.v, s.key, svc, target)
 	updateAtFault := !s.loss.unplaced && svc.Step != state.StepRollback
-	if back && updateAtFault && s.canRollBack(*svc) && s.wouldStableFit(svc) {
+	if back && updateAtFault && deployment.CanRollBack(s.v, svc) && s.wouldStableFit(svc) {
 		if moved { // those changes used this spec's disruption budget; roll back in the next plan
 			s.plan.WakeAt(s.name, s.now.Log)
 			return false

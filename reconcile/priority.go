@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -191,8 +192,7 @@ func (d *decision) preemptionCandidates() []evictionCandidate {
 
 // replicas returns a service's replica count under a spec.
 func (d *decision) replicas(key string, spec *manifest.Service) int {
-	svc, _ := d.v.Services.Get(key)
-	return svc.Value.Replicas(spec)
+	return lookup.Service(d.v, key).Replicas(spec)
 }
 
 // rankOf returns a service's rank. named is false if the applied release does not contain the

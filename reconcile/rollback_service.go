@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -29,10 +30,6 @@ func (s *serviceRun) rollbackReason(svc state.Service) state.Reason {
 	default:
 		return o.Reason.Restate("%s", strings.TrimPrefix(o.Reason.Message, s.service+": "))
 	}
-}
-
-func (s *stackRun) canRollBack(svc state.Service) bool {
-	return deployment.CanRollBack(s.v, &svc)
 }
 
 // wouldStableFit reports whether a rollback would help an unplaced slot: the stable spec does not
@@ -71,7 +68,7 @@ func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
 	}
 	if !s.release.Stack.RollbackStack {
 		other := s.rollbackTrigger(svc.Target)
-		if other == "" || s.dry != nil || !s.canRollBack(*svc) {
+		if other == "" || s.dry != nil || !deployment.CanRollBack(s.v, svc) {
 			return false
 		}
 		if migration.MustNotDowngrade(s.v, s.key, svc, s.ix.spec(svc.Target)) {
@@ -85,9 +82,8 @@ func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
 	if back == nil || s.next.Stable == nil || s.rollbackTrigger(svc.Target) == "" {
 		return false
 	}
-	stable, ok := s.v.Releases.Get(s.next.Stable.Release)
-	was := stable.Value.Services[s.service]
-	if !ok || was == "" || was == svc.Target || !s.v.Specs.Has(was) {
+	was := lookup.Release(s.v, s.next.Stable).Services[s.service]
+	if was == "" || was == svc.Target || !s.v.Specs.Has(was) {
 		return false
 	}
 	svc.Reason, svc.Stable, svc.StableRevision = *back, was, s.next.Stable.Revision

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -79,8 +80,8 @@ func (s *stackRun) rollbackRelease() *state.Release {
 func (s *stackRun) takesOver() bool { return s.giver() != nil }
 
 func (s *stackRun) giver() *state.Stack {
-	for i := 0; s.next.Ties != nil && i < len(s.next.Ties.Takes); i++ {
-		e := s.v.Stacks.Ref(s.next.Ties.Takes[i])
+	for _, name := range lookup.Ties(&s.next).Takes {
+		e := s.v.Stacks.Ref(name)
 		if e != nil && e.Value.Ties != nil && !e.Value.Ties.IsReleased && slices.Contains(s.next.Ties.Follows, e.Value.Name) {
 			return &e.Value
 		}

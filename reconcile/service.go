@@ -326,7 +326,7 @@ func (s *serviceRun) stepRollout(
 		Away:           s.loss.why,
 		HasStaleMember: s.hasStaleMember(svc, target, slots),
 		Unplaced:       isPausedForPlacement(svc) && s.dry == nil,
-		CanRollBack:    s.canRollBack(*svc) && !target.Job(),
+		CanRollBack:    deployment.CanRollBack(s.v, svc) && !target.Job(),
 		Exclusion:      s.exclusion,
 		Migrated:       migrated,
 		Migrating:      func() string { return migration.MigratingData(s.v, svc, slots) },

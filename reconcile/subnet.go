@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -252,12 +253,9 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 				Advise("remove unused networks, or add a node with a larger block (--block-bits)")
 		}
 	}
-	subnets := map[string]string{where.node: p.Masked().String()}
-	for _, id := range state.Keys(n.Subnets) {
-		if id != where.node {
-			subnets[id] = n.Subnets[id]
-		}
-	}
+	subnets := map[string]string{}
+	maps.Copy(subnets, n.Subnets)
+	subnets[where.node] = p.Masked().String()
 	n.Subnets = subnets
 	return p.Masked(), state.Reason{}
 }
@@ -269,8 +267,7 @@ func (d *decision) declared(name string) state.Network {
 		return state.Network{}
 	}
 	stack := stacks[len(stacks)-1].Name
-	e, _ := d.v.Stacks.Get(stack)
-	for _, n := range slices.Backward(d.ix.applied(e.Value).Stack.Networks) {
+	for _, n := range slices.Backward(lookup.Applied(d.v, stack).Stack.Networks) {
 		if n.Name == name && !n.External {
 			return asDeclared(stack, n)
 		}

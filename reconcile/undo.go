@@ -44,7 +44,7 @@ func (s *stackRun) requestUndos() {
 // rollBackAfterUndo rolls the service back if its data has been restored, and reports whether it did.
 func (s *serviceRun) rollBackAfterUndo(svc *state.Service) bool {
 	undo := state.UndoOf(s.v, s.key, svc)
-	if undo.SetAside == "" || !s.canRollBack(*svc) {
+	if undo.SetAside == "" || !deployment.CanRollBack(s.v, svc) {
 		return false
 	}
 	svc.Reason = undo.Why.Restate("%s; no client had reached the new version, so its data went back too, "+

@@ -13,10 +13,9 @@ package converge
 import (
 	"fmt"
 	"hash/fnv"
-	"maps"
-	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -242,9 +241,7 @@ func Next(in Input) Output {
 
 // wake schedules another call no later than at.
 func (out *Output) wake(at time.Time) {
-	if out.Wake.IsZero() || at.Before(out.Wake) {
-		out.Wake = at
-	}
+	out.Wake = plan.Earlier(out.Wake, at)
 }
 
 // awaitsRetry reports whether a failed action, which may be nil, is too recent to be retried. It then schedules a call.
@@ -265,22 +262,18 @@ func (out *Output) reap(in Input, assigned map[string]bool, found map[string][]C
 	if !in.Settled {
 		return
 	}
-	for _, task := range slices.Sorted(maps.Keys(in.Memory)) {
+	for _, task := range state.Keys(in.Memory) {
 		if in.Memory[task].Network && found[task] == nil {
 			found[task] = []Container{}
 		}
 	}
-	for _, task := range slices.Sorted(maps.Keys(found)) {
+	for _, task := range state.Keys(found) {
 		m := in.Memory[task]
 		if assigned[task] || m.Busy || out.awaitsRetry(task, m.Trouble, in.Now) {
 			continue
 		}
 		out.Actions = append(out.Actions, Action{Verb: Reap, Task: task, Containers: ids(found[task])})
 	}
-}
-
-func reasonf(id, format string, args ...any) state.Reason {
-	return state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}
 }
 
 // PortName returns the key under which an automatically chosen host port is stored.

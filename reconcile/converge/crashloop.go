@@ -87,7 +87,7 @@ func (p *taskPlanner) describeRenewals(rep *state.Report, c *Container) string {
 	if p.isInFuture(c.Started) || !p.in.Now.Before(until) {
 		return ""
 	}
-	p.wake(until)
+	p.out.wake(until)
 	return problem
 }
 
@@ -119,5 +119,5 @@ func (p *taskPlanner) reportCrashLoop(rep *state.Report) {
 		message = fmt.Sprintf("restarted %s%s, last because it %s", state.Count(main.Streak, "time"), period, rep.Ended.Message)
 	}
 	rep.Reason = state.Reason{ID: ReasonCrashLoop, Message: message, Next: rep.Ended.Next}
-	p.wake(until)
+	p.out.wake(until)
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -95,7 +96,7 @@ func MemoryKillsReason(spec *manifest.Service, r *state.Report) state.Reason {
 	if bytes := spec.Main().Resources.Memory; bytes > 0 && len(spec.Containers) == 1 {
 		limit = fmt.Sprintf(" (limit %s)", bytes)
 	}
-	why := reasonf(ReasonMemoryKills, "%s killed for lack of memory%s", killed, limit).Advise("raise the memory limit")
+	why := plan.Reasonf(ReasonMemoryKills, "%s killed for lack of memory%s", killed, limit).Advise("raise the memory limit")
 	why.Cause.Summary = "out of memory"
 	return why
 }

@@ -3,6 +3,7 @@ package converge
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -68,9 +69,9 @@ func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
 	for _, other := range lookup.Applied(v, t.Stack).Stack.DependsOn {
 		o, ok := v.Stacks.Get(other)
 		if !ok {
-			return reasonf(ReasonStackOrder, "waits for stack %s, which does not exist", other)
+			return plan.Reasonf(ReasonStackOrder, "waits for stack %s, which does not exist", other)
 		}
-		r := reasonf(ReasonStackOrder, "waits for stack %s to be deployed", other)
+		r := plan.Reasonf(ReasonStackOrder, "waits for stack %s to be deployed", other)
 		if o.Value.Stable != nil {
 			r = waitsForStack(v, other, o.Value.Stable.Release, t.Node, report)
 		} else if ties := o.Value.Ties; ties != nil && ties.IsReady && o.Value.Applied != nil { // it may wait for this one
@@ -91,7 +92,7 @@ func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
 func stallReason(s state.Stack) state.Reason {
 	switch {
 	case s.Applied == nil && s.Wanted.Decision != state.DecisionAccepted && len(s.Wanted.Reasons) > 0:
-		return reasonf(s.Wanted.Reasons[0].ID, "is %s: ", s.Wanted.Decision).Quote(s.Wanted.Reasons[0])
+		return plan.Reasonf(s.Wanted.Reasons[0].ID, "is %s: ", s.Wanted.Decision).Quote(s.Wanted.Reasons[0])
 	case s.Applied != nil && s.Outcome.Kind == state.Stalled:
 		return state.Reason{ID: s.Outcome.Reason.ID, Message: "stalled: "}.Quote(s.Outcome.Reason)
 	}
@@ -108,7 +109,7 @@ func waitsForStack(v *state.View, stack, release, node string, report reportFunc
 		}
 		dep := manifest.Dependency{Service: name, Condition: manifest.Healthy, Optional: true}
 		if r := waitsFor(v, stack, dep, node, report); r.ID != "" {
-			return reasonf(ReasonStackOrder, "waits for stack %s: %s is not ready yet", stack, name)
+			return plan.Reasonf(ReasonStackOrder, "waits for stack %s: %s is not ready yet", stack, name)
 		}
 	}
 	return state.Reason{}
@@ -177,5 +178,5 @@ func waitsFor(v *state.View, stack string, dep manifest.Dependency, node string,
 	case step == state.StepDone && failed.ID != "":
 		return dependencyFailed(state.CauseOwnStack, dep.Service, failed.Restate("failed: %s", failed.Message))
 	}
-	return reasonf(ReasonDependency, "waits for %s (%s)", dep.Service, dep.Condition)
+	return plan.Reasonf(ReasonDependency, "waits for %s (%s)", dep.Service, dep.Condition)
 }

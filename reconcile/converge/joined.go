@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -114,7 +116,7 @@ func (p *taskPlanner) isAwaited(name string) bool {
 	return slices.ContainsFunc(p.cur, func(c Container) bool {
 		own := p.a.Spec.Container(c.Name)
 		waits := own != nil && c.Phase == Created && c.Renewals == 0 && !p.a.Joined[c.Name].Stopped
-		return waits && slices.ContainsFunc(own.DependsOn, func(d manifest.Dependency) bool { return d.Service == name })
+		return waits && lookup.DependsOn(own.DependsOn, name)
 	})
 }
 
@@ -267,13 +269,13 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 	case !isFailure && policy.Condition != manifest.RestartAny:
 		return state.Reason{}
 	case policy.Condition == manifest.RestartNever || policy.MaxAttempts > 0 && renewals > policy.MaxAttempts:
-		return reasonf(ReasonExit, "%s and is not restarted", problem).
+		return plan.Reasonf(ReasonExit, "%s and is not restarted", problem).
 			Advise("run `gitopsctl restart %s/%s`", p.a.Stack, c.Name)
 	}
 	wait := backoff(c.ID, renewals-1, cmp.Or(policy.Delay, manifest.DefaultDelay).Std())
 	if at := c.Exited.Add(wait); p.in.Now.Before(at) && !p.isInFuture(c.Exited) && wait > 0 {
-		p.wake(at)
-		why := reasonf(ReasonExit, "%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
+		p.out.wake(at)
+		why := plan.Reasonf(ReasonExit, "%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
 		why.Cause.Code = state.CauseBackoff
 		return why
 	}
@@ -284,7 +286,7 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 	if p.renew(rep, c, renewals, failure); !isFailure && renewals == 1 {
 		return state.Reason{}
 	}
-	return reasonf(ReasonExit, "%s", problem)
+	return plan.Reasonf(ReasonExit, "%s", problem)
 }
 
 // renew recreates a container. failure is for [Renewal.Why].

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -15,7 +16,7 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 	c := p.firstExited()
 	if slices.ContainsFunc(p.cur, func(c Container) bool { return c.Fenced }) { // not counted as a failure
 		rep.Phase, rep.Retry = state.PhaseWaiting, true
-		rep.Reason = reasonf(ReasonLease, "was killed when its exclusive lease expired: "+
+		rep.Reason = plan.Reasonf(ReasonLease, "was killed when its exclusive lease expired: "+
 			"the leader was unreachable or moved the task")
 		rep.Ended = rep.Reason
 		return p.planCreate(rep, c.Attempt+1, c.Streak, c.Failures)
@@ -86,7 +87,7 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 	if streak > 1 && !p.isInFuture(c.Exited) {
 		if at := c.Exited.Add(wait); p.in.Now.Before(at) {
 			rep.Reason.Message += fmt.Sprintf("; restart %d is delayed by %s", streak, wait.Round(time.Second/10))
-			p.wake(at)
+			p.out.wake(at)
 			return rep
 		}
 	}
@@ -167,18 +168,18 @@ func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 	}
 	switch {
 	case c.KilledFor != "":
-		return reasonf(ReasonKilled, "was killed by a runtime rule for running %s%s", c.KilledFor, which)
+		return plan.Reasonf(ReasonKilled, "was killed by a runtime rule for running %s%s", c.KilledFor, which)
 	case c.OOM:
 		if spec := p.a.Spec.Container(c.Name); spec != nil && spec.Resources.Memory > 0 {
 			which += fmt.Sprintf(" (limit %s)", spec.Resources.Memory)
 		}
-		return reasonf(ReasonOOM, "ran out of memory%s", which)
+		return plan.Reasonf(ReasonOOM, "ran out of memory%s", which)
 	case killed:
-		why := reasonf(ReasonUnhealthy, "was stopped for failing its health check%s", p.mem.checkDetail())
+		why := plan.Reasonf(ReasonUnhealthy, "was stopped for failing its health check%s", p.mem.checkDetail())
 		if _, neverPassed := p.mem.checkError(""); neverPassed {
 			return why.Advise(neverPassedAdvice)
 		}
 		return why
 	}
-	return reasonf(ReasonExit, "exited with code %d%s", c.ExitCode, which)
+	return plan.Reasonf(ReasonExit, "exited with code %d%s", c.ExitCode, which)
 }

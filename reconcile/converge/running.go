@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -51,7 +52,7 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 		rep.Health = state.HealthStarting
 	}
 	if rep.Health == state.HealthStarting && p.mem.Why != "" {
-		rep.Reason = reasonf(ReasonStarting, "is still starting: %s", p.mem.Why)
+		rep.Reason = plan.Reasonf(ReasonStarting, "is still starting: %s", p.mem.Why)
 		if cause, never := p.mem.checkError(""); never {
 			rep.Reason = rep.Reason.Restate("has never passed its health check: %s", cause).Advise(neverPassedAdvice)
 			if rep.Ended.ID == ReasonUnhealthy { // an earlier attempt may have passed it for a long time
@@ -71,11 +72,11 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 		}
 	}
 	if name := p.awaitedCheck(rep.Attempt); name != "" && rep.Health == state.HealthHealthy {
-		rep.Health, rep.Reason = state.HealthStarting, reasonf(ReasonStarting, "is waiting for the health check of %s", name)
+		rep.Health, rep.Reason = state.HealthStarting, plan.Reasonf(ReasonStarting, "is waiting for the health check of %s", name)
 	}
 	if rep.Health == state.HealthHealthy && p.hasPhase(Paused) {
 		rep.Health = state.HealthUnready
-		rep.Reason = reasonf(ReasonDriftPaused, "is not ready: its container was paused outside gitopsd")
+		rep.Reason = plan.Reasonf(ReasonDriftPaused, "is not ready: its container was paused outside gitopsd")
 	}
 	p.reportCrashLoop(&rep)
 	drift, specChanged := p.findDrift()
@@ -89,7 +90,7 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	}
 	isStale := p.mem.Stale == rep.Attempt
 	if isStale && p.in.Now.Before(p.mem.StaleAt) {
-		p.wake(p.mem.StaleAt)
+		p.out.wake(p.mem.StaleAt)
 	}
 	switch {
 	case isStale && !p.in.Now.Before(p.mem.StaleAt) && !p.isBackingOff():
@@ -131,12 +132,12 @@ func RestartsUnhealthy(spec *manifest.Service) bool {
 // stopped.
 func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
 	if RestartsUnhealthy(&p.a.Spec) && p.a.MayMigrate != nil && p.a.MayMigrate() {
-		rep.Reason = reasonf(ReasonStarting, "is left running, because it may be migrating data; it fails its health check%s",
+		rep.Reason = plan.Reasonf(ReasonStarting, "is left running, because it may be migrating data; it fails its health check%s",
 			p.mem.checkDetail())
 		rep.Reason.Cause.Code = state.CauseNeverPassed
 		return false
 	}
-	rep.Reason = reasonf(ReasonUnhealthy, "fails its health check")
+	rep.Reason = plan.Reasonf(ReasonUnhealthy, "fails its health check")
 	rep.Reason.Message += p.mem.checkDetail()
 	// A paused container cannot pass a check. It is handled as drift instead.
 	if !RestartsUnhealthy(&p.a.Spec) || p.hasPhase(Paused) || p.isBackingOff() {
@@ -165,7 +166,7 @@ func (p *taskPlanner) correctDrift(rep *state.Report) {
 	case DriftLimits:
 		p.applyLimits()
 	case DriftImage:
-		rep.Ended = reasonf(ReasonDriftImage, "was running the wrong image")
+		rep.Ended = plan.Reasonf(ReasonDriftImage, "was running the wrong image")
 		p.planCreate(state.Report{}, c.Attempt+1, 0, c.Failures)
 	}
 }

@@ -3,6 +3,7 @@ package converge
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -15,7 +16,7 @@ func (p *taskPlanner) planMissing(rep state.Report) state.Report {
 	if p.a.Report && p.a.Last.Phase == state.PhaseRunning {
 		rep.Phase = state.PhaseRunning
 		rep.Health = state.HealthUnhealthy
-		rep.Reason = reasonf(ReasonDriftMissing, "its container was removed outside gitopsd")
+		rep.Reason = plan.Reasonf(ReasonDriftMissing, "its container was removed outside gitopsd")
 		rep.Drift = p.findAllDrift()
 		return rep
 	}
@@ -27,7 +28,7 @@ func (p *taskPlanner) planMissing(rep state.Report) state.Report {
 		return rep
 	}
 	if p.a.Last.Phase == state.PhaseRunning {
-		rep.Ended = reasonf(ReasonDriftMissing, "had its container removed outside gitopsd")
+		rep.Ended = plan.Reasonf(ReasonDriftMissing, "had its container removed outside gitopsd")
 	}
 	return p.planCreate(rep, p.a.Last.Attempt+1, 0, p.a.Last.Failures)
 }
@@ -116,7 +117,7 @@ func (p *taskPlanner) planStart(rep state.Report) state.Report {
 	}
 	if p.a.Spec.Exclusive && !p.in.Now.Before(p.a.Lease) {
 		rep.Phase = state.PhaseWaiting
-		rep.Reason = reasonf(ReasonLease, "waits for the leader to grant its exclusive lease")
+		rep.Reason = plan.Reasonf(ReasonLease, "waits for the leader to grant its exclusive lease")
 		return rep
 	}
 	begin, why := p.startable()
@@ -188,7 +189,7 @@ func (p *taskPlanner) blockedBy(c *manifest.Container, begin []string) state.Rea
 		case d.Condition == manifest.Healthy && o.Phase != Created && p.health(o.Name) == state.HealthHealthy:
 			continue
 		}
-		return reasonf(ReasonOrder, "container %s waits for %s (%s)", c.Name, d.Service, d.Condition)
+		return plan.Reasonf(ReasonOrder, "container %s waits for %s (%s)", c.Name, d.Service, d.Condition)
 	}
 	return state.Reason{}
 }

@@ -2,6 +2,7 @@ package converge
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -34,18 +35,18 @@ func gateOfRevision(v *state.View, t state.Task, spec *manifest.Service, report 
 		return state.Reason{}
 	}
 	if v.Stacks.Ref(t.Stack).Value.Applied.Revision == t.Revision && v.Services.Ref(t.Key()).Value.Bad == "" {
-		return reasonf(ReasonSuperseded, "will be replaced, because a secret or variable has changed")
+		return plan.Reasonf(ReasonSuperseded, "will be replaced, because a secret or variable has changed")
 	}
-	return reasonf(ReasonSuperseded, "will not start, because %s no longer applies", t.Revision)
+	return plan.Reasonf(ReasonSuperseded, "will not start, because %s no longer applies", t.Revision)
 }
 
 // isSuperseded reports whether neither the applied release nor the repair of a deployed service needs a task's spec.
 func isSuperseded(v *state.View, t state.Task, spec *manifest.Service) bool {
 	stack, entry := v.Stacks.Ref(t.Stack), v.Services.Ref(t.Key())
-	if stack == nil || stack.Value.Applied == nil || entry == nil {
+	if stack == nil || entry == nil {
 		return false
 	}
-	release, svc := v.Releases.Ref(stack.Value.Applied.Release), &entry.Value
+	release, svc := v.AppliedRelease(&stack.Value), &entry.Value
 	if release == nil {
 		return false
 	}
@@ -53,7 +54,7 @@ func isSuperseded(v *state.View, t state.Task, spec *manifest.Service) bool {
 		other := v.Specs.Ref(hash)
 		return hash == t.Spec || other != nil && manifest.EffectOf(spec, &other.Value.Service) != manifest.Replace
 	}
-	want := release.Value.Services[t.Service]
+	want := release.Services[t.Service]
 	switch {
 	case fits(want) && (svc.Bad != want || fits(svc.Target)):
 		return false

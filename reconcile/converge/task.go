@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -61,8 +62,6 @@ func (p *taskPlanner) emit(v Verb, a Action) {
 	p.out.Actions = append(p.out.Actions, a)
 }
 
-func (p *taskPlanner) wake(at time.Time) { p.out.wake(at) }
-
 func ids(cs []Container) []string {
 	var out []string
 	for _, c := range cs {
@@ -119,7 +118,7 @@ func (p *taskPlanner) plan() state.Report {
 		return p.planMissing(rep)
 	case p.hasPhase(Lost):
 		rep.Phase = state.PhaseWaiting
-		rep.Reason = reasonf(ReasonLost, "was no longer running when the node started")
+		rep.Reason = plan.Reasonf(ReasonLost, "was no longer running when the node started")
 		if p.keepTerminalPhase(&rep) {
 			return rep
 		}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -16,8 +17,7 @@ func Aliases(spec *manifest.Service, network string) []string { return change.Al
 
 // addFormer adds what the service still holds from an earlier spec.
 func (s *Service) addFormer(v *state.View) {
-	name, _, _ := strings.Cut(s.Key, "/")
-	stack := v.Stacks.Ref(name)
+	stack := v.Stacks.Ref(lookup.StackName(s.Key))
 	if s.Former == "" || s.Manifest == nil || stack == nil {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -113,7 +114,7 @@ func (s Service) publication(v *state.View, ports []manifest.Port, serving, here
 	}
 	// A task gets the host ports of a new spec only once the scheduler has found them free.
 	isEstablished := func(t Task) bool {
-		isSame := func(a, b manifest.Port) bool { return hostSide(a) == hostSide(b) }
+		isSame := func(a, b manifest.Port) bool { return lookup.HostSide(a) == lookup.HostSide(b) }
 		return t.fitness == ready && !t.isClosed && slices.EqualFunc(t.Manifest.Ports, s.Manifest.Ports, isSame)
 	}
 	pub.isGiving = len(s.former.Ports) > 0 || s.isLeaving(v)
@@ -155,9 +156,9 @@ func dropDuplicatePorts(all []Publication) []Publication {
 	winners := map[manifest.Port]*Publication{}
 	for _, pub := range ranked {
 		pub.Ports = slices.DeleteFunc(pub.Ports, func(p manifest.Port) bool {
-			winner, isTaken := winners[hostSide(p)]
+			winner, isTaken := winners[lookup.HostSide(p)]
 			if !isTaken {
-				winners[hostSide(p)] = pub
+				winners[lookup.HostSide(p)] = pub
 			} else if winner.standing == owner && winner.Service != pub.Service && !pub.isGiving {
 				if winner.Displaced == nil {
 					winner.Displaced = map[string]manifest.Port{}

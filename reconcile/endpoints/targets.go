@@ -4,18 +4,11 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file maps host ports to the ports of tasks, which differ while an update changes a container port.
-
-// hostSide returns the part of a port that identifies it on a node.
-func hostSide(p manifest.Port) manifest.Port {
-	if p.HostIP == "0.0.0.0" {
-		p.HostIP = ""
-	}
-	return manifest.Port{HostIP: p.HostIP, Published: p.Published, Protocol: p.Proto()}
-}
 
 // portsOn returns the ports with the targets that the task's own spec gives them.
 func (s Service) portsOn(t Task, ports []manifest.Port) []manifest.Port {
@@ -25,12 +18,12 @@ func (s Service) portsOn(t Task, ports []manifest.Port) []manifest.Port {
 	exact := map[manifest.Port]uint16{}
 	anyAddress := map[hostPort]uint16{}
 	for _, p := range t.Manifest.Ports {
-		exact[hostSide(p)] = p.Target
+		exact[lookup.HostSide(p)] = p.Target
 		anyAddress[hostPort{p.Published, p.Proto()}] = p.Target
 	}
 	out := slices.Clone(ports)
 	for i, p := range out {
-		out[i].Target = cmp.Or(exact[hostSide(p)], anyAddress[hostPort{p.Published, p.Proto()}], p.Target)
+		out[i].Target = cmp.Or(exact[lookup.HostSide(p)], anyAddress[hostPort{p.Published, p.Proto()}], p.Target)
 	}
 	return out
 }

@@ -1,10 +1,12 @@
 package rollout
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -54,18 +56,15 @@ func Due(svc state.Service, target *manifest.Service, now time.Time) (due []int,
 		if m.total() >= step[i].Count {
 			continue
 		}
-		at, wait := m.At, step[i].Interval.Std()
-		if at.IsZero() {
-			at = svc.StageAt
-		}
+		at, wait := cmp.Or(m.At, svc.StageAt), step[i].Interval.Std()
 		if m.Errors > 0 {
 			wait = min(wait, errorRetryDelay)
 		}
 		switch at = at.Add(wait); {
 		case !now.Before(at):
 			due = append(due, i)
-		case wake.IsZero() || at.Before(wake):
-			wake = at
+		default:
+			wake = plan.Earlier(wake, at)
 		}
 	}
 	return due, wake

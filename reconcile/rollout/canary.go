@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -326,10 +327,7 @@ func PausedUntil(svc state.Service, target *manifest.Service) time.Time {
 	if pause == 0 {
 		return time.Time{}
 	}
-	if svc.StageAt.IsZero() { // the first step
-		return svc.Started.Add(pause)
-	}
-	return svc.StageAt.Add(pause)
+	return cmp.Or(svc.StageAt, svc.Started).Add(pause) // the first step has no StageAt
 }
 
 // GoBack starts a rollback from the given spec to the stable one. The caller sets the service's
@@ -352,12 +350,12 @@ func GoBack(svc *state.Service, from *manifest.Service, tasks []Task, now time.T
 func coversSlots(tasks []Task, spec, other string) bool {
 	well := map[int]bool{}
 	for i := range tasks {
-		if tasks[i].Spec == spec && anyServing(tasks[i:i+1]) {
+		if tasks[i].Spec == spec && isServing(&tasks[i]) {
 			well[tasks[i].Slot] = true
 		}
 	}
 	for i := range tasks {
-		if tasks[i].Spec == other && anyServing(tasks[i:i+1]) && !well[tasks[i].Slot] {
+		if tasks[i].Spec == other && isServing(&tasks[i]) && !well[tasks[i].Slot] {
 			return false
 		}
 	}

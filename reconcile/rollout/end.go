@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -110,9 +111,7 @@ func (m *machine) monitorEnd() (until time.Time) {
 				}
 				end = m.deadlineOf(t)
 			}
-			if end.After(until) {
-				until = end
-			}
+			until = plan.Later(until, end)
 		}
 	}
 	return until

@@ -260,10 +260,7 @@ func (m *machine) recordCause(t *Task) {
 
 // applyDelay keeps an updated slot busy for update_config.delay.
 func (m *machine) applyDelay(t *Task) {
-	done := t.Done
-	if done.IsZero() {
-		done = m.in.Now
-	}
+	done := cmp.Or(t.Done, m.in.Now)
 	if !m.isActive() {
 		return
 	}

@@ -354,9 +354,7 @@ type machine struct {
 }
 
 func (m *machine) wakeAt(at time.Time) {
-	if m.out.Wake.IsZero() || at.Before(m.out.Wake) {
-		m.out.Wake = at
-	}
+	m.out.Wake = plan.Earlier(m.out.Wake, at)
 }
 
 func (m *machine) addMove(mv Move) { m.out.Moves = append(m.out.Moves, mv) }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -243,9 +244,7 @@ func (r *Rotation) finish(slot Slot, next *Task) (isBusy bool) {
 	default:
 		end := next.Done.Add(rules.Delay.Std())
 		if HasCrashed(&next.Report) || !rules.StartFirst || rules.MustNotOverlap { // it has had no trial
-			if trial := next.Since.Add(min(rules.Monitor.Std(), maxTrial)); trial.After(end) {
-				end = trial
-			}
+			end = plan.Later(end, next.Since.Add(min(rules.Monitor.Std(), maxTrial)))
 		}
 		return r.hasStaleTasks() && !r.hasPassed(end)
 	}
@@ -286,8 +285,8 @@ func (r *Rotation) report(next *Task, problem state.Reason) {
 
 // hasPassed reports whether a time has come, and otherwise schedules a wakeup.
 func (r *Rotation) hasPassed(at time.Time) bool {
-	if r.Now.Before(at) && (r.out.Wake.IsZero() || at.Before(r.out.Wake)) {
-		r.out.Wake = at
+	if r.Now.Before(at) {
+		r.out.Wake = plan.Earlier(r.out.Wake, at)
 	}
 	return !r.Now.Before(at)
 }

@@ -63,8 +63,7 @@ func specsInUse(v *state.View, stack *state.Stack) (hashes []string) {
 	}
 	hashes = append(hashes, lookup.Hashes(lookup.Release(v, stack.Applied))...)
 	if stack.Wanted.Decision == state.DecisionAccepted {
-		wanted, _ := v.Releases.Get(stack.Wanted.Release)
-		hashes = append(hashes, lookup.Hashes(&wanted.Value)...)
+		hashes = append(hashes, lookup.Hashes(lookup.ReleaseByHash(v, stack.Wanted.Release))...)
 	}
 	slices.Sort(hashes)
 	return slices.Compact(hashes)

@@ -92,8 +92,7 @@ func networksOf(v *state.View, stack *state.Stack) []manifest.Network {
 		return nil
 	}
 	if deployment.IsUnrestored(stack) { // a new stack returns to having no networks
-		failed, _ := v.Releases.Get(stack.History[0].Release)
-		return slices.Concat(applied.Stack.Networks, failed.Value.Stack.Networks)
+		return slices.Concat(applied.Stack.Networks, lookup.ReleaseByHash(v, stack.History[0].Release).Stack.Networks)
 	}
 	if stack.Stable != nil && stack.Stable.Release != stack.Applied.Release {
 		return slices.Concat(applied.Stack.Networks, lookup.Release(v, stack.Stable).Stack.Networks)

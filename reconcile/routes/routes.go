@@ -64,8 +64,7 @@ func (r Route) Address() string { return r.URL(r.Service.Manifest.Name) }
 // HasConflict reports whether the route is shadowed, other than by a move that is in progress.
 func (r Route) HasConflict() bool {
 	isGiving := func(key string) bool {
-		e, _ := r.view.Services.Get(key)
-		return e.Value.Former != "" || isBeingRemoved(r.view, key)
+		return lookup.Service(r.view, key).Former != "" || isBeingRemoved(r.view, key)
 	}
 	return r.ShadowedBy != "" && !isGiving(r.ShadowedBy) && !isGiving(r.Service.Key)
 }
@@ -110,8 +109,7 @@ func List(v *state.View, o endpoints.Observer, keys []string) []Route {
 // rank orders services that have the same route. The lowest serves it.
 func rank(v *state.View, s *endpoints.Service) int {
 	const current, leaving, opening, unready, pinned = 0, 1, 2, 3, 4
-	name, _, _ := strings.Cut(s.Key, "/")
-	stack := v.Stacks.Ref(name)
+	stack := v.Stacks.Ref(lookup.StackName(s.Key))
 	base := 0 // a rollback can also move a route between the services of the pinned stack
 	if stack == nil || stack.Value.Pinned != nil {
 		base = pinned
@@ -146,8 +144,7 @@ func (r Route) On(t endpoints.Task) *manifest.Route {
 
 // PortOn returns the port of a task to which a route leads.
 func PortOn(v *state.View, r *manifest.Route, t endpoints.Task) uint16 {
-	report, _ := v.Reports.Get(t.ID)
-	return converge.RoutePort(r, t.Manifest, &report.Value)
+	return converge.RoutePort(r, t.Manifest, lookup.Report(v, t.ID))
 }
 
 func (r Route) definedFor(t endpoints.Task) *manifest.Route {

@@ -42,8 +42,7 @@ func (x *ruleIndex) find(v *state.View, source, name string) []Rule {
 func (r Route) Rules() (rules []Rule, undefined []string) {
 	rules = []Rule{{AccessRule: r.OwnRule(), Stack: r.Stack}}
 	for _, name := range r.Access {
-		stack, _ := r.view.Stacks.Get(r.Stack)
-		found := r.rules.find(r.view, stack.Value.Source, name)
+		found := r.rules.find(r.view, lookup.Stack(r.view, r.Stack).Source, name)
 		rules = append(rules, found...)
 		if len(found) == 0 {
 			undefined = append(undefined, name)

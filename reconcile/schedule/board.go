@@ -5,8 +5,8 @@ import (
 	"maps"
 	"math/bits"
 	"slices"
-	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -266,7 +266,7 @@ func (b *Board) Publish(node, service string, spec *manifest.Service) bool {
 // PortHolders returns the other services that have a host port of the spec on any node, sorted.
 func (b *Board) PortHolders(service string, spec *manifest.Service) (holders []string) {
 	for _, p := range spec.Ports {
-		key := portOf(p)
+		key := lookup.HostSide(p)
 		for i := range b.nodes {
 			for _, h := range b.nodes[i].ports[key] {
 				if h.service != service && !slices.Contains(holders, h.service) {
@@ -307,7 +307,7 @@ func (n *node) publish(service string, spec *manifest.Service, by int) {
 		if p.Published == 0 {
 			continue
 		}
-		key := portOf(p)
+		key := lookup.HostSide(p)
 		have := n.ports[key]
 		at, there := slices.BinarySearchFunc(have, service,
 			func(h holder, service string) int { return cmp.Compare(h.service, service) })
@@ -352,8 +352,7 @@ func (b *Board) reserve(id, service string, spec *manifest.Service, by int, leav
 		n.publish(service, spec, by)
 	}
 	if len(b.quotas) > 0 && !(leaving && n.Availability == Gone) {
-		stack, _, _ := strings.Cut(service, "/")
-		if q := b.quotas[stack]; q != nil {
+		if q := b.quotas[lookup.StackName(service)]; q != nil {
 			q.cpu += cpu * manifest.CPU(by)
 			q.memory += memory * manifest.Bytes(by)
 		}
@@ -377,8 +376,7 @@ func (b *Board) count(id, service string, by int32) {
 	n.tasks += int(by)
 	b.spread.put(b, i, n.tasks)
 	if len(b.quotas) > 0 {
-		stack, _, _ := strings.Cut(service, "/")
-		if q := b.quotas[stack]; q != nil {
+		if q := b.quotas[lookup.StackName(service)]; q != nil {
 			q.tasks += int(by)
 		}
 	}

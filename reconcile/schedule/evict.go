@@ -29,9 +29,7 @@ type Eviction struct {
 // maximum priority, then the fewest tasks. Quotas still apply. The board is not changed: the caller
 // applies the result with Release, Hold and Take.
 func (b *Board) Evict(a Ask, tasks []Evictable) Eviction {
-	for _, h := range a.Instead {
-		b.adjustTask(a.Service, h, -1)
-	}
+	b.adjustTasks(a.Service, a.Instead, -1)
 	on := make([][]int, len(b.nodes))
 	for t := range tasks {
 		if i, ok := b.at[tasks[t].Node]; ok && (a.Node == "" || a.Node == tasks[t].Node) {
@@ -58,9 +56,7 @@ func (b *Board) Evict(a Ask, tasks []Evictable) Eviction {
 			}
 		}
 	}
-	for _, h := range a.Instead {
-		b.adjustTask(a.Service, h, 1)
-	}
+	b.adjustTasks(a.Service, a.Instead, 1)
 	return best
 }
 

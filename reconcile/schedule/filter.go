@@ -3,10 +3,11 @@ package schedule
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -26,7 +27,7 @@ type demand struct {
 	cpu      manifest.CPU
 	memory   manifest.Bytes
 	generic  []amount
-	ports    []manifest.Port // published ports, normalized by portOf
+	ports    []manifest.Port // published ports, normalized by lookup.HostSide
 	donors   []string        // from the request
 
 	near, apart []neighbor // by affinity and anti-affinity; only a query sets them
@@ -43,10 +44,7 @@ func reservations(spec *manifest.Service) (cpu manifest.CPU, memory manifest.Byt
 		r := &spec.Containers[i].Resources
 		cpu += r.ReserveCPU
 		memory += r.ReserveMemory
-		if len(r.Generic) == 0 {
-			continue
-		}
-		for _, kind := range slices.Sorted(maps.Keys(r.Generic)) {
+		for _, kind := range state.Keys(r.Generic) {
 			at := slices.IndexFunc(generic, func(a amount) bool { return a.kind == kind })
 			if at < 0 {
 				at = len(generic)
@@ -70,7 +68,7 @@ func demandOf(a *Ask) demand {
 	d.cpu, d.memory, d.generic = reservations(a.Spec)
 	for _, p := range a.Spec.Ports {
 		if p.Published != 0 {
-			d.ports = append(d.ports, portOf(p))
+			d.ports = append(d.ports, lookup.HostSide(p))
 		}
 	}
 	return d

@@ -7,18 +7,14 @@ import (
 
 // Place finds the best node for a task. It reserves nothing; the caller does that with Take.
 func (b *Board) Place(a Ask) Placement {
-	for _, h := range a.Instead {
-		b.adjustTask(a.Service, h, -1)
-	}
+	b.adjustTasks(a.Service, a.Instead, -1)
 	q := b.openQuery(&a)
 	out := b.place(q, &a)
 	if out.Refusal != "" {
 		hint := b.surgeHint(q, &a)
 		out.Refusal, out.Crowded = out.Refusal+hint, hint != ""
 	}
-	for _, h := range a.Instead {
-		b.adjustTask(a.Service, h, 1)
-	}
+	b.adjustTasks(a.Service, a.Instead, 1)
 	return out
 }
 
@@ -64,6 +60,12 @@ func (b *Board) adjustTask(service string, h Held, by int32) {
 	b.reserve(h.Node, service, h.Spec, int(by), h.Leaving)
 }
 
+func (b *Board) adjustTasks(service string, all []Held, by int32) {
+	for _, h := range all {
+		b.adjustTask(service, h, by)
+	}
+}
+
 // overQuota returns why the task exceeds its stack's quota, or "".
 func (b *Board) overQuota(q *query) string {
 	u := b.quotas[q.stack]
@@ -90,13 +92,9 @@ func (b *Board) surgeHint(q *query, a *Ask) string {
 	if b.overQuota(q) != "" {
 		room = "raise the quota"
 	}
-	for _, h := range a.Beside {
-		b.adjustTask(a.Service, h, -1)
-	}
+	b.adjustTasks(a.Service, a.Beside, -1)
 	without := b.place(q, a)
-	for _, h := range a.Beside {
-		b.adjustTask(a.Service, h, 1)
-	}
+	b.adjustTasks(a.Service, a.Beside, 1)
 	switch {
 	case without.Node == "":
 		return ""

@@ -111,12 +111,3 @@ func PortKey(p manifest.Port) string {
 	}
 	return fmt.Sprintf("%s/%d", p.Proto(), p.Published)
 }
-
-// portOf normalizes a published port. Two ports conflict if their results are equal.
-func portOf(p manifest.Port) manifest.Port {
-	out := manifest.Port{Published: p.Published, Protocol: p.Proto()}
-	if p.HostIP != "0.0.0.0" {
-		out.HostIP = p.HostIP
-	}
-	return out
-}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -101,8 +102,7 @@ func (s *Scope) Salvage(*state.View, string, []byte) { *s = Scope{Source: "(unre
 
 // ScopeOfStack returns the narrowest scope that contains a stack. Its source is empty if the stack does not exist.
 func ScopeOfStack(v *state.View, stack string) Scope {
-	e, _ := v.Stacks.Get(stack)
-	return Scope{Of(e.Value.Source), stack}
+	return Scope{Of(lookup.Stack(v, stack).Source), stack}
 }
 
 // Contains reports whether a user, given as its narrowest scope, is within s.

@@ -237,8 +237,5 @@ func (a *acceptance) revisionError() *state.Reason {
 
 // now returns the current log time, never earlier than the last entry.
 func (a *acceptance) now() time.Time {
-	if a.in.Now.Before(a.v.At) {
-		return a.v.At
-	}
-	return a.in.Now
+	return plan.Later(a.in.Now, a.v.At)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -38,9 +39,7 @@ func adaptStacks(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle
 }
 
 func hasSeeds(s manifest.Service) bool {
-	return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool {
-		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool { return m.Seed })
-	})
+	return lookup.HasMount(&s, func(m manifest.Mount) bool { return m.Seed })
 }
 
 // seedNotices returns a notice for each seed whose files changed. It stays until the stack changes again.

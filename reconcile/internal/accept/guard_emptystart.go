@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -52,7 +53,7 @@ func MountChanges(v *state.View, b *manifest.Bundle, stacks []*manifest.Stack) (
 // isScratchOfJob reports whether a volume is an anonymous one of a one-time job, as the database image of a migration
 // declares. Its next run needs nothing from it.
 func isScratchOfJob(vol state.Volume, spec *manifest.Service) bool {
-	return vol.Kind == manifest.MountAnonymous && spec.Job() && spec.Schedule == nil
+	return vol.Kind == manifest.MountAnonymous && deployment.IsOneTimeJob(spec)
 }
 
 // ReasonGeneratedLost is given when a chart would use existing data with other generated values.
@@ -96,9 +97,8 @@ func (a *acceptance) checkUnknownData() []hold {
 		"if the lost cluster had data there, restore it after the approval"
 	_, isFirst := state.Rebuilt.Get(a.v, a.in.Source)
 	return a.holdEach(ReasonUnknown, format, func(next *manifest.Stack, found *findings) {
-		e, _ := a.v.Stacks.Get(next.Name)
 		isUnknown := func(why state.Reason) bool { return why.ID == ReasonUnknown }
-		if !isFirst && !slices.ContainsFunc(e.Value.Wanted.Reasons, isUnknown) {
+		if !isFirst && !slices.ContainsFunc(lookup.Stack(a.v, next.Name).Wanted.Reasons, isUnknown) {
 			return
 		}
 		var known []data.Mount

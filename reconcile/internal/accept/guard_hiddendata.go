@@ -40,8 +40,7 @@ func (a *acceptance) returnsToWorkCopy(stack string, m manifest.Mount) bool {
 	if !m.Checkout || vol == nil || at < 0 {
 		return false
 	}
-	previous, _ := a.v.Releases.Get(st.History[at].Release)
-	return a.usesVolume(&previous.Value, *vol)
+	return a.usesVolume(lookup.ReleaseByHash(a.v, st.History[at].Release), *vol)
 }
 
 // hidesData reports whether a content mount takes the place of data: in the same container at the

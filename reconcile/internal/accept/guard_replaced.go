@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -17,15 +18,15 @@ func (a *acceptance) checkReplacedFiles() []hold {
 	const format = "the commit would replace what the program has written to %s: " +
 		"to keep that, revert the change to the file, or remove the file from Git"
 	return a.holdEach(ReasonReplaced, format, func(next *manifest.Stack, found *findings) {
-		e := a.v.Stacks.Ref(next.Name)
-		if e == nil || e.Value.Applied == nil {
+		stack := lookup.Stack(a.v, next.Name)
+		if stack.Applied == nil {
 			return
 		}
 		for _, written := range volumes.WrittenTo(a.v, next.Name) {
 			if len(written.Binary) == 0 {
 				continue
 			}
-			applied, _ := a.v.Rendered(e.Value.Applied.Release)
+			applied, _ := a.v.Rendered(stack.Applied.Release)
 			was, wasMounted := findWorkCopy(&applied, written.Source)
 			now, isMounted := findWorkCopy(next, written.Source)
 			if wasMounted && isMounted && now.Digest != "" && now.Digest != was.Digest && now.Dir == was.Dir {

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -60,7 +62,7 @@ func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 		return nil
 	}
 	const afterReview = "review `gitopsctl plan`, then run `%s`"
-	approve := approveCommand(a.in.Source, a.in.Bundle.Revision)
+	approve := deployment.ApproveCommand(a.in.Source, a.in.Bundle.Revision)
 	if a.src.Accepted.Commit == "" && !a.src.Yes {
 		why := plan.Reasonf(ReasonFirst, "the first revision of a new source needs approval: "+afterReview, approve)
 		reasons = append(reasons, why)
@@ -140,8 +142,7 @@ func (a *acceptance) checkPruneBudget() (state.Reason, bool) {
 	}
 	budget := cmp.Or(a.in.Bundle.Settings.PruneBudget, manifest.DefaultPruneBudget)
 	gone := slices.DeleteFunc(slices.Clone(a.gone), func(name string) bool { // stacks that never ran do not count
-		s, _ := a.v.Stacks.Get(name)
-		return s.Value.Applied == nil
+		return lookup.Stack(a.v, name).Applied == nil
 	})
 	var removed []string // those of which no service moves to another stack
 	stacks, services, lost := 0, 0, 0

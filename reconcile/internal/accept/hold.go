@@ -3,7 +3,9 @@ package accept
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/graph"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -85,9 +87,9 @@ func (a *acceptance) changedStacks() []*manifest.Stack {
 
 // wasAccepted reports whether a stack already runs this release or waits with it.
 func (a *acceptance) wasAccepted(next *manifest.Stack) bool {
-	e, _ := a.v.Stacks.Get(next.Name)
-	w := e.Value.Wanted
-	return !e.Value.Removing && w.Decision == state.DecisionAccepted && w.Release == manifest.Hash(ReleaseOf(next))
+	s := lookup.Stack(a.v, next.Name)
+	w := s.Wanted
+	return !s.Removing && w.Decision == state.DecisionAccepted && w.Release == manifest.Hash(ReleaseOf(next))
 }
 
 // findHolds returns the holds of the revision that nobody has approved.
@@ -104,14 +106,13 @@ func (a *acceptance) findHolds() (holds []hold) {
 	isAwaitingAcceptance := a.src.Accepted != a.in.Bundle.Revision || len(a.src.Waiting) > 0
 	coversNewHolds := a.isApproved() && isAwaitingAcceptance
 	listed := 0
-	holds = slices.DeleteFunc(holds, func(h hold) bool {
+	return slices.DeleteFunc(holds, func(h hold) bool {
 		if a.isShown(h) {
 			return a.isHoldApproved(h)
 		}
 		listed++
 		return coversNewHolds && listed <= maxListedHolds
 	})
-	return holds
 }
 
 // shows reports whether a stack is held for a reason.
@@ -198,12 +199,5 @@ func endApproval(s *state.Stack) {
 
 // adviseApproval adds the command that approves a source or a stack.
 func adviseApproval(why state.Reason, name string, rev manifest.Revision) state.Reason {
-	return why.Advise(ifIntended, approveCommand(name, rev))
-}
-
-func approveCommand(name string, rev manifest.Revision) string {
-	if rev.Commit == "" { // a plan of uncommitted files
-		return "gitopsctl approve " + name
-	}
-	return "gitopsctl approve " + name + " --revision " + plan.ShortCommit(rev)
+	return why.Advise(ifIntended, deployment.ApproveCommand(name, rev))
 }

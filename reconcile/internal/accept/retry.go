@@ -121,9 +121,7 @@ func (a *acceptance) retry(e *state.Entry[state.Stack]) {
 		case svc.Bad != "":
 			rollout.Retry(&svc)
 		case deployment.HasFailed(&svc) && svc.Reason.ID != rollout.ReasonMigrating:
-			svc.Restart++
-			svc.Reason = state.Reason{}
-			deployment.BeginRollout(&svc, a.now())
+			deployment.Restart(&svc, a.now())
 		default:
 			continue
 		}

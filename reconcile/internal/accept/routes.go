@@ -31,12 +31,9 @@ func usesIngress(v *state.View, spec *manifest.Stack) bool {
 	isIngressPort := func(p manifest.Port) bool {
 		return p.Published == settings.HTTPPort || p.Published == settings.HTTPSPort
 	}
-	for i := range spec.Services {
-		if s := &spec.Services[i]; len(s.Routes) > 0 || slices.ContainsFunc(s.Ports, isIngressPort) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(spec.Services, func(s manifest.Service) bool {
+		return len(s.Routes) > 0 || slices.ContainsFunc(s.Ports, isIngressPort)
+	})
 }
 
 // nextRendering implements [routes.Successor].

@@ -180,9 +180,7 @@ func variableEdits(v *state.View, s *state.Stack) map[string]time.Time {
 func latestEdits(edits map[string]time.Time, after time.Time) []string {
 	names := state.Keys(edits)
 	for _, name := range names {
-		if start := edits[name].Add(-editBatch); start.After(after) {
-			after = start
-		}
+		after = plan.Later(after, edits[name].Add(-editBatch))
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return !edits[name].After(after) })
 }

@@ -2,8 +2,8 @@ package address
 
 import (
 	"slices"
-	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -78,7 +78,5 @@ func servicesBehind(v *state.View, stack string, ip state.ClusterIP) (out []*sta
 
 // isClusterIP reports whether a frontend has taken over the virtual IP of a service.
 func isClusterIP(v *state.View, service, vip string) bool {
-	name, _, _ := strings.Cut(service, "/")
-	stack := v.Stacks.Ref(name)
-	return stack != nil && hasAddress(stack.Value.ClusterIPs, vip)
+	return hasAddress(lookup.Stack(v, lookup.StackName(service)).ClusterIPs, vip)
 }

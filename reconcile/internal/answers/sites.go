@@ -3,11 +3,11 @@ package answers
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -85,15 +85,14 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
 // ownerOf returns the stack that goes back first for a site: its own, or that of a proxy which is being deployed, if the
 // proxy has no task or the site's own task still answers.
 func (c *siteCheck) ownerOf(site *state.Site) string {
-	name, _, _ := strings.Cut(site.Proxy, "/")
-	proxy := c.View.Stacks.Ref(name)
+	proxy := lookup.Stack(c.View, lookup.StackName(site.Proxy))
 	isBroken := site.Grade == state.SiteFailing && site.Good != "" && !site.IsUnrelated
 	answersDirectly := func(o *state.Site) bool { return o.URL == site.URL && o.Proxy == "" && o.Grade == state.SiteWorking }
-	if !isBroken || proxy == nil || !deployment.IsOpen(&proxy.Value) {
+	if !isBroken || !deployment.IsOpen(proxy) {
 		return site.Stack
 	}
 	if site.Answer == state.AnswerNoTask || slices.ContainsFunc(c.SitesOf(site.Stack), answersDirectly) {
-		return name
+		return proxy.Name
 	}
 	return site.Stack
 }
@@ -111,7 +110,7 @@ func (c *siteCheck) awaitsOthers(site *state.Site) (awaits bool) {
 		case other.Name == c.stack.Name:
 		case change.IsKept(other):
 			hasLostSuccessor := other.Waits != nil || site.Answer == state.AnswerIdle
-			awaits = awaits || hasLostSuccessor && c.hasService(other, isReturning)
+			awaits = awaits || hasLostSuccessor && lookup.HasService(c.View, other.Name, isReturning)
 		case !deployment.IsOpen(other):
 		case deployment.WentBack(*other), c.hasRolledBack(other):
 			awaits = awaits || isUnchecked
@@ -156,8 +155,7 @@ func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
 // hadFailedBefore reports whether a site of another stack was failing when this deployment began, too long after the
 // start of its own deployment for an ordinary restart.
 func (c *siteCheck) hadFailedBefore(site *state.Site) bool {
-	e, _ := c.View.Stacks.Get(site.Stack)
-	owner := &e.Value
+	owner := lookup.Stack(c.View, site.Stack)
 	if owner.Outcome.Kind == state.Deployed || !startOf(owner).Before(startOf(c.stack)) {
 		return false
 	}
@@ -169,8 +167,8 @@ func (c *siteCheck) hadFailedBefore(site *state.Site) bool {
 // firstRollout returns when a deployment began to change a service.
 func (c *siteCheck) firstRollout(s *state.Stack) (first time.Time) {
 	for _, e := range c.View.Services.Below(s.Name + "/") {
-		if at := e.Value.Started; at.After(s.Outcome.Started) && (first.IsZero() || at.Before(first)) {
-			first = at
+		if at := e.Value.Started; at.After(s.Outcome.Started) {
+			first = plan.Earlier(first, at)
 		}
 	}
 	return cmp.Or(first, s.Outcome.Started)
@@ -227,8 +225,7 @@ func (c *siteCheck) checkOthers(broken []*state.Site) {
 		if t := c.stack.Ties; t != nil && t.IsReleased && slices.Contains(t.Awaits, c.ownerOf(site)) {
 			break
 		}
-		owner, _ := c.View.Stacks.Get(c.ownerOf(site))
-		if s := &owner.Value; deployment.IsOpen(s) && (s.Settled.IsZero() || c.runsNewVersion(s)) {
+		if s := lookup.Stack(c.View, c.ownerOf(site)); deployment.IsOpen(s) && (s.Settled.IsZero() || c.runsNewVersion(s)) {
 			c.wait()
 			return
 		}
@@ -266,16 +263,7 @@ func (c *siteCheck) runsNewVersion(s *state.Stack) bool {
 }
 
 func (c *siteCheck) hasRolledBack(s *state.Stack) bool {
-	return c.hasService(s, func(svc *state.Service) bool { return svc.Bad != "" })
-}
-
-func (c *siteCheck) hasService(s *state.Stack, matches func(*state.Service) bool) bool {
-	for _, e := range c.View.Services.Below(s.Name + "/") {
-		if matches(&e.Value) {
-			return true
-		}
-	}
-	return false
+	return lookup.HasService(c.View, s.Name, func(svc *state.Service) bool { return svc.Bad != "" })
 }
 
 // isServing reports whether a service has a ready task that gets traffic, other than some.

@@ -3,6 +3,7 @@ package answers
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -33,9 +34,7 @@ func (c *clock) hasPassed(at time.Time) bool {
 	if !c.now.Before(at) {
 		return true
 	}
-	if c.wake.IsZero() || at.Before(c.wake) {
-		c.wake = at
-	}
+	c.wake = plan.Earlier(c.wake, at)
 	return false
 }
 

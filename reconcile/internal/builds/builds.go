@@ -108,8 +108,7 @@ func BuiltContainers(v *state.View, specs ...string) iter.Seq2[string, *manifest
 
 // SpecsOfRelease returns the spec hashes of a release, by the names of their services.
 func SpecsOfRelease(v *state.View, release string) []string {
-	e, _ := v.Releases.Get(release)
-	return lookup.Hashes(&e.Value)
+	return lookup.Hashes(lookup.ReleaseByHash(v, release))
 }
 
 // AreNeeded reports whether a release has an image that must be built.
@@ -140,8 +139,7 @@ func Plan(v *state.View, after uint64) []state.Item {
 	reports, _ := v.Since(after, "reports")
 	for _, task := range reports {
 		if r := v.Reports.Ref(task); r != nil && r.Value.Reason.ID == ReasonBuildMissing {
-			stack, _, _ := strings.Cut(task, "/")
-			stacks[stack] = true
+			stacks[lookup.StackName(task)] = true
 		}
 	}
 	if nodes, _ := v.Since(after, "nodes"); after == 0 || !complete || len(nodes) > 0 {
@@ -274,8 +272,7 @@ func AddChangedStacks(v *state.View, after uint64, stacks map[string]bool) {
 	keys, _ := v.Since(after, "records")
 	for _, key := range keys {
 		if name, ok := strings.CutPrefix(key, Builds.Key("")); ok {
-			stack, _, _ := strings.Cut(name, "/")
-			stacks[stack] = true
+			stacks[lookup.StackName(name)] = true
 		}
 	}
 }

@@ -89,9 +89,7 @@ func (c *Cluster) ServingPredecessor(stack *state.Stack, next *manifest.Service)
 // the most similar one.
 func (c *Cluster) FormerSelf(stack *state.Stack, next *manifest.Service) (key string) {
 	var best []int
-	isMounted := func(m manifest.Mount) bool {
-		return slices.ContainsFunc(next.Main().Mounts, func(o manifest.Mount) bool { return o.Target == m.Target })
-	}
+	isMounted := func(m manifest.Mount) bool { return data.MountAt(next.Main(), m.Target) != nil }
 	for _, old := range c.leavingServices() {
 		l := linkSpecs(old.spec, next)
 		if !old.canPassTo(stack) {

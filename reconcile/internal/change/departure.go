@@ -1,6 +1,8 @@
 package change
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -49,11 +51,7 @@ func (d Departure) isRetained() bool {
 
 // Dropped returns the sorted services of a release that the next version of its stack lacks. next is nil if there is
 // no such version.
-func Dropped(applied *state.Release, next *manifest.Stack) (names []string) {
-	for _, name := range applied.Names() {
-		if next == nil || next.Service(name) == nil {
-			names = append(names, name)
-		}
-	}
-	return names
+func Dropped(applied *state.Release, next *manifest.Stack) []string {
+	isKept := func(name string) bool { return next != nil && next.Service(name) != nil }
+	return slices.DeleteFunc(applied.Names(), isKept)
 }

@@ -69,15 +69,15 @@ type Donor struct {
 func NameDonors(v *state.View, stack *state.Stack, heir *manifest.Service, network, name string) (all []Donor) {
 	hasName := func(spec *manifest.Service) bool { return slices.Contains(Names(spec, network), name) }
 	for _, giver := range append([]string{stack.Name}, lookup.Ties(stack).Takes...) {
-		e := v.Stacks.Ref(giver)
-		if e == nil || v.AppliedRelease(&e.Value) == nil {
+		other := lookup.Stack(v, giver)
+		applied := v.AppliedRelease(other)
+		if applied == nil {
 			continue
 		}
-		applied := v.AppliedRelease(&e.Value)
 		for key := range v.Services.Below(giver + "/") {
 			service := key[len(giver)+1:]
 			d := Donor{Service: &v.Services.Ref(key).Value}
-			d.IsLeaving = DepartureOf(&e.Value, applied, service).WillBeRemoved()
+			d.IsLeaving = DepartureOf(other, applied, service).WillBeRemoved()
 			isSelf := giver == stack.Name && service == heir.Name
 			next := v.FindSpec(applied.Services[service])
 			if isSelf || !d.IsLeaving && (next == nil || hasName(next)) {
@@ -109,17 +109,14 @@ func (d Donor) MayBeCalledAs(name string, heir *manifest.Service, sharing []stri
 func HasHeir(v *state.View, stack *state.Stack, svc *state.Service) bool {
 	old := userOf(v, stack, svc.Target)
 	for _, name := range append([]string{stack.Name}, stack.Ties.Awaits...) {
-		other := v.Stacks.Ref(name)
-		if other == nil {
-			continue
-		}
-		applied := v.AppliedRelease(&other.Value)
+		other := lookup.Stack(v, name)
+		applied := v.AppliedRelease(other)
 		for key, e := range v.Services.Below(name + "/") {
-			stays := applied != nil && !DepartureOf(&other.Value, applied, key[len(name)+1:]).WillBeRemoved()
+			stays := applied != nil && !DepartureOf(other, applied, key[len(name)+1:]).WillBeRemoved()
 			conflicts := func(hash string) bool {
-				return v.Specs.Has(hash) && link{old, userOf(v, &other.Value, hash)}.needsStop()
+				return v.Specs.Has(hash) && link{old, userOf(v, other, hash)}.needsStop()
 			}
-			if stays && conflicts(e.Value.Target) && !conflicts(StableSpec(v, &other.Value, key[len(name)+1:])) {
+			if stays && conflicts(e.Value.Target) && !conflicts(StableSpec(v, other, key[len(name)+1:])) {
 				return true
 			}
 		}

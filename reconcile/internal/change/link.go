@@ -1,6 +1,7 @@
 package change
 
 import (
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -68,8 +69,7 @@ func (l link) passesEntrance() bool { return l.passesPort() || l.passesRoute() }
 
 // passesData reports whether both would write to the same data if they ran on one node.
 func (l link) passesData() bool {
-	_, isShared := data.SharedMount(mountsOf(l.to), mountsOf(l.from), true)
-	return isShared
+	return WouldShareData(mountsOf(l.to), mountsOf(l.from), true)
 }
 
 func mountsOf(u data.User) []data.Mount { return data.Mounts(u.Declarations, u.Spec, nil) }
@@ -166,7 +166,7 @@ func changesSettings(old, next *manifest.Service) bool {
 	return !slices.EqualFunc(old.Containers, next.Containers, func(a, b manifest.Container) bool {
 		hasSameContent := func(m, o manifest.Mount) bool { return m.Digest == o.Digest }
 		hasSameCommand := reflect.DeepEqual(a.Command, b.Command) && reflect.DeepEqual(a.Entrypoint, b.Entrypoint)
-		hasSameVariables := len(a.Env)+len(b.Env) == 0 || reflect.DeepEqual(a.Env, b.Env)
+		hasSameVariables := maps.Equal(a.Env, b.Env)
 		return hasSameCommand && hasSameVariables && slices.EqualFunc(a.Mounts, b.Mounts, hasSameContent)
 	})
 }

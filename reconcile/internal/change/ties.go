@@ -1,6 +1,7 @@
 package change
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 
@@ -149,9 +150,7 @@ func (t *tying) servedSpec(p *pendingStack, service string) (hash string, spec *
 	if e == nil || e.Value.Removing {
 		return "", nil
 	}
-	if hash = p.stable.Services[service]; hash == "" {
-		hash = e.Value.Stable
-	}
+	hash = cmp.Or(p.stable.Services[service], e.Value.Stable)
 	return hash, t.View.FindSpec(hash)
 }
 

@@ -31,18 +31,11 @@ func keepDefaultPorts(v *state.View, next *manifest.Stack, format int) (notices 
 			}
 			isKept := r.ImagePort && deployed.MayBeOld && was != nil && slices.ContainsFunc(was.Routes, isSame)
 			if isKept && !hasOlderNode {
-				notices = append(notices, portKeptNotice(next, s.Name, n))
+				const message = "the route stays on port 80, where an earlier version of gitopsd deployed it; set its port"
+				notices = append(notices, NoticeAt(next, s.Name, manifest.RouteField("", n), portKeptRule, message))
 			}
 			r.ImagePort = r.ImagePort && !isKept && !hasOlderNode
 		}
 	}
 	return notices
-}
-
-func portKeptNotice(stack *manifest.Stack, service string, route int) manifest.Problem {
-	pos := stack.Origin(manifest.RouteField(service, route))
-	return manifest.Problem{
-		Severity: manifest.Notice, Rule: portKeptRule, Stack: stack.Name, Service: service, File: pos.File, Line: pos.Line,
-		Message: "the route stays on port 80, where an earlier version of gitopsd deployed it; set its port",
-	}
 }

@@ -125,9 +125,7 @@ func readOnlyNotice(stack *manifest.Stack, container, target string, canStore bo
 }
 
 func hasWorkCopies(s *manifest.Service) bool {
-	return slices.ContainsFunc(s.Containers, func(c manifest.Container) bool {
-		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool { return m.Checkout })
-	})
+	return lookup.HasMount(s, func(m manifest.Mount) bool { return m.Checkout })
 }
 
 // findWorkCopy returns the mount of s that is the marked form of plain, or nil.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -86,7 +87,7 @@ func Mounts(stack *manifest.Stack, spec *manifest.Service, imageVolumes map[stri
 		c := &spec.Containers[i]
 		mounts := slices.Clip(c.Mounts)
 		for _, target := range imageVolumes[c.Name] {
-			if !slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool { return m.Target == target }) {
+			if MountAt(c, target) == nil {
 				mounts = append(mounts, manifest.Mount{Kind: manifest.MountAnonymous, Target: target})
 			}
 		}
@@ -151,8 +152,7 @@ func volumeDevice(v manifest.Volume) string {
 // ImageVolumes returns what the tasks of a service have reported as [state.Report.Volumes].
 func ImageVolumes(v *state.View, service string) (all map[string][]string) {
 	for id := range v.TasksOf(service) {
-		r, _ := v.Reports.Get(id)
-		all = MergeVolumes(all, r.Value.Volumes)
+		all = MergeVolumes(all, lookup.Report(v, id).Volumes)
 	}
 	return all
 }

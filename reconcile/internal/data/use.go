@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -18,8 +19,7 @@ func TasksUsing(v *state.View, vol state.Volume) (tasks []state.Task) {
 		if t.Node != vol.Node || IsOfOtherSlot(vol, t.Service, t.Slot) {
 			continue
 		}
-		r, _ := v.Reports.Get(id)
-		gone := t.Desired == state.DesiredStop && r.Value.Phase == state.PhaseGone
+		gone := t.Desired == state.DesiredStop && lookup.Report(v, id).Phase == state.PhaseGone
 		if spec := v.Specs.Ref(t.Spec); spec != nil && !gone && UsesVolume(t.Stack, &spec.Value.Service, vol) {
 			tasks = append(tasks, *t)
 		}
@@ -95,23 +95,17 @@ func UsesVolume(stack string, spec *manifest.Service, vol state.Volume) bool {
 
 // Borrows reports whether a spec mounts an anonymous volume of another service by its name.
 func Borrows(spec *manifest.Service, vol state.Volume) bool {
-	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
-		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool {
-			return m.Slot > 0 && VolumeName(vol.Stack, "", 0, m) == vol.Name
-		})
+	return lookup.HasMount(spec, func(m manifest.Mount) bool {
+		return m.Slot > 0 && VolumeName(vol.Stack, "", 0, m) == vol.Name
 	})
 }
 
 // hasVolumesFrom reports whether a spec mounts the anonymous volumes of a service.
 func hasVolumesFrom(spec *manifest.Service, service string) bool {
-	for i := range spec.Containers {
-		for _, ref := range spec.Containers[i].VolumesFrom {
-			if ref.Service == service {
-				return true
-			}
-		}
-	}
-	return false
+	isOfService := func(ref manifest.ContainerRef) bool { return ref.Service == service }
+	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
+		return slices.ContainsFunc(c.VolumesFrom, isOfService)
+	})
 }
 
 // IsOfOtherSlot reports whether a volume belongs to another replica of the same service.

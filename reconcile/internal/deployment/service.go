@@ -14,6 +14,13 @@ func BeginRollout(svc *state.Service, now time.Time) {
 	svc.Step, svc.Started, svc.Failed = state.StepUpdating, now, nil
 }
 
+// Restart starts a rollout that replaces all tasks of the service, and clears its reason.
+func Restart(svc *state.Service, now time.Time) {
+	svc.Restart++
+	svc.Reason = state.Reason{}
+	BeginRollout(svc, now)
+}
+
 // IsRollingOut reports whether a rollout is in progress at this step.
 func IsRollingOut(step state.Step) bool { return step != state.StepDone && step != state.StepPaused }
 
@@ -50,7 +57,7 @@ func RestartRelocated(v *state.View, stack *state.Stack, to state.Release, now t
 		}
 		next := e.Value
 		next.Restart++
-		next.Step, next.Started, next.Failed = state.StepUpdating, now, nil
+		BeginRollout(&next, now)
 		item = append(item, state.Put(state.ServiceKey(stack.Name, name), e.Version, next))
 	}
 	return item

@@ -1,7 +1,6 @@
 package deployment
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -22,10 +21,9 @@ func IsOpen(s *state.Stack) bool { return s.Applied != nil && s.Outcome.Kind == 
 
 // HasBegun reports whether an open deployment has changed anything, or continues one that has.
 func HasBegun(v *state.View, s *state.Stack) bool {
-	for _, e := range v.Services.Below(s.Name + "/") {
-		if e.Value.Removing || !e.Value.Started.Before(s.Outcome.Started) {
-			return true
-		}
+	isChanged := func(svc *state.Service) bool { return svc.Removing || !svc.Started.Before(s.Outcome.Started) }
+	if lookup.HasService(v, s.Name, isChanged) {
+		return true
 	}
 	return !s.Settled.IsZero() || IsUnrestored(s) || len(s.History) > 0 && s.History[0].Kind == state.Superseded
 }
@@ -65,13 +63,12 @@ func StillNew(v *state.View, s *state.Stack) (names []string) {
 	if s.Stable == nil {
 		return nil
 	}
-	applied, _ := v.Releases.Get(s.Applied.Release)
-	stable, _ := v.Releases.Get(s.Stable.Release)
-	for _, name := range applied.Value.Names() {
-		hash := applied.Value.Services[name]
+	applied := lookup.Release(v, s.Applied)
+	stable := lookup.Release(v, s.Stable)
+	for _, name := range applied.Names() {
+		hash := applied.Services[name]
 		svc, _ := v.Services.Get(state.ServiceKey(s.Name, name))
-		spec, _ := v.Specs.Get(hash)
-		if svc.Value.Target == hash && hash != stable.Value.Services[name] && !spec.Value.Service.Job() {
+		if svc.Value.Target == hash && hash != stable.Services[name] && !v.ServiceSpec(hash).Job() {
 			names = append(names, name)
 		}
 	}
@@ -147,13 +144,18 @@ func GateOf(v *state.View, s *state.Stack, next *state.Release) *manifest.Stack 
 	return &settings
 }
 
+// ApproveCommand returns the command that approves a revision of a source or a stack.
+func ApproveCommand(name string, rev manifest.Revision) string {
+	if rev.Commit == "" { // a plan of uncommitted files
+		return "gitopsctl approve " + name
+	}
+	return "gitopsctl approve " + name + " --revision " + plan.ShortCommit(rev)
+}
+
 // ClosedGate returns what an unapproved change of a gated stack waits for, or nil, and the wall time at which
 // that wait ends by itself.
 func ClosedGate(name string, settings *manifest.Stack, rev manifest.Revision, now plan.Now) (*state.Reason, time.Time) {
-	approve := "`gitopsctl approve " + name + "`"
-	if rev.Commit != "" { // a plan of uncommitted files has no commit
-		approve = fmt.Sprintf("`gitopsctl approve %s --revision %s`", name, plan.ShortCommit(rev))
-	}
+	approve := "`" + ApproveCommand(name, rev) + "`"
 	switch {
 	case settings.Approval:
 		return new(plan.Reasonf(plan.ReasonApproval,

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -245,8 +246,7 @@ func countReleasedByPartition(v *state.View, svc state.Service, next *manifest.S
 func restartedDependents(before, after *state.View, stack string, rel state.Release) map[string]string {
 	out := map[string]string{}
 	replaced := func(name string) bool {
-		svc, _ := before.Services.Get(state.ServiceKey(stack, name))
-		was, known := before.Specs.Get(svc.Value.Target)
+		was, known := before.Specs.Get(lookup.Service(before, state.ServiceKey(stack, name)).Target)
 		spec, _ := after.Specs.Get(rel.Services[name])
 		effect := manifest.EffectOf(&was.Value.Service, &spec.Value.Service)
 		return out[name] != "" || known && effect == manifest.Replace
@@ -254,8 +254,7 @@ func restartedDependents(before, after *state.View, stack string, rel state.Rele
 	for more := true; more; {
 		more = false
 		for _, name := range rel.Names() {
-			spec, _ := after.Specs.Get(rel.Services[name])
-			for _, dep := range spec.Value.Service.DependsOn {
+			for _, dep := range after.ServiceSpec(rel.Services[name]).DependsOn {
 				if dep.Restart && out[name] == "" && before.Services.Has(state.ServiceKey(stack, name)) &&
 					replaced(dep.Service) {
 					out[name], more = dep.Service, true

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -71,8 +72,7 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 	}
 	for _, s := range d.Steps {
 		key := state.ServiceKey(s.Stack, s.Service)
-		was, _ := before.Services.Get(key)
-		newRefusal := s.Action == plan.ActRefuse && (changed[key] || !was.Value.Reason.SameAs(s.Reason))
+		newRefusal := s.Action == plan.ActRefuse && (changed[key] || !lookup.Service(before, key).Reason.SameAs(s.Reason))
 		switch {
 		case newRefusal, s.Action == plan.ActStop && s.Reason.ID == plan.ReasonPreempted:
 			steps = append(steps, s)

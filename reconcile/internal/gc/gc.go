@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -90,8 +91,7 @@ func Collect(v *state.View) plan.Plan {
 	// services kept by prune: false are no longer decided
 	deleteUnused(&p, v.Tasks, func(key string) bool {
 		t, _ := v.Tasks.Get(key)
-		r, _ := v.Reports.Get(key)
-		return !v.Nodes.Has(t.Value.Node) && !r.Value.HasFinished()
+		return !v.Nodes.Has(t.Value.Node) && !lookup.Report(v, key).HasFinished()
 	})
 	deleteUnused(&p, v.Volumes, func(key string) bool { // a removed node never finishes a deletion
 		e, _ := v.Volumes.Get(key)
@@ -136,9 +136,7 @@ func Collect(v *state.View) plan.Plan {
 func formerRouteSecrets(v *state.View, releases, specs map[string]bool) map[string]bool {
 	used, keys := map[string]bool{}, map[string]bool{}
 	for _, hash := range state.Keys(specs) {
-		spec, _ := v.Specs.Get(hash)
-		for i := range spec.Value.Service.Routes {
-			r := &spec.Value.Service.Routes[i]
+		for _, r := range v.ServiceSpec(hash).Routes {
 			used[r.BasicAuth], used[r.TLS.Certificate], used[r.TLS.Key] = true, true, true
 		}
 	}

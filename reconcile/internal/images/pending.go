@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -49,20 +50,19 @@ func keepsImage(v *state.View, stack *state.Stack, ref Ref) bool {
 	if stack.Applied == nil || stack.Removing {
 		return false
 	}
-	rel, _ := v.Releases.Get(stack.Applied.Release)
 	svc, _ := v.Services.Get(state.ServiceKey(stack.Name, ref.Service))
-	want := rel.Value.Services[ref.Service]
+	want := lookup.Release(v, stack.Applied).Services[ref.Service]
 	if want == svc.Value.Bad || want == "" {
 		want = svc.Value.Target
 	}
-	old, _ := v.Specs.Get(svc.Value.Target)
-	next, _ := v.Specs.Get(want)
+	old := v.ServiceSpec(svc.Value.Target)
+	next := v.ServiceSpec(want)
 	usesImage := func(c *manifest.Container) bool { return c != nil && c.Image == ref.Image }
-	c := next.Value.Service.Container(ref.Container)
-	if !usesImage(c) || !usesImage(old.Value.Service.Container(ref.Container)) {
+	c := next.Container(ref.Container)
+	if !usesImage(c) || !usesImage(old.Container(ref.Container)) {
 		return false
 	}
-	return !FollowsTag(c) || manifest.EffectOf(&old.Value.Service, &next.Value.Service) != manifest.Replace
+	return !FollowsTag(c) || manifest.EffectOf(old, next) != manifest.Replace
 }
 
 // OpenUpdateGate returns the changes that start the update and the refreshes that a snapshot covers.
@@ -78,8 +78,7 @@ func OpenUpdateGate(v *state.View, stack string, gate state.UpdateGate, now time
 func ResolvePending(v *state.View, now time.Time) (items []state.Item) {
 	stacks := map[string]bool{}
 	for name := range state.PendingImages.All(v) {
-		stack, _, _ := strings.Cut(name, "/")
-		stacks[stack] = true
+		stacks[lookup.StackName(name)] = true
 	}
 	for _, stack := range state.Keys(stacks) {
 		waiting, obsolete := Pending(v, stack)
@@ -96,8 +95,7 @@ func ResolvePending(v *state.View, now time.Time) (items []state.Item) {
 
 // delaysRefresh reports whether new digests in a stack must wait for a snapshot.
 func delaysRefresh(v *state.View, stack string) bool {
-	e := v.Stacks.Ref(stack)
-	return e != nil && deployment.HasProtectedData(v, &e.Value)
+	return deployment.HasProtectedData(v, lookup.Stack(v, stack))
 }
 
 // HasPending reports whether a refresh of a service is waiting.

@@ -110,8 +110,7 @@ func Pin(v *state.View, stack string, refs []Ref) state.Item {
 // digest. moved reports whether the digest differs from the pinned one.
 func pinImage(v *state.View, stack string, ref Ref, delay bool) (item state.Item, moved bool) {
 	svc, _ := v.Services.Get(state.ServiceKey(stack, ref.Service))
-	spec, _ := v.Specs.Get(svc.Value.Target)
-	c, image := spec.Value.Service.Container(ref.Container), state.Image{Ref: ref.Image, Digest: ref.Digest}
+	c, image := v.ServiceSpec(svc.Value.Target).Container(ref.Container), state.Image{Ref: ref.Image, Digest: ref.Digest}
 	switch {
 	case c == nil || c.Image != ref.Image || ref.Digest == "":
 		return nil, false

@@ -86,10 +86,8 @@ func (r *cronRun) announceSchedule() {
 func (r *cronRun) loadRuns() {
 	learnt := map[string]bool{}
 	for id, e := range r.View.TasksOf(state.ServiceKey(r.Stack, r.Service)) {
-		t := rollout.Task{Task: e.Value, Version: e.Version}
-		if rep, ok := r.View.Reports.Get(id); ok {
-			t.Report, t.Since = rep.Value, rep.At
-		}
+		report, _ := r.View.Reports.Get(id)
+		t := rollout.Task{Task: e.Value, Version: e.Version, Report: report.Value, Since: report.At}
 		r.item = append(r.item, images.RecordDigests(r.View, &t, learnt)...)
 		stops := t.Desired == state.DesiredStop
 		removed := stops && t.Report.Phase == state.PhaseGone
@@ -292,23 +290,21 @@ func (r *cronRun) startRun(tick time.Time) {
 		why = asked.Why
 		request = asked.Request
 		runTick = time.Time{}
-	} else {
-		if limit := sched.StartingDeadline.Std(); limit > 0 {
-			end := tick.Add(limit)
-			if !r.Now.Wall.Before(end) {
-				r.markTicksHandled(r.svc.Ticks.Of, tick)
-				var because state.Reason
-				if plan.IsUnschedulable(r.svc.Reason) {
-					because = r.svc.Reason
-				} else if before := r.activeRun(); before != "" && sched.Concurrency == manifest.ConcurrencyForbid {
-					because = plan.OfTask(before, state.Reason{Message: before + " is still running"})
-				}
-				r.svc.Reason = missedRunReason(tick, sched, because)
-				r.addStep(plan.Step{Action: plan.ActRefuse, Service: r.Service, Revision: r.svc.Revision, Reason: r.svc.Reason})
-				return
+	} else if limit := sched.StartingDeadline.Std(); limit > 0 {
+		end := tick.Add(limit)
+		if !r.Now.Wall.Before(end) {
+			r.markTicksHandled(r.svc.Ticks.Of, tick)
+			var because state.Reason
+			if plan.IsUnschedulable(r.svc.Reason) {
+				because = r.svc.Reason
+			} else if before := r.activeRun(); before != "" && sched.Concurrency == manifest.ConcurrencyForbid {
+				because = plan.OfTask(before, state.Reason{Message: before + " is still running"})
 			}
-			r.plan.WakeAt(r.Stack, plan.RecheckAt(r.Now, end))
+			r.svc.Reason = missedRunReason(tick, sched, because)
+			r.addStep(plan.Step{Action: plan.ActRefuse, Service: r.Service, Revision: r.svc.Revision, Reason: r.svc.Reason})
+			return
 		}
+		r.plan.WakeAt(r.Stack, plan.RecheckAt(r.Now, end))
 	}
 	slot, busy := r.freeSlot()
 	if busy && sched.Concurrency == manifest.ConcurrencyForbid {
@@ -360,9 +356,7 @@ func (r *cronRun) reportBlockedSchedule(tick time.Time) {
 	for i := 1; i < maxBlockedTicks && !limit.IsZero(); i++ {
 		limit = r.Now.Calendar.Next(r.target.Schedule.Cron, r.target.Schedule.TimeZone, limit)
 	}
-	if latest := first.Add(maxBlockedTime); limit.IsZero() || limit.After(latest) {
-		limit = latest
-	}
+	limit = plan.Earlier(limit, first.Add(maxBlockedTime))
 	if r.Now.Wall.Before(limit) {
 		r.plan.WakeAt(r.Stack, plan.RecheckAt(r.Now, limit))
 		return
@@ -398,7 +392,6 @@ func (r *cronRun) freeSlot() (slot int, busy bool) {
 	taken := map[int]bool{}
 	for i := range r.tasks {
 		if t := &r.tasks[i]; r.isActive(t) {
-			busy = true
 			taken[t.Slot] = true
 		}
 	}
@@ -406,7 +399,7 @@ func (r *cronRun) freeSlot() (slot int, busy bool) {
 	for r.target.Schedule.Concurrency == manifest.ConcurrencyAllow && taken[slot] {
 		slot++
 	}
-	return slot, busy
+	return slot, len(taken) > 0
 }
 
 // startPreparedRuns starts a prepared run once the runs it replaces have ended.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -73,8 +74,7 @@ func Leasable(v *state.View, node, task string) bool {
 func CheckExpired(v *state.View, id string, now plan.Now) error {
 	e, _ := v.Nodes.Get(id)
 	for task, t := range v.Tasks.All() {
-		r, _ := v.Reports.Get(task)
-		notRunning := t.Value.Desired == state.DesiredReady || r.Value.HasEnded()
+		notRunning := t.Value.Desired == state.DesiredReady || lookup.Report(v, task).HasEnded()
 		if t.Value.Node != id || notRunning || !IsExclusive(v, t.Value.Spec) {
 			continue
 		}

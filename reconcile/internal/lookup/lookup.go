@@ -1,24 +1,62 @@
-// Package lookup reads the releases and ties of stacks. What is missing reads as empty. Results must not be modified.
+// Package lookup reads stacks, releases, services and reports. What is missing reads as empty.
+// Results must not be modified.
 package lookup
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/graph"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// These stand for what is missing, so that a lookup allocates nothing.
+var (
+	noStack   state.Stack
+	noRelease state.Release
+	noService state.Service
+	noReport  state.Report
+)
+
+// StackName returns the stack of a service key, a task ID or a record name.
+func StackName(key string) string {
+	stack, _, _ := strings.Cut(key, "/")
+	return stack
+}
+
+func find[T state.Object](t state.Table[T], key string, empty *T) *T {
+	if e := t.Ref(key); e != nil {
+		return &e.Value
+	}
+	return empty
+}
+
+// Stack returns the named stack.
+func Stack(v *state.View, name string) *state.Stack { return find(v.Stacks, name, &noStack) }
+
+// Service returns the service with a key.
+func Service(v *state.View, key string) *state.Service { return find(v.Services, key, &noService) }
+
+// Report returns the report on a task.
+func Report(v *state.View, task string) *state.Report { return find(v.Reports, task, &noReport) }
+
 // Release returns the release that a stack's Applied or Stable field refers to.
 func Release(v *state.View, of *state.Applied) *state.Release {
-	if of == nil || !v.Releases.Has(of.Release) {
-		return &state.Release{}
+	if of == nil {
+		return &noRelease
 	}
-	return &v.Releases.Ref(of.Release).Value
+	return ReleaseByHash(v, of.Release)
+}
+
+// ReleaseByHash returns a stored release.
+func ReleaseByHash(v *state.View, hash string) *state.Release {
+	return find(v.Releases, hash, &noRelease)
 }
 
 // Applied returns the applied release of the named stack.
 func Applied(v *state.View, stack string) *state.Release {
-	e, _ := v.Stacks.Get(stack)
-	return Release(v, e.Value.Applied)
+	return Release(v, Stack(v, stack).Applied)
 }
 
 // Hashes returns the spec hashes of a release, ordered by the names of their services.
@@ -55,4 +93,34 @@ func Ties(s *state.Stack) state.Ties {
 		return state.Ties{}
 	}
 	return *s.Ties
+}
+
+// HasService reports whether any stored service of a stack matches.
+func HasService(v *state.View, stack string, matches func(*state.Service) bool) bool {
+	for key := range v.Services.Below(stack + "/") {
+		if matches(Service(v, key)) {
+			return true
+		}
+	}
+	return false
+}
+
+// HasMount reports whether any mount of a service matches. Nested mounts do not count.
+func HasMount(spec *manifest.Service, matches func(manifest.Mount) bool) bool {
+	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
+		return slices.ContainsFunc(c.Mounts, matches)
+	})
+}
+
+// DependsOn reports whether a list of dependencies names a service.
+func DependsOn(all []manifest.Dependency, service string) bool {
+	return slices.ContainsFunc(all, func(d manifest.Dependency) bool { return d.Service == service })
+}
+
+// HostSide returns the part of a published port that identifies it on a node. Two ports conflict if it is equal.
+func HostSide(p manifest.Port) manifest.Port {
+	if p.HostIP == "0.0.0.0" {
+		p.HostIP = ""
+	}
+	return manifest.Port{HostIP: p.HostIP, Published: p.Published, Protocol: p.Proto()}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -74,12 +75,10 @@ func isDatabase(v *state.View, key string, spec *manifest.Service) bool {
 }
 
 func hasReferrer(v *state.View, stack string, server *manifest.Service) bool {
-	for _, e := range v.Services.Below(stack + "/") {
-		if other := v.ServiceSpec(e.Value.Target); other.Name != server.Name && refersTo(other, server) {
-			return true
-		}
-	}
-	return false
+	return lookup.HasService(v, stack, func(svc *state.Service) bool {
+		other := v.ServiceSpec(svc.Target)
+		return other.Name != server.Name && refersTo(other, server)
+	})
 }
 
 func refersTo(client, server *manifest.Service) bool {
@@ -97,5 +96,5 @@ func refersTo(client, server *manifest.Service) bool {
 			}
 		}
 	}
-	return slices.ContainsFunc(client.DependsOn, func(d manifest.Dependency) bool { return d.Service == server.Name })
+	return lookup.DependsOn(client.DependsOn, server.Name)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -50,8 +51,7 @@ func FindMovedImageData(v *state.View, stack *state.Stack, key string, svc *stat
 func returnsToImage(v *state.View, stack *state.Stack, old, next *rollout.Task) bool {
 	image := v.ServiceSpec(next.Spec).Main().Image
 	return image != v.ServiceSpec(old.Spec).Main().Image && slices.ContainsFunc(stack.History, func(o state.Outcome) bool {
-		rel, _ := v.Releases.Get(o.Release)
-		spec := v.Specs.Ref(rel.Value.Services[next.Service])
+		spec := v.Specs.Ref(lookup.ReleaseByHash(v, o.Release).Services[next.Service])
 		return o.Kind == state.Deployed && spec != nil && spec.Value.Service.Main().Image == image
 	})
 }

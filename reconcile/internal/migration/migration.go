@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -62,8 +63,7 @@ func ranNewImageOnData(v *state.View, t state.Task, old oldVersion) bool {
 
 // hasNewImage reports whether a container of a task has an image that the old spec lacks.
 func hasNewImage(v *state.View, t state.Task, c *manifest.Container, old oldVersion) bool {
-	r, _ := v.Reports.Get(t.ID)
-	digest := r.Value.Images[c.Name]
+	digest := lookup.Report(v, t.ID).Images[c.Name]
 	return !slices.ContainsFunc(v.ServiceSpec(old.hash).Containers, func(was manifest.Container) bool {
 		if pinned := images.PinOf(v, old.stack, old.hash, was.Name); pinned != "" && digest != "" {
 			return pinned == digest
@@ -104,22 +104,19 @@ func dataAtRisk(v *state.View, t state.Task, stable string) string {
 // mayUse reports whether a service may be a client of another one of its stack. A service that declares no
 // dependencies may use any that it can reach, except for its own dependents.
 func mayUse(client, server *manifest.Service) bool {
-	dependsOn := func(a, b *manifest.Service) bool {
-		return slices.ContainsFunc(a.DependsOn, func(d manifest.Dependency) bool { return d.Service == b.Name })
-	}
 	switch {
 	case server.Job() || server.Name == client.Name:
 		return false
 	case len(client.DependsOn) > 0:
-		return dependsOn(client, server)
+		return lookup.DependsOn(client.DependsOn, server.Name)
 	}
-	return !dependsOn(server, client) && (client.NetworkMode == "host" || change.SharesNetwork(client, server))
+	canReach := client.NetworkMode == "host" || change.SharesNetwork(client, server)
+	return canReach && !lookup.DependsOn(server.DependsOn, client.Name)
 }
 
 // writesData reports whether a task can write to persistent data, including a VOLUME of its image.
 func writesData(v *state.View, t state.Task, spec *manifest.Service) bool {
-	r, _ := v.Reports.Get(t.ID)
-	return len(data.Stored(v, data.StackOfTask(v, &t), spec, r.Value.Volumes)) > 0
+	return len(data.Stored(v, data.StackOfTask(v, &t), spec, lookup.Report(v, t.ID).Volumes)) > 0
 }
 
 // MayMigrate reports whether a task that has never been ready may be migrating data. Its node must not stop it for
@@ -232,9 +229,8 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 // rollbackCommand returns the command that ends a service's paused rollout. A stack can return only to another commit
 // that it has deployed.
 func rollbackCommand(v *state.View, key string) string {
-	name, _, _ := strings.Cut(key, "/")
-	e, _ := v.Stacks.Get(name)
-	stack := &e.Value
+	name := lookup.StackName(key)
+	stack := lookup.Stack(v, name)
 	hasEarlierCommit := stack.Stable != nil && stack.Stable.Revision != stack.Outcome.Revision
 	if hasEarlierCommit && stack.Pinned == nil && stack.Outcome.Trigger.Kind == "" {
 		if canRestoreData(v, key) {

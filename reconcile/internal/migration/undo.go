@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -77,8 +78,7 @@ func findErrorPage(v *state.View, t *state.Task) state.Reason {
 // HasCheckpoint reports whether `rollback --with-data` can undo a service's update since the stack was last deployed.
 // An empty service stands for any.
 func HasCheckpoint(v *state.View, stack, service string) bool {
-	e, _ := v.Stacks.Get(stack)
-	history := e.Value.History
+	history := lookup.Stack(v, stack).History
 	deployed := slices.IndexFunc(history, func(o state.Outcome) bool { return o.Kind == state.Deployed })
 	return deployed >= 0 && slices.ContainsFunc(state.CopiesOf(v, stack), func(c state.Copy) bool {
 		isUnused := c.Kind == state.CopyCheckpoint && c.IsUsable() && !c.IsInterim && !c.IsRestored
@@ -134,8 +134,7 @@ func ExplainUndone(v *state.View, stack string, spec *manifest.Service) string {
 
 // findGap returns data that had no checkpoint when a failed task of a paused service started, or nil.
 func findGap(v *state.View, key string, svc *state.Service) *state.Copy {
-	stack, _, _ := strings.Cut(key, "/")
-	for _, c := range state.CopiesOf(v, stack) {
+	for _, c := range state.CopiesOf(v, lookup.StackName(key)) {
 		if c.IsGap() && slices.Contains(svc.Failed, c.Task) {
 			return &c
 		}

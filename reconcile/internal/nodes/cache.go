@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -148,15 +148,10 @@ func (c *Cache) hasOldBarredStacks(v *state.View) bool {
 		return false
 	}
 	stacks, _ := v.Since(c.v.Index, "stacks")
-	for _, name := range stacks {
-		old, _ := c.v.Stacks.Get(name)
-		next, _ := v.Stacks.Get(name)
-		from, to := old.Value.Source, next.Value.Source
-		if from != to && (c.teams.Of(from).Nodes != nil || c.teams.Of(to).Nodes != nil) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(stacks, func(name string) bool {
+		from, to := lookup.Stack(c.v, name).Source, lookup.Stack(v, name).Source
+		return from != to && (c.teams.Of(from).Nodes != nil || c.teams.Of(to).Nodes != nil)
+	})
 }
 
 // Desired returns how many tasks a service should have: its replicas, one per eligible and
@@ -286,9 +281,8 @@ func TeamNodes(v *state.View) (out []team.Node) {
 
 // IsNodeAllowed reports whether the source of a service, given as stack/service, may use a node.
 func IsNodeAllowed(v *state.View, service, node string) bool {
-	stack, _, _ := strings.Cut(service, "/")
 	n := NewCache(v).Get(node)
-	return n == nil || !n.Barred[stack]
+	return n == nil || !n.Barred[lookup.StackName(service)]
 }
 
 // CheckConstraints returns why a service's constraints exclude a node, or "".

@@ -106,12 +106,9 @@ const ReasonFirewall = "node.firewall"
 
 // CanConfigureOverlay reports whether all the nodes can apply changes to their network.
 func CanConfigureOverlay(v *state.View, nodes ...string) bool {
-	for _, id := range nodes {
-		if IsRuntimeDown(v, id) || v.Records.Ref(NodeFaults.OnNode(id).Key(ReasonFirewall)) != nil {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(nodes, func(id string) bool {
+		return IsRuntimeDown(v, id) || v.Records.Has(NodeFaults.OnNode(id).Key(ReasonFirewall))
+	})
 }
 
 // StuckMessage returns the text to show for a [state.Node.Stuck] value.

@@ -77,9 +77,7 @@ func isMassFailure(n, all int) bool { return n >= massFailureMinimum && n*massFa
 // one. It ignores unknown nodes and outdated incarnations. wake is when to call it again, or zero.
 func Observe(v *state.View, seen []Sighting, now plan.Now) (p plan.Plan, wake time.Time) {
 	later := func(d time.Duration) {
-		if at := now.Log.Add(d); wake.IsZero() || at.Before(wake) {
-			wake = at
-		}
+		wake = plan.Earlier(wake, now.Log.Add(d))
 	}
 	seen = slices.SortedFunc(slices.Values(seen), func(a, b Sighting) int { return cmp.Compare(a.Node, b.Node) })
 	var went []Sighting

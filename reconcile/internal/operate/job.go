@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -46,8 +48,7 @@ func runOneJob(
 	}
 	requestRun(&next, target, request, why, now)
 	for id, t := range v.TasksOf(state.ServiceKey(stack, service)) {
-		r, _ := v.Reports.Get(id)
-		goesOn := !r.Value.HasEnded() && t.Value.Desired != state.DesiredStop
+		goesOn := !lookup.Report(v, id).HasEnded() && t.Value.Desired != state.DesiredStop
 		forbidden := target.Schedule == nil || target.Schedule.Concurrency == manifest.ConcurrencyForbid
 		if n, _ := v.Nodes.Get(t.Value.Node); goesOn && n.Value.Gone == nil && forbidden {
 			return nil, "", fmt.Errorf("%s is still running: wait for it to finish before running %s again", id, key)
@@ -59,7 +60,6 @@ func runOneJob(
 func requestRun(svc *state.Service, target *manifest.Service, request string, why state.Reason, now time.Time) {
 	svc.Asked = &state.Asked{Request: request, Why: why}
 	if target.Schedule == nil {
-		svc.Restart++
-		svc.Step, svc.Started, svc.Failed, svc.Reason = state.StepUpdating, now, nil, state.Reason{}
+		deployment.Restart(svc, now)
 	}
 }

@@ -97,9 +97,7 @@ func retryServices(v *state.View, e state.Entry[state.Stack], req RetryRequest, 
 			requestRun(&svc, target, req.ID, req.Why, now)
 			r.Jobs = append(r.Jobs, name)
 		case isSelected && !target.Job() && isFailing(v, &stack, name, &svc):
-			svc.Restart++
-			svc.Reason = state.Reason{}
-			deployment.BeginRollout(&svc, now)
+			deployment.Restart(&svc, now)
 			r.Restarted = append(r.Restarted, name)
 		default:
 			continue

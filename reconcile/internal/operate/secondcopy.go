@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -52,8 +53,7 @@ type dataUser struct {
 
 func findDataUsers(v *state.View, t *state.Task, stored []data.Mount) (users []dataUser) {
 	spec := v.ServiceSpec(t.Spec)
-	svc, _ := v.Services.Get(t.Key())
-	target := v.ServiceSpec(svc.Value.Target)
+	target := v.ServiceSpec(lookup.Service(v, t.Key()).Target)
 	_, isStopped := state.Holds.Get(v, holdNameOf(t))
 	isScaledToZero := target.Replicas == 0 && !target.IsGlobal() && target.Autoscale == nil
 	if isIdle := (target.Job() || isScaledToZero) && !hasLiveTask(v, t.Key()); !isStopped && !isIdle {

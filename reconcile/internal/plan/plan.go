@@ -224,3 +224,19 @@ func ApplyToFork(s *state.State, now Now, items ...state.Item) error {
 	}
 	return err
 }
+
+// Earlier returns the earlier of two times. The zero time stands for none.
+func Earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// Later returns the later of two times.
+func Later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

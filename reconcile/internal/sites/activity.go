@@ -26,26 +26,12 @@ type activity struct {
 	hasOutage  bool      // a service has lost its node during a deployment
 }
 
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
-}
-
-func earlier(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
-	}
-	return a
-}
-
 func observe(v *state.View, now plan.Now, stacks []*state.Stack) (a activity) {
 	for _, s := range stacks {
-		a.changed = later(a.changed, s.Settled)
+		a.changed = plan.Later(a.changed, s.Settled)
 		if deployment.IsOpen(s) {
-			a.opened = earlier(a.opened, s.Outcome.Started)
-			a.changed = later(a.changed, s.Outcome.Started)
+			a.opened = plan.Earlier(a.opened, s.Outcome.Started)
+			a.changed = plan.Later(a.changed, s.Outcome.Started)
 		}
 	}
 	isRecent := func(at time.Time) bool { return a.isDuring(at) && now.Log.Before(at.Add(restartTime)) }
@@ -91,7 +77,7 @@ func (a *activity) addService(v *state.View, now time.Time, s *state.Stack, key 
 		awaitsCheck := (r.Value.Ready() || IsDueForTrial(svc, &r.Value)) && slices.Contains(svc.Withheld, t.Value.Gen)
 		isWaiting = isWaiting || awaitsCheck || converge.Gated(r.Value.Reason)
 		if isNew := deployment.IsOpen(s) && !t.Value.Made.Before(s.Outcome.Started); isNew && !spec.Job() {
-			a.deadline = later(a.deadline, t.Value.Made.Add(spec.Update.Deadline.Std()))
+			a.deadline = plan.Later(a.deadline, t.Value.Made.Add(spec.Update.Deadline.Std()))
 			a.isBusy = a.isBusy || now.Before(t.Value.Made.Add(openingTime(svc.Baseline, spec, &r.Value)))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -111,7 +112,7 @@ func clientTargets(v *state.View) map[string]*target {
 		}
 		for name, e := range state.RouteFaults.OnNode(id).All(v) {
 			t := &target{kind: kindClients, url: "route " + e.Value.URL, fault: e}
-			t.service = state.ServiceKey(stackOf(name), e.Value.Service)
+			t.service = state.ServiceKey(lookup.StackName(name), e.Value.Service)
 			svc := v.Services.Ref(t.service)
 			isMeant := svc != nil && !svc.Value.Removing && !v.ServiceSpec(svc.Value.Target).IgnoresAnswers
 			if other := all[t.id(t.service)]; isMeant && (other == nil || e.At.After(other.fault.At)) {

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -126,7 +127,7 @@ func (r *round) store(id string) {
 	w, s := r.watches[id], r.sites[id]
 	var item state.Item
 	version := w.Version
-	if version != 0 && (s == nil || s.Stack != stackOf(w.name)) {
+	if version != 0 && (s == nil || s.Stack != lookup.StackName(w.name)) {
 		item = append(item, state.Sites.Delete(w.name, version))
 		version = 0
 	}
@@ -200,7 +201,7 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 	if s == nil {
 		s = &state.Site{}
 		for _, key := range []string{t.proxy, t.service} {
-			if e := r.v.Stacks.Ref(stackOf(key)); e != nil && deployment.IsOpen(&e.Value) {
+			if e := r.v.Stacks.Ref(lookup.StackName(key)); e != nil && deployment.IsOpen(&e.Value) {
 				s.AddedBy = e.Value.Name
 			}
 		}
@@ -230,10 +231,9 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 // canAnswer reports whether the task of a trial is due, and has opened its port as far as that is known.
 func (r *round) canAnswer(t *target) bool {
 	task, _ := r.v.Tasks.Get(t.Task)
-	report, _ := r.v.Reports.Get(t.Task)
 	_, isClosed := r.requestTo(t, &task.Value)
-	svc, _ := r.v.Services.Get(task.Value.Key())
-	return task.Value.Desired == state.DesiredRun && IsDueForTrial(&svc.Value, &report.Value) && !isClosed
+	isDue := IsDueForTrial(lookup.Service(r.v, task.Value.Key()), lookup.Report(r.v, t.Task))
+	return task.Value.Desired == state.DesiredRun && isDue && !isClosed
 }
 
 // IsDueForTrial reports whether a withheld task is ready, or is left running on local data although its health check has
@@ -245,22 +245,19 @@ func IsDueForTrial(svc *state.Service, r *state.Report) bool {
 // askAfter returns the time after which a deployment or a user needs an answer of a site.
 func (r *round) askAfter(s *state.Site) (at time.Time) {
 	for _, stack := range r.groups.StacksOf(s) {
-		at = later(at, stack.Settled)
-		if stack.Ties != nil {
-			at = later(at, stack.Ties.Withdrawn)
-		}
+		at = plan.Later(at, stack.Settled)
+		at = plan.Later(at, lookup.Ties(stack).Withdrawn)
 		if isNew := s.Asked.IsZero() && s.AddedBy != ""; deployment.IsOpen(stack) && !isNew {
-			at = later(at, stack.Outcome.Started)
+			at = plan.Later(at, stack.Outcome.Started)
 		}
 	}
-	at = later(at, r.errors[state.ServiceKey(s.Stack, s.Service)])
-	return later(at, later(r.demanded[""], r.demanded[s.Stack]))
+	at = plan.Later(at, r.errors[state.ServiceKey(s.Stack, s.Service)])
+	return plan.Later(at, plan.Later(r.demanded[""], r.demanded[s.Stack]))
 }
 
 func (r *round) isDue(s *state.Site, w *watch) bool {
 	after := r.askAfter(s)
-	adder := r.v.Stacks.Ref(s.AddedBy)
-	isBeingAdded := adder != nil && deployment.IsOpen(&adder.Value) && !s.IsTrial && s.Answer == ""
+	isBeingAdded := deployment.IsOpen(lookup.Stack(r.v, s.AddedBy)) && !s.IsTrial && s.Answer == ""
 	switch {
 	case !w.unknown.IsZero():
 		return r.isAfter(w.sent.Add(time.Second))
@@ -271,10 +268,10 @@ func (r *round) isDue(s *state.Site, w *watch) bool {
 	case s.FailingSince.IsZero():
 		return false
 	}
-	last := later(w.sent, s.Asked)
+	last := plan.Later(w.sent, s.Asked)
 	a := r.activityOf(s)
 	isAwaited := !a.opened.IsZero() && (!s.IsUnrelated || s.Confirmed.IsZero())
-	lasted := last.Sub(later(s.FailingSince, a.changed))
+	lasted := last.Sub(plan.Later(s.FailingSince, a.changed))
 	if !isAwaited && s.Grade == state.SiteFailing {
 		lasted = min(lasted, last.Sub(w.busy))
 	}
@@ -284,7 +281,7 @@ func (r *round) isDue(s *state.Site, w *watch) bool {
 // isAfter reports whether a time has passed, and otherwise asks to be called then.
 func (r *round) isAfter(at time.Time) bool {
 	if !r.now.Log.After(at) {
-		r.Wake = earlier(r.Wake, at.Add(time.Millisecond))
+		r.Wake = plan.Earlier(r.Wake, at.Add(time.Millisecond))
 	}
 	return r.now.Log.After(at)
 }
@@ -361,6 +358,6 @@ func (r *round) requestTo(t *target, task *state.Task) (request Request, isClose
 
 // twinOf returns the record of the same host at the proxy or at the task. It is zero if there is none.
 func (r *round) twinOf(t *target, of kind) *state.Site {
-	stack, _ := r.v.Stacks.Get(stackOf(t.service))
+	stack, _ := r.v.Stacks.Get(lookup.StackName(t.service))
 	return cmp.Or(r.sites[(&target{kind: of, url: t.url}).id(stack.Value.Source)], &state.Site{})
 }

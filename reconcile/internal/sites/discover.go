@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -176,11 +177,11 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 func (s source) named(name string, caller *member) (found *member) {
 	for _, m := range s {
 		isNamed := func(h change.Holding) bool {
-			return h.Network != "" && (strings.EqualFold(h.Value, name) || strings.EqualFold(h.Value+"."+stackOf(m.key), name))
+			return h.Network != "" && (strings.EqualFold(h.Value, name) || strings.EqualFold(h.Value+"."+lookup.StackName(m.key), name))
 		}
 		switch {
 		case name == "" || !slices.ContainsFunc(change.Holdings(m.spec), isNamed):
-		case stackOf(m.key) == stackOf(caller.key):
+		case lookup.StackName(m.key) == lookup.StackName(caller.key):
 			return m
 		case found == nil, !change.SharesNetwork(found.spec, caller.spec):
 			found = m
@@ -242,8 +243,8 @@ func sourceOf(b *manifest.Bundle, files change.MountedFiles) (s source) {
 func checkedStacks(b *manifest.Bundle, files change.MountedFiles) map[string]bool {
 	stacks := map[string]bool{}
 	for _, t := range sourceOf(b, files).targets() {
-		stacks[stackOf(t.service)] = true
-		stacks[stackOf(t.proxy)] = true
+		stacks[lookup.StackName(t.service)] = true
+		stacks[lookup.StackName(t.proxy)] = true
 	}
 	return stacks
 }

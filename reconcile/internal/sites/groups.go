@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -37,7 +38,7 @@ func (g *Groups) groupOf(stack string) string {
 // groupsOf returns the group of a site's stack, and that of its proxy, which may use the host's network.
 func (g *Groups) groupsOf(s *state.Site) (own, other string) {
 	own = g.groupOf(s.Stack)
-	if other = g.groupOf(stackOf(s.Proxy)); other == own {
+	if other = g.groupOf(lookup.StackName(s.Proxy)); other == own {
 		other = ""
 	}
 	return own, other

@@ -9,6 +9,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -18,7 +20,7 @@ func (r *round) record(id string, t *target) {
 	s, w := r.sites[id], r.watches[id]
 	w.isOpen = false
 	if w.answer == state.AnswerUnknown {
-		w.unknown = earlier(w.unknown, w.sent)
+		w.unknown = plan.Earlier(w.unknown, w.sent)
 		if r.now.Log.Before(w.unknown.Add(unknownWait)) {
 			return
 		}
@@ -69,8 +71,7 @@ func (r *round) record(id string, t *target) {
 
 // isOfNewAttempt reports whether an answer is the first in a deployment of its stack, or comes from a new task.
 func (r *round) isOfNewAttempt(s *state.Site) bool {
-	e, _ := r.v.Stacks.Get(s.Stack)
-	stack := &e.Value
+	stack := lookup.Stack(r.v, s.Stack)
 	return s.IsTrial || deployment.IsOpen(stack) && stack.Pinned == nil && s.Asked.Before(stack.Outcome.Started)
 }
 
@@ -101,7 +102,7 @@ func (r *round) warmUpOf(before *state.Site, w *watch) time.Duration {
 	if before.FailingSince.IsZero() || !mayBeStarting(before.Answer) {
 		return 0
 	}
-	quiet := later(later(before.FailingSince, w.busy), r.activityOf(before).changed)
+	quiet := plan.Later(plan.Later(before.FailingSince, w.busy), r.activityOf(before).changed)
 	return min(max(w.sent.Sub(quiet), 0), longest).Truncate(time.Second)
 }
 
@@ -115,14 +116,14 @@ func clearFailure(s *state.Site) {
 func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
 	now := r.now.Log
 	a := r.activityOf(s)
-	s.FailingSince = earlier(s.FailingSince, w.sent)
+	s.FailingSince = plan.Earlier(s.FailingSince, w.sent)
 	if a.isBusy {
 		w.busy = now
 	}
 	if own := endpoints.Find(r.v, endpoints.Observer{}, t.service); len(endpoints.Ready(own.Tasks)) == 0 {
 		w.unserved = now // the service reports that itself
 	}
-	quiet := later(later(s.FailingSince, w.busy), a.changed)
+	quiet := plan.Later(plan.Later(s.FailingSince, w.busy), a.changed)
 	failed := now
 	isStarting := s.Answer == unavailable || s.Answer == state.AnswerTimeout && r.hasNewImage(s)
 	if t.kind == kindClients {
@@ -135,12 +136,12 @@ func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
 	isLasting := w.sent.After(quiet) && !failed.Before(quiet.Add(graceOf(s)))
 	isExcused := isStarting && now.Before(a.deadline) && !s.IsUnrelated
 	if isLasting && !isExcused {
-		s.Confirmed = earlier(s.Confirmed, now)
+		s.Confirmed = plan.Earlier(s.Confirmed, now)
 	} else {
 		s.Confirmed = time.Time{}
 	}
 	isConfirmed := !s.Confirmed.IsZero()
-	s.IsDown = s.IsDown || isConfirmed || s.Good != "" && failed.Sub(later(s.FailingSince, w.unserved)) >= normalStart
+	s.IsDown = s.IsDown || isConfirmed || s.Good != "" && failed.Sub(plan.Later(s.FailingSince, w.unserved)) >= normalStart
 	isOlder := !w.isChanging && !w.wasBusy && t.kind != kindClients
 	s.IsUnrelated = s.IsUnrelated || isOlder || isConfirmed && (a.hasOutage || !w.isChanging)
 	if a.hasRestart && !a.hasOutage && !s.IsDown && a.isDuring(s.FailingSince) { // that explains the first failure
@@ -151,12 +152,11 @@ func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
 // hasNewImage reports whether a site's service tries an image that may take longer to start than the stable one.
 func (r *round) hasNewImage(s *state.Site) bool {
 	svc, _ := r.v.Services.Get(state.ServiceKey(s.Stack, s.Service))
-	stack, _ := r.v.Stacks.Get(s.Stack)
-	if stack.Value.Stable == nil {
+	stable := lookup.Stack(r.v, s.Stack).Stable
+	if stable == nil {
 		return s.Good == ""
 	}
-	release, _ := r.v.Releases.Get(stack.Value.Stable.Release)
-	old, next := r.v.FindSpec(release.Value.Services[s.Service]), r.v.FindSpec(svc.Value.Target)
+	old, next := r.v.FindSpec(lookup.Release(r.v, stable).Services[s.Service]), r.v.FindSpec(svc.Value.Target)
 	return old != nil && next != nil && old.Main().Image != next.Main().Image
 }
 

@@ -236,8 +236,3 @@ func parsePort(text string) uint16 {
 	}
 	return uint16(port)
 }
-
-func stackOf(key string) string {
-	stack, _, _ := strings.Cut(key, "/")
-	return stack
-}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -37,19 +38,17 @@ func NetworkNotices(v *state.View) []NetworkNotice {
 		}
 		n := NetworkNotice{Reason: state.Reason{ID: id, Message: abbreviateList(services) + ": " + problem}.Advise("%s", next)}
 		for _, key := range services {
-			stack, _, _ := strings.Cut(key, "/")
-			n.Stacks = append(n.Stacks, stack)
+			n.Stacks = append(n.Stacks, lookup.StackName(key))
 		}
 		n.Stacks = slices.Compact(n.Stacks)
 		out = append(out, n)
 	}
 	var disabled, unallocated []string
 	for key, e := range v.Services.All() {
-		ref := v.Specs.Ref(e.Value.Target)
-		if ref == nil || e.Value.Removing || len(ref.Value.Service.Networks) == 0 {
+		spec := v.FindSpec(e.Value.Target)
+		if spec == nil || e.Value.Removing || len(spec.Networks) == 0 {
 			continue
 		}
-		spec := &ref.Value.Service
 		lacksVIP := func(at manifest.Attachment) bool {
 			return address.WantsVIP(spec, at) && e.Value.VIPs[at.Network] == ""
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -61,8 +62,8 @@ func awaitsStoppedDependency(v *state.View, st *ServiceStatus, svc state.Service
 	if slices.ContainsFunc(spec.Value.Service.DependsOn, isHeld) {
 		return true
 	}
-	stack, _ := v.Stacks.Get(st.Stack)
-	return slices.ContainsFunc(v.ReleaseOf(&stack.Value, st.Name, svc.Target).Stack.DependsOn, func(other string) bool {
+	stack := lookup.Stack(v, st.Stack)
+	return slices.ContainsFunc(v.ReleaseOf(stack, st.Name, svc.Target).Stack.DependsOn, func(other string) bool {
 		for range state.Holds.Below(v, other+"/") {
 			return true
 		}

@@ -125,7 +125,7 @@ func (b *statusBuilder) addTasks(key string) {
 			r.Value.Phase, r.Value.Health = state.PhaseWaiting, state.HealthUnknown
 			r.Value.Reason = plan.Reasonf(converge.ReasonLost, "its node rebooted and has not reported on it yet")
 		}
-		nodeLost := node.Version == 0 || node.Value.Gone != nil || nodes.IsCutOff(v, t.Value.Node)
+		nodeLost := nodes.IsLost(v, t.Value.Node)
 		switch {
 		case nodeLost:
 			r.Value = nodes.WithUnknownPhase(r.Value,
@@ -342,8 +342,7 @@ func (b *statusBuilder) awaitedDependency(stack *state.Stack) state.Reason {
 // drainingTask returns a reason if a rollout is waiting for a task's drain command.
 func drainingTask(v *state.View, st ServiceStatus) state.Reason {
 	for _, t := range st.Tasks {
-		spec, _ := v.Specs.Get(t.Spec)
-		if d := spec.Value.Service.Drain; t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseStopping &&
+		if d := v.ServiceSpec(t.Spec).Drain; t.Desired == state.DesiredStop && t.Report.Phase == state.PhaseStopping &&
 			len(d.Command) > 0 {
 			return plan.Reasonf(plan.ReasonProgress, "%s is running its drain command, which may take up to %s", t.ID, d.Deadline)
 		}

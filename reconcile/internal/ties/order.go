@@ -25,14 +25,14 @@ func (c *Checker) AwaitedNewcomer(s *state.Stack, updated *manifest.Service, now
 	if c.newcomers == nil {
 		c.newcomers = []data.User{}
 		for name := range c.View.Stacks.All() {
-			c.addNewcomers(c.stack(name), now)
+			c.addNewcomers(lookup.Stack(c.View, name), now)
 		}
 	}
 	if slices.ContainsFunc(c.newcomers, func(n data.User) bool { return c.mayNeed(n, s, updated) }) {
 		return ""
 	}
 	for _, n := range c.newcomers {
-		other := c.stack(n.Stack)
+		other := lookup.Stack(c.View, n.Stack)
 		isOfCommit := other.Source == s.Source && !other.Outcome.Started.After(s.Outcome.Started.Add(time.Second))
 		if isOfCommit && change.SharesNetwork(n.Spec, updated) {
 			return state.ServiceKey(n.Stack, n.Spec.Name)
@@ -44,7 +44,7 @@ func (c *Checker) AwaitedNewcomer(s *state.Stack, updated *manifest.Service, now
 // mayNeed reports whether a new service waits for an update: it depends on it, takes something from it, or comes after
 // a job that waits for it.
 func (c *Checker) mayNeed(n data.User, s *state.Stack, updated *manifest.Service) bool {
-	own := c.stack(n.Stack)
+	own := lookup.Stack(c.View, n.Stack)
 	release := c.releaseUnderWay(own)
 	needs := []string{n.Spec.Name}
 	if hooks := n.Declarations.Hooks; hooks != nil {
@@ -100,14 +100,8 @@ func (c *Checker) isStarting(s *state.Stack, release *state.Release, spec *manif
 }
 
 func (c *Checker) hasStoppedPredecessor(s *state.Stack) bool {
-	for _, name := range append([]string{s.Name}, lookup.Ties(s).Takes...) {
-		for _, e := range c.View.Services.Below(name + "/") {
-			if change.WasHandedOver(&e.Value) {
-				return true
-			}
-		}
-	}
-	return false
+	hasStopped := func(stack string) bool { return lookup.HasService(c.View, stack, change.WasHandedOver) }
+	return hasStopped(s.Name) || slices.ContainsFunc(lookup.Ties(s).Takes, hasStopped)
 }
 
 // RunsOnce reports whether a service, which may be nil, is a job without a schedule, or looks like one: it is never
@@ -127,7 +121,7 @@ func (c *Checker) AwaitedServer(s *state.Stack, job data.User) string {
 		isOwn := server.Stack == s.Name
 		// As under Compose, a new stack starts all at once, except for the order that it declares.
 		hasDeclaredOrder := isOwn && (len(job.Spec.DependsOn) > 0 || s.Stable == nil)
-		isRelated := c.stack(server.Stack).Source == s.Source && change.SharesNetwork(job.Spec, server.Spec)
+		isRelated := lookup.Stack(c.View, server.Stack).Source == s.Source && change.SharesNetwork(job.Spec, server.Spec)
 		if isRelated && !hasDeclaredOrder && !change.MayAwaitJob(server, job) {
 			return state.ServiceKey(server.Stack, server.Spec.Name)
 		}
@@ -149,7 +143,7 @@ func (c *Checker) RunningJob(s *state.Stack, server *manifest.Service, now time.
 		job := &c.View.Services.Ref(key).Value
 		until = job.Started.Add(jobWait)
 		isEarlier := job.Started.Before(s.Outcome.Started) && now.Before(until)
-		isOfOtherStack := stackOf(key) != s.Name && c.stack(stackOf(key)).Source == s.Source
+		isOfOtherStack := lookup.StackName(key) != s.Name && lookup.Stack(c.View, lookup.StackName(key)).Source == s.Source
 		if isEarlier && isOfOtherStack && change.SharesNetwork(c.View.ServiceSpec(job.Target), server) {
 			return key, until
 		}
@@ -184,7 +178,7 @@ func (c *Checker) changingServers() []data.User {
 	}
 	c.changing = []data.User{}
 	for name := range c.View.Stacks.All() {
-		s := c.stack(name)
+		s := lookup.Stack(c.View, name)
 		c.changing = append(c.changing, c.interruptedServers(s)...)
 		applied := c.releaseUnderWay(s)
 		if applied == nil || c.Check(s, false).IsHeld || slices.ContainsFunc(applied.Stack.DependsOn, c.isUndeployed) {
@@ -224,11 +218,10 @@ func (c *Checker) releaseUnderWay(s *state.Stack) *state.Release {
 	return nil
 }
 
-func (c *Checker) isUndeployed(stack string) bool { return c.stack(stack).Stable == nil }
+func (c *Checker) isUndeployed(stack string) bool { return lookup.Stack(c.View, stack).Stable == nil }
 
 func (c *Checker) isChanging(s *state.Stack, applied *state.Release, service string) bool {
-	e, _ := c.View.Services.Get(state.ServiceKey(s.Name, service))
-	svc, want := &e.Value, applied.Services[service]
+	svc, want := lookup.Service(c.View, state.ServiceKey(s.Name, service)), applied.Services[service]
 	hasNotBegun := svc.Target != want && svc.Bad != want || change.WasHandedOver(svc)
 	return (hasNotBegun || deployment.IsRollingOut(svc.Step)) && !c.awaitsOperator(s, svc)
 }

@@ -7,7 +7,6 @@ package ties
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -97,7 +96,7 @@ func (c *Checker) add(v *Verdict, s *state.Stack, name string) {
 	if standing <= ready {
 		return
 	}
-	other := c.stack(name)
+	other := lookup.Stack(c.View, name)
 	culprit := ""
 	isEnding := standing == failed && other.Outcome.Kind == "" && !slices.Contains(s.Ties.Follows, name)
 	mayBeTolerated := isEnding && s.Ties.IsTentative && !takesFrom(other, s)
@@ -127,7 +126,7 @@ func (c *Checker) followsUnavailable(s *state.Stack) bool {
 	})
 	return slices.ContainsFunc(followed, func(name string) bool {
 		st := c.standingOf(name)
-		return isUnready(name) && (st == arriving || st == held || st == failed || deployment.WentBack(*c.stack(name)))
+		return isUnready(name) && (st == arriving || st == held || st == failed || deployment.WentBack(*lookup.Stack(c.View, name)))
 	})
 }
 
@@ -142,7 +141,7 @@ func (c *Checker) partnersOf(s *state.Stack) []string {
 
 // isTolerated reports whether an awaited stack has failed, and only shares a network with s.
 func (c *Checker) isTolerated(s *state.Stack, name string) bool {
-	other := c.stack(name)
+	other := lookup.Stack(c.View, name)
 	isUnreadable := other.Wanted.Decision == state.DecisionFailed
 	hasEnded := c.standingOf(name) > held && other.Outcome.Kind != ""
 	return s.Ties.IsTentative && !takesFrom(other, s) && (hasEnded || isUnreadable)
@@ -152,14 +151,6 @@ func takesFrom(s, giver *state.Stack) bool {
 	return s.Ties != nil && slices.Contains(s.Ties.Takes, giver.Name)
 }
 
-// stack returns a stack, which is zero if it does not exist.
-func (c *Checker) stack(name string) *state.Stack {
-	if e := c.View.Stacks.Ref(name); e != nil {
-		return &e.Value
-	}
-	return &state.Stack{}
-}
-
 // findWorse returns the first stack other than self whose standing is worse than limit, or "". It starts with the named
 // stacks, and continues with the partners of those that have exactly that standing.
 func (c *Checker) findWorse(names []string, limit standing, self string) string {
@@ -167,7 +158,7 @@ func (c *Checker) findWorse(names []string, limit standing, self string) string 
 		if name == self || c.standingOf(name) != limit {
 			return nil
 		}
-		return c.partnersOf(c.stack(name))
+		return c.partnersOf(lookup.Stack(c.View, name))
 	}
 	for _, name := range graph.Reach(names, partners) {
 		if name != self && c.standingOf(name) > limit {
@@ -177,7 +168,9 @@ func (c *Checker) findWorse(names []string, limit standing, self string) string 
 	return ""
 }
 
-func (c *Checker) followedBy(name string) []string { return lookup.Ties(c.stack(name)).Follows }
+func (c *Checker) followedBy(name string) []string {
+	return lookup.Ties(lookup.Stack(c.View, name)).Follows
+}
 
 // follows reports whether one stack follows another, directly or through others.
 func (c *Checker) follows(name, other string) bool {
@@ -189,7 +182,7 @@ func (c *Checker) follows(name, other string) bool {
 func (c *Checker) isSuccessorGone(s *state.Stack, culprit string) bool {
 	hasSuccessor := false
 	for _, name := range s.Ties.Awaits {
-		other := c.stack(name)
+		other := lookup.Stack(c.View, name)
 		if !takesFrom(other, s) {
 			continue
 		}
@@ -207,7 +200,7 @@ func (c *Checker) standingOf(name string) standing {
 		if c.standings == nil {
 			c.standings = map[string]standing{}
 		}
-		st = c.classify(c.stack(name))
+		st = c.classify(lookup.Stack(c.View, name))
 		c.standings[name] = st
 	}
 	return st
@@ -279,7 +272,7 @@ func (c *Checker) hasRolledBack(s *state.Stack) bool {
 func (c *Checker) ReleasedBy(s *state.Stack) string {
 	for i := 0; s.Ties != nil && s.Ties.IsReady && i < len(s.Ties.Follows); i++ {
 		name := s.Ties.Follows[i]
-		other := c.stack(name)
+		other := lookup.Stack(c.View, name)
 		isReleased := other.Ties != nil && other.Ties.IsReleased && len(other.Ties.Awaits) > 0
 		if isReleased || other.Name == "" || other.Removing || other.Ties == nil && c.standingOf(name) == landed {
 			return name
@@ -324,7 +317,7 @@ func isStopped(s *state.Stack) bool {
 
 // Explain says why a deployment cannot end. kept names what its stack keeps meanwhile.
 func (c *Checker) Explain(culprit string, kept []string) state.Reason {
-	other := c.stack(culprit)
+	other := lookup.Stack(c.View, culprit)
 	what := "has failed"
 	switch c.standingOf(culprit) {
 	case held:
@@ -340,7 +333,7 @@ func (c *Checker) Explain(culprit string, kept []string) state.Reason {
 		why.Message += ", so " + describeKept(kept)
 	}
 	why = why.Advise("see `gitopsctl status %s`, and fix or revert that change: this one then continues by itself", culprit)
-	if len(kept) > 0 && c.View.Stacks.Has(stackOf(kept[0])) {
+	if len(kept) > 0 && c.View.Stacks.Has(lookup.StackName(kept[0])) {
 		why = why.Advise("if the removal is right without it, run `gitopsctl stop %s`", kept[0])
 	}
 	return why
@@ -359,9 +352,4 @@ func describeKept(kept []string) string {
 		return kept[0] + " is kept"
 	}
 	return state.ListSome(kept) + " are kept"
-}
-
-func stackOf(key string) string {
-	stack, _, _ := strings.Cut(key, "/")
-	return stack
 }

@@ -192,11 +192,9 @@ func RecoveryHint(v *state.View, stack string, target *manifest.Service, first *
 func RequestFinalSnapshot(
 	v *state.View, stack *state.Stack, key string, vol state.Volume, service string, rel state.Release,
 ) state.Item {
-	pruned, _ := v.Services.Get(state.ServiceKey(stack.Name, service))
-	specs := []string{pruned.Value.Target}
+	specs := []string{lookup.Service(v, state.ServiceKey(stack.Name, service)).Target}
 	if service != "" && len(stack.History) > 0 {
-		previous, _ := v.Releases.Get(stack.History[0].Release)
-		rel.Services = previous.Value.Services
+		rel.Services = lookup.ReleaseByHash(v, stack.History[0].Release).Services
 	}
 	specs = append(specs, lookup.Hashes(&rel)...)
 	stable := lookup.Release(v, stack.Stable) // its services run until a later release is deployed

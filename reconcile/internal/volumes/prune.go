@@ -34,11 +34,10 @@ func IsPrunable(v *state.View, rel state.Release, vol state.Volume) bool {
 // LeftBy lists the volumes of a pruned service, or of the whole stack if service is empty.
 func LeftBy(v *state.View, stack, service string) []string {
 	var out []string
-	svc, _ := v.Services.Get(state.ServiceKey(stack, service))
-	spec, _ := v.Specs.Get(svc.Value.Target)
+	spec := v.ServiceSpec(lookup.Service(v, state.ServiceKey(stack, service)).Target)
 	for key, vol := range v.Volumes.All() {
 		live := !vol.Value.Orphan && vol.Value.Removing == nil
-		if vol.Value.Stack == stack && live && (service == "" || data.UsesVolume(stack, &spec.Value.Service, vol.Value)) {
+		if vol.Value.Stack == stack && live && (service == "" || data.UsesVolume(stack, spec, vol.Value)) {
 			out = append(out, key)
 		}
 	}
@@ -47,8 +46,7 @@ func LeftBy(v *state.View, stack, service string) []string {
 
 // IsDeclared reports whether the stack of a volume declares it as its own.
 func IsDeclared(v *state.View, vol state.Volume) bool {
-	st, _ := v.Stacks.Get(vol.Stack)
-	applied := v.AppliedRelease(&st.Value)
+	applied := v.AppliedRelease(lookup.Stack(v, vol.Stack))
 	return applied != nil && data.IsOwned(&applied.Stack, manifest.Mount{Kind: vol.Kind, Source: vol.Name})
 }
 
@@ -85,9 +83,8 @@ func isKeptClaim(v *state.View, applied *state.Release, vol state.Volume) bool {
 		return false
 	}
 	isKept := slices.Contains(st.Value.KeptClaims, claimKey(vol))
-	for _, e := range v.Services.Below(vol.Stack + "/") {
-		isKept = isKept || compat.HasUnknownClaims(v.ServiceSpec(e.Value.Target))
-	}
+	hasUnknown := func(svc *state.Service) bool { return compat.HasUnknownClaims(v.ServiceSpec(svc.Target)) }
+	isKept = isKept || lookup.HasService(v, vol.Stack, hasUnknown)
 	return isKept || slices.ContainsFunc(lookup.Specs(v, applied), compat.HasUnknownClaims)
 }
 
@@ -100,8 +97,7 @@ func HasClaim(v *state.View, stack *manifest.Stack, vol state.Volume) bool {
 	if _, isDeclared := stack.Claims[vol.Name]; isDeclared {
 		return true
 	}
-	owner, _ := v.Stacks.Get(vol.Stack)
-	_, isOfPreview := state.ParentSource(owner.Value.Source) // nothing would delete its orphans
+	_, isOfPreview := state.ParentSource(lookup.Stack(v, vol.Stack).Source) // nothing would delete its orphans
 	if !isOfPreview && slices.ContainsFunc(stack.Volumes, func(o manifest.Volume) bool { return o.Name == vol.Name }) {
 		return true
 	}
@@ -121,8 +117,7 @@ func HasClaim(v *state.View, stack *manifest.Stack, vol state.Volume) bool {
 // IsClaimed reports whether any stack that stays has a claim for a volume.
 func IsClaimed(v *state.View, vol state.Volume) bool {
 	declares := func(release string) bool {
-		e := v.Releases.Ref(release)
-		return e != nil && HasClaim(v, &e.Value.Stack, vol)
+		return HasClaim(v, &lookup.ReleaseByHash(v, release).Stack, vol)
 	}
 	for _, e := range v.Stacks.All() {
 		st := &e.Value

@@ -12,8 +12,7 @@ import (
 // FailoverCommand returns the quoted command that starts a service on the standby copy of a volume, or "" if it has
 // no standby.
 func FailoverCommand(v *state.View, stack string, target *manifest.Service, vol state.Volume) string {
-	st, _ := v.Stacks.Get(stack)
-	_, isPreview := state.ParentSource(st.Value.Source)
+	_, isPreview := state.ParentSource(lookup.Stack(v, stack).Source)
 	rel := lookup.Applied(v, stack)
 	if !rel.Stack.HasStandby || isPreview || !target.Exclusive {
 		return ""

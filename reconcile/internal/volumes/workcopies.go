@@ -19,8 +19,7 @@ func RecordWorkCopy(v *state.View, found state.Volume, wasRecorded bool) state.I
 	}
 	key := data.CopyKey(found)
 	isMounted := slices.ContainsFunc(data.TasksUsing(v, found), func(t state.Task) bool {
-		r, _ := v.Reports.Get(t.ID)
-		return t.Desired == state.DesiredRun && !r.Value.HasFinished() && staysOnItsNode(v, &t)
+		return t.Desired == state.DesiredRun && !lookup.Report(v, t.ID).HasFinished() && staysOnItsNode(v, &t)
 	})
 	e, isKnown := v.Volumes.Get(key)
 	if !isKnown {
@@ -104,12 +103,8 @@ func OmittedFromBackup(v *state.View, stack *manifest.Stack, spec *manifest.Serv
 // isBackedUp reports whether a service with a backup policy mounts the data of a nested mount itself.
 func isBackedUp(v *state.View, stack string, nested manifest.Mount) bool {
 	isSame := func(m manifest.Mount) bool { return m.Kind == nested.Kind && m.Source == nested.Source && !m.ReadOnly }
-	for _, e := range v.Services.Below(stack + "/") {
-		spec := v.ServiceSpec(e.Value.Target)
-		mountsIt := slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool { return slices.ContainsFunc(c.Mounts, isSame) })
-		if mountsIt && spec.Backup != nil {
-			return true
-		}
-	}
-	return false
+	return lookup.HasService(v, stack, func(svc *state.Service) bool {
+		spec := v.ServiceSpec(svc.Target)
+		return spec.Backup != nil && lookup.HasMount(spec, isSame)
+	})
 }
