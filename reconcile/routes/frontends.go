@@ -24,22 +24,18 @@ func (x *Index) Frontends(v *state.View, stack *state.Stack) []string {
 	}
 	return slices.DeleteFunc(slices.Compact(routed), func(name string) bool {
 		other := v.Stacks.Ref(name)
-		return other == nil || !x.areConnected(v, stack, &other.Value)
+		return other == nil || x.Group(v, stack) != x.Group(v, &other.Value)
 	})
 }
 
 // IsBehind reports whether [Index.Frontends] of a stack has another one, given that it has routes.
 func (x *Index) IsBehind(v *state.View, stack, frontend *state.Stack) bool {
-	return stack.Name != frontend.Name && !frontend.Removing && x.areConnected(v, stack, frontend)
+	return stack.Name != frontend.Name && !frontend.Removing && x.Group(v, stack) == x.Group(v, frontend)
 }
 
 // IsBehind is [Index.IsBehind] for a single question.
 func IsBehind(v *state.View, stack, frontend *state.Stack) bool {
 	return new(Index).IsBehind(v, stack, frontend)
-}
-
-func (x *Index) areConnected(v *state.View, a, b *state.Stack) bool {
-	return x.Group(v, a) == x.Group(v, b)
 }
 
 // Group returns a key that is the same for the stacks of a source that networks connect.

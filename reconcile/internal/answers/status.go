@@ -2,8 +2,6 @@ package answers
 
 import (
 	"fmt"
-	"slices"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -52,12 +50,4 @@ func RegressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 		return why
 	}
 	return state.Reason{}
-}
-
-// LastErrors returns the log time of the latest errors of some sites that have not answered since, or zero.
-func LastErrors(v *state.View, all []state.Site) time.Time {
-	if slices.ContainsFunc(all, func(s state.Site) bool { return s.Grade == state.SiteFailing }) {
-		return v.At
-	}
-	return time.Time{}
 }

@@ -213,13 +213,8 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 	return out
 }
 
-func hasFailedTask(v *state.View, service string) bool {
-	for id := range v.TasksOf(service) {
-		if r, _ := v.Reports.Get(id); r.Value.Phase == state.PhaseFailed {
-			return true
-		}
-	}
-	return false
+func hasFailedTask(v *state.View, key string) bool {
+	return slices.ContainsFunc(deployment.TasksOf(v, key), func(t rollout.Task) bool { return t.Report.Phase == state.PhaseFailed })
 }
 
 // countReleasedByPartition counts the tasks that a lowered partition releases for update.

@@ -1,6 +1,7 @@
 package sites
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -86,11 +87,7 @@ func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string)
 		if site := g.byID[id]; site == nil || !isBaseline(site) {
 			continue
 		}
-		if trial := g.byID[trialID(id, task)]; trial != nil {
-			all = append(all, *trial)
-		} else {
-			all = append(all, state.Site{URL: t.shownURL()})
-		}
+		all = append(all, *cmp.Or(g.byID[trialID(id, task)], &state.Site{URL: t.shownURL()}))
 	}
 	return all
 }

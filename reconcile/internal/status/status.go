@@ -217,7 +217,9 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	if !s.Removing {
 		st.Services = append(st.Services, unlistedServices(v, s, rel)...)
 	}
-	st.LastErrors = answers.LastErrors(v, st.Sites)
+	if slices.ContainsFunc(st.Sites, func(site state.Site) bool { return site.Grade == state.SiteFailing }) {
+		st.LastErrors = v.At
+	}
 	st.DiscountNodes(unheardNodes(v, &st))
 	st.Sync, st.Reasons = syncOf(s, src.Value)
 	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || builds.IsBuilding(&s))
