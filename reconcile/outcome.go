@@ -274,6 +274,9 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 			why.Message += "; not rolled back, because " + obstacle + migration.OfferData(s.v, s.name, "")
 		}
 	}
+	if routes.MustUndo && why.Cause.Code == state.CauseOtherStack {
+		return why.Advise("see `gitopsctl status %s`, and push a fix; this stack is Deployed once that site answers", routes.Site.Stack)
+	}
 	return why.Advise("%s%s", deployment.AdviseOnErrors(&s.next), deployment.AdviseAccepting(why))
 }
 

@@ -212,7 +212,8 @@ func (s *stackRun) rollbackObstacle(d change.Deployment) string {
 		case deployment.IsScaledToZero(svc, spec) && !deployment.IsScaledToZero(svc, old):
 			return name + " was scaled to zero"
 		case spec.Update.FailureAction == "":
-			if what := migration.MigratedSince(s.v, state.ServiceKey(s.name, name), oldHash); what != "" {
+			own := migration.MigratedSince(s.v, state.ServiceKey(s.name, name), oldHash)
+			if what := cmp.Or(own, s.databasesOfWorkingImage(svc, old, spec)); what != "" {
 				return "the new image of " + name + " may have migrated " + what
 			}
 		case spec.Update.FailureAction != manifest.ActionRollback:

@@ -3,10 +3,12 @@ package reconcile
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -147,4 +149,16 @@ func (s *stackRun) hasFailedOnNewDependency() bool {
 		hasFailedCheck := svc.Bad == s.release.Services[name] && svc.BadReason.Cause.Site != ""
 		return hasFailedCheck && slices.ContainsFunc(s.v.ServiceSpec(svc.Bad).DependsOn, isNew)
 	})
+}
+
+// databasesOfWorkingImage names the databases of a service that has a new image and is not seen to fail, or returns "".
+// Its old image may be unable to read them, so going back could cause an outage instead of ending one.
+func (s *stackRun) databasesOfWorkingImage(svc *state.Service, old, spec *manifest.Service) string {
+	failsItself := func(site state.Site) bool {
+		return site.Service == spec.Name && site.Proxy == "" && site.Grade == state.SiteFailing
+	}
+	if old.Main().Image == spec.Main().Image || deployment.HasFailed(svc) || slices.ContainsFunc(sites.Of(s.v, s.name), failsItself) {
+		return ""
+	}
+	return strings.Join(migration.DatabasesOf(s.v, s.name, spec), ", ")
 }

@@ -201,3 +201,31 @@ func TestFailedRollbackNamesADatabaseOfAnotherStack(t *testing.T) {
 		t.Errorf("the database is not named:\n%s", status)
 	}
 }
+
+// The old image may be unable to read a database that the new one has migrated.
+func TestWorkingImageOnASharedDatabaseStays(t *testing.T) {
+	w, run := idleSite(t)
+	edits := map[string]string{"blog": "on-80:1 env.DB_HOST=pg", "new": "store\n  pg postgres:15 net=site@site"}
+	run("commit c2", siteStacks(edits))
+	w.settleFor(time.Minute, false)
+	edits["blog"] = "on-80:2 env.DB_HOST=pg"
+	edits["api"] = "on-80:2 env.ANSWER=500"
+	run("commit c3", siteStacks(edits))
+	if w.settleFor(2*time.Minute, false); w.failures() != "api RolledBack" {
+		t.Errorf("got %q:\n%s", w.failures(), run("status", ""))
+	}
+
+	edits["blog"] = "on-80:3 env.DB_HOST=pg"
+	run("commit c4", siteStacks(edits))
+	w.settleFor(2*time.Second, false)
+	w.setAnswer("500", "shop/web")
+	w.settleFor(2*time.Minute, false)
+	status := run("status", "")
+	if !strings.Contains(status, "may have migrated store/pg") || strings.Contains(status, "gitopsctl rollback blog") {
+		t.Errorf("with a cause elsewhere:\n%s", status)
+	}
+	w.setAnswer("", "shop/web")
+	if w.settleFor(2*time.Minute, false); w.failures() != "api RolledBack" {
+		t.Errorf("after the repair:\n%s", run("status", ""))
+	}
+}
