@@ -229,7 +229,8 @@ func outcomes(v *state.View, s state.Stack, verdict api.Verdict) (list []occurre
 		case p.End == api.EndDeployed && !completesRollback:
 			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, s.Name+": deployed "+change, o.Reason)
 			n.Message = summarizeDeployment(v, deployed, o)
-			if i == 0 && verdict.Failure != nil { // a higher severity would send old deployments with each later outage
+			if i == 0 && verdict.Failure != nil {
+				n.Severity = api.NotifySeverityWarning
 				n.Title += ", but it does not work"
 				n.Message = verdict.Failure.Title
 			}

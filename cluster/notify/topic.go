@@ -78,6 +78,9 @@ func (d destination) accepts(n notification) bool {
 		ok, _ := path.Match(pattern, n.Stack) // validated by the API
 		return ok && n.Stack != ""
 	}
+	if n.Kind == kindDeployed { // a later outage makes it a warning, but has its own message
+		n.Severity = api.NotifySeverityInfo
+	}
 	return n.Severity.Rank() >= d.Severity.Rank() && (len(d.Stacks) == 0 || slices.ContainsFunc(d.Stacks, matches))
 }
 

@@ -34,3 +34,11 @@ func TestVerdicts(t *testing.T) {
 		})
 	}
 }
+
+func TestOutageSendsNoEarlierDeployment(t *testing.T) {
+	var d destination
+	d.Severity = api.NotifySeverityWarning
+	if d.accepts(notification{Kind: kindDeployed, Severity: api.NotifySeverityWarning}) {
+		t.Error("a destination for warnings gets a deployment that it had skipped")
+	}
+}
