@@ -25,7 +25,7 @@ func New(host feature.Host) feature.Feature {
 				return host.Worker.WrittenImageScratch()
 			}),
 			watchPaths(host.ID, formerPaths, formerPathInterval, func(v *state.View) map[string]string {
-				return findFormerPaths(v, host.Worker)
+				return findFormerPaths(v, host.ID, host.Worker)
 			}),
 		},
 		Operations: []feature.Operation{feature.On(api.ChooseVolume, choose)},

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -29,8 +30,12 @@ type processSource interface {
 	RunningPIDs(task string) []int
 }
 
-func findFormerPaths(v *state.View, worker processSource) map[string]string {
+// findFormerPaths inspects the running tasks of a node. A stopped slot keeps its files, and so its entry.
+func findFormerPaths(v *state.View, node string, worker processSource) map[string]string {
 	found := map[string]string{}
+	stored, _ := formerPaths.OnNode(node).Get(v, recordName)
+	slotOf := func(id string) string { return strings.TrimSuffix(id, filepath.Ext(id)) }
+	isInspected := map[string]bool{}
 	for _, id := range worker.RunningContainers() {
 		task, isKnown := v.Tasks.Get(id)
 		if !isKnown {
@@ -41,6 +46,15 @@ func findFormerPaths(v *state.View, worker processSource) map[string]string {
 			if slices.ContainsFunc(worker.RunningPIDs(id), func(pid int) bool { return hasWritten(pid, path, since) }) {
 				found[id] = path
 			}
+		}
+		if len(stored.Value) > 0 && task.Value.Desired == state.DesiredRun && len(worker.RunningPIDs(id)) > 0 {
+			isInspected[slotOf(id)] = true
+		}
+	}
+	for id, path := range stored.Value {
+		slot := slotOf(id)
+		if service := strings.TrimSuffix(slot, filepath.Ext(slot)); !isInspected[slot] && v.Services.Has(service) {
+			found[id] = path
 		}
 	}
 	return found
