@@ -12,8 +12,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file guesses which databases a new image may migrate over the network. The guess only adds a checkpoint or a
-// note.
+// This file guesses which databases a new image may migrate over the network. The guess adds a checkpoint or a
+// note, or leaves it to a person to put an old image back on such a database.
 
 // databasePorts are those of PostgreSQL, MySQL, MongoDB and Redis. They identify images with other names.
 var databasePorts = []string{"5432/tcp", "3306/tcp", "27017/tcp", "6379/tcp"}
