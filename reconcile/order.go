@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"reflect"
-	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -61,8 +60,10 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 	awaited := ""
 	if ties.RunsOnce(spec) {
 		awaited = s.ties.AwaitedServer(&s.next, data.User{Stack: s.name, Declarations: &s.release.Stack, Spec: spec})
-	} else if e := s.v.Services.Ref(state.ServiceKey(s.name, spec.Name)); e != nil && s.isUpdate(&e.Value, spec) {
-		awaited = s.ties.AwaitedNewcomer(&s.next, spec, s.now.Log)
+	} else if e := s.v.Services.Ref(state.ServiceKey(s.name, spec.Name)); e != nil {
+		if newcomer := s.ties.AwaitedNewcomer(&s.next, spec, s.now.Log); newcomer != "" && s.isUpdate(&e.Value, spec) {
+			awaited = newcomer
+		}
 	}
 	if awaited == "" || !s.now.Log.Before(s.next.Outcome.Started.Add(spec.Update.Deadline.Std())) {
 		return turnNow
@@ -74,7 +75,7 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 
 // isUpdate reports whether a service that works would get new tasks or files. A repair does not wait.
 func (s *stackRun) isUpdate(svc *state.Service, next *manifest.Service) bool {
-	isAdded := slices.Contains(change.Added(s.v, &s.next, &s.release), next.Name)
+	isAdded := change.StableSpec(s.v, &s.next, next.Name) == ""
 	isChanged := !reflect.DeepEqual(s.v.ServiceSpec(svc.Target).Containers, next.Containers)
 	return !isAdded && isChanged && !next.Job() && svc.Step != state.StepPaused
 }
