@@ -274,3 +274,22 @@ func TestRollbackDoesNotHideTheWayOutOfALostNode(t *testing.T) {
 		}
 	}
 }
+
+func TestHostPathThatGitHasMovedIsNotMissing(t *testing.T) {
+	s := newSite(t, state.Format)
+	for _, path := range []string{"/srv/old", "/srv/new"} {
+		s.spec.Main().Mounts = []manifest.Mount{{Kind: manifest.MountBind, Source: path, Target: "/pg"}}
+		s.apply(state.Item{state.Set(path, state.Spec{Service: s.spec})})
+	}
+	s.apply(state.Item{
+		state.Set("r", state.Release{Stack: s.stack, Services: map[string]string{"db": "/srv/old"}}),
+		state.Set("n1/bind/old", state.Volume{Node: "n1", Kind: manifest.MountBind, Name: "/srv/old"}),
+		volumeid.Records.OnNode("n1").Set("bind/old", volumeid.Identity{Problem: "it does not exist"}),
+	})
+	for target, want := range map[string]int{"/srv/old": 1, "/srv/new": 0} {
+		s.apply(state.Item{state.Set("shop/db", state.Service{Target: target})})
+		if notices := missingNotices(s.View(), reconcile.Now{}); len(notices) != want {
+			t.Errorf("with %s: got %v, want %d notices", target, notices, want)
+		}
+	}
+}
