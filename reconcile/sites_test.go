@@ -188,17 +188,19 @@ func TestErrorsOfClientsCountOnlyOnPathsThatWorked(t *testing.T) {
 }
 
 func TestFailedRollbackNamesADatabaseOfAnotherStack(t *testing.T) {
-	w, run := idleSite(t)
-	edits := map[string]string{"blog": "on-80:1 env.DB_HOST=pg", "new": "store\n  pg postgres:15 net=site@site"}
-	run("commit c2", siteStacks(edits))
-	w.settleFor(time.Minute, false)
-	edits["blog"] = "on-80:2 env.DB_HOST=pg env.ANSWER=500"
-	run("commit c3", siteStacks(edits))
-	w.settleFor(5*time.Second, false)
-	w.setAnswer("500", "blog/web")
-	w.settleFor(2*time.Minute, false)
-	if status := run("status", ""); !strings.Contains(status, "may have migrated store/pg") {
-		t.Errorf("the database is not named:\n%s", status)
+	for _, host := range []string{"pg", "pg.store", "store-pg-1"} {
+		w, run := idleSite(t)
+		edits := map[string]string{"blog": "on-80:1 env.DB_HOST=" + host, "new": "store\n  pg postgres:15 net=site@site"}
+		run("commit c2", siteStacks(edits))
+		w.settleFor(time.Minute, false)
+		edits["blog"] = "on-80:2 env.ANSWER=500 env.DB_HOST=" + host
+		run("commit c3", siteStacks(edits))
+		w.settleFor(5*time.Second, false)
+		w.setAnswer("500", "blog/web")
+		w.settleFor(2*time.Minute, false)
+		if status := run("status", ""); !strings.Contains(status, "may have migrated store/pg") {
+			t.Errorf("the database at %s is not named:\n%s", host, status)
+		}
 	}
 }
 

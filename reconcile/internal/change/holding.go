@@ -2,6 +2,7 @@ package change
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -62,6 +63,22 @@ func Names(spec *manifest.Service, network string) []string {
 		return nil
 	}
 	return append([]string{spec.Name}, Aliases(spec, network)...)
+}
+
+// HasName reports whether a DNS name, declared or generated, leads to a service of a stack or to one of its tasks.
+func HasName(stack string, spec *manifest.Service, name string) bool {
+	service := strings.ToLower(spec.Name)
+	full := strings.ToLower(name)
+	name = strings.TrimPrefix(strings.TrimSuffix(full, "."+stack), "tasks.")
+	task := strings.TrimSuffix(name, "."+service)
+	prefix := strings.TrimRight(task, "0123456789")
+	taskPrefixes := []string{service + "-", stack + "-" + service + "-", stack + "_" + service + "_"}
+	isOfTask := prefix != task && slices.Contains(taskPrefixes, prefix)
+	isGenerated := slices.Contains([]string{stack + "_" + service, "stable." + service, "canary." + service}, name)
+	return slices.ContainsFunc(Holdings(spec), func(h Holding) bool {
+		isDeclared := strings.EqualFold(h.Value, name) || strings.EqualFold(h.Value, full) || "tasks."+h.Value == full
+		return h.Network != "" && (isDeclared || isGenerated || isOfTask)
+	})
 }
 
 // Aliases returns the additional names that a spec declares on a network, sorted.

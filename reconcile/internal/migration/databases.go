@@ -32,14 +32,17 @@ func DatabasesOf(v *state.View, stack string, client *manifest.Service) (keys []
 	}
 	for key, e := range v.Services.All() {
 		server := v.ServiceSpec(e.Value.Target)
+		if !isDatabase(v, key, server) {
+			continue
+		}
 		var isUsed bool
 		if key == state.ServiceKey(stack, server.Name) {
-			isUsed = refersTo(client, server) || mayUse(client, server) && !hasReferrer(v, stack, server)
+			isUsed = refersTo(client, stack, server, false) || mayUse(client, server) && !hasReferrer(v, stack, server)
 		} else {
 			isShadowed := v.Services.Has(state.ServiceKey(stack, server.Name))
-			isUsed = !isShadowed && change.SharesNetwork(client, server) && refersTo(client, server)
+			isUsed = change.SharesNetwork(client, server) && refersTo(client, lookup.StackName(key), server, isShadowed)
 		}
-		if isUsed && isDatabase(v, key, server) {
+		if isUsed {
 			keys = append(keys, key)
 		}
 	}
@@ -77,15 +80,19 @@ func isDatabase(v *state.View, key string, spec *manifest.Service) bool {
 func hasReferrer(v *state.View, stack string, server *manifest.Service) bool {
 	return lookup.HasService(v, stack, func(svc *state.Service) bool {
 		other := v.ServiceSpec(svc.Target)
-		return other.Name != server.Name && refersTo(other, server)
+		return other.Name != server.Name && refersTo(other, stack, server, false)
 	})
 }
 
-func refersTo(client, server *manifest.Service) bool {
+// refersTo reports whether a client names a server of a stack. isShadowed is set if the server's plain name leads to
+// another service. Unlike [change.Call], it counts a name in any variable, because a missed database costs data.
+func refersTo(client *manifest.Service, stack string, server *manifest.Service, isShadowed bool) bool {
 	isSeparator := func(r rune) bool { return strings.ContainsRune(" /:@=,;()", r) }
 	isName := func(word string) bool {
-		hasAlias := func(at manifest.Attachment) bool { return slices.Contains(at.Aliases, word) }
-		return word == server.Name || slices.ContainsFunc(server.Networks, hasAlias)
+		if strings.EqualFold(word, server.Name) {
+			return !isShadowed
+		}
+		return change.HasName(stack, server, word)
 	}
 	for i := range client.Containers {
 		env := client.Containers[i].Env
@@ -96,5 +103,5 @@ func refersTo(client, server *manifest.Service) bool {
 			}
 		}
 	}
-	return lookup.DependsOn(client.DependsOn, server.Name)
+	return !isShadowed && lookup.DependsOn(client.DependsOn, server.Name)
 }
