@@ -42,6 +42,7 @@ func siteConcerns(s reconcile.StackStatus) []Concern {
 		isServerError := strings.HasPrefix(string(site.Answer), "5")
 		isWrong := site.Answer == state.AnswerNoRoute || site.Answer == state.AnswerLoop
 		isDoubted := site.Grade == state.SiteDoubted && (isServerError || isWrong && site.AddedBy != "" || site.Good != "")
+		isDoubted = isDoubted || site.UnknownUpstream != ""
 		if s.Outcome.Kind == "" || !isDoubted && site.Answer != state.AnswerUnknown {
 			continue
 		}

@@ -31,6 +31,11 @@ type Site struct {
 	Grade  SiteGrade  `json:"grade,omitempty"`
 	Detail string     `json:"detail,omitempty"` // replaces the description of the answer
 
+	// UnknownUpstream is a name in the proxy's file that no service has, if the answer may be a login that hides this.
+	// The name may be that of another machine, so it decides nothing.
+	UnknownUpstream  string `json:"unknownUpstream,omitempty"`
+	AcceptedUpstream string `json:"acceptedUpstream,omitempty"` // one that a user has declared to be intended
+
 	Good     SiteAnswer `json:"good,omitempty"`     // the last answer that worked
 	Rejected SiteAnswer `json:"rejected,omitempty"` // the last one that was confirmed to fail
 	Accepted SiteAnswer `json:"accepted,omitempty"` // one that a user has declared to be intended
@@ -98,6 +103,9 @@ func (s Site) Describe() string {
 		text = s.Detail
 	case !isKnown:
 		text = "answers " + string(s.Answer)
+	}
+	if s.UnknownUpstream != "" {
+		text += ", which may be a login, but its upstream " + s.UnknownUpstream + " is not a service of this source"
 	}
 	if s.Proxy != "" {
 		return s.URL + " (through " + s.Proxy + ") " + text

@@ -156,6 +156,7 @@ func (r *round) retire(id string) {
 		s.Asked = r.now.Log
 		s.Grade = ""
 		s.Detail = ""
+		s.UnknownUpstream = ""
 		clearFailure(s)
 	}
 }

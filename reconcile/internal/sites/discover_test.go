@@ -3,6 +3,7 @@ package sites
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"strings"
 	"testing"
 
@@ -128,6 +129,37 @@ func TestClosedHosts(t *testing.T) {
 		got := ClosedHosts(new(web("web", "a.test", "true")), stack.Service("web"), &manifest.Bundle{Stacks: []manifest.Stack{stack}}, nil)
 		if strings.Join(got, " ") != want {
 			t.Errorf("%v closes %v, want %q", next, got, want)
+		}
+	}
+}
+
+func TestUpstreamsThatALoginWouldHide(t *testing.T) {
+	const redirect = "server { server_name a.test; return 301 https://$host; }\n"
+	for file, text := range map[string]string{
+		"/Caddyfile":  "a.test {\n reverse_proxy %s:80\n}\n",
+		"/nginx.conf": redirect + "server { listen 443 ssl; server_name a.test; location / { proxy_pass http://%s; } }",
+		"/sites.toml": "[http.routers.b]\nrule = \"Host(`a.test`)\"\nservice = \"b\"\n" +
+			"[[http.services.b.loadBalancer.servers]]\nurl = \"http://%s\"\n",
+	} {
+		for upstream, isUnknown := range map[string]bool{
+			"wbe": true, "wbe.blog": true, "tasks.wbe": true, "blog-web": true, "shop-web-1": true,
+			"blog-web-1": false, "blog_web_1": false, "blog_web": false, "web-1.web.blog": false,
+			"web": false, "web.blog": false, "tasks.web": false, "apart": false, "proxy": false,
+			"localhost": false, "printer": false, "nas.lan": false, "192.0.2.1": false,
+		} {
+			service := func(key, image, network string) *member {
+				spec := &manifest.Service{Name: path.Base(key), ExtraHosts: []string{"printer=192.0.2.2"}}
+				spec.Networks = []manifest.Attachment{{Network: network}}
+				spec.Containers = []manifest.Container{{Image: image, Mounts: []manifest.Mount{{Digest: image}}}}
+				return newMember(key, spec, func(manifest.Mount) map[string]string {
+					return map[string]string{file: fmt.Sprintf(text, upstream)}
+				})
+			}
+			s := source{service("edge/proxy", "traefik", "front"), service("blog/web", "", "front"), service("blog/apart", "", "back")}
+			site := s.targets()[0]
+			if (site.unknownUpstream == upstream) != isUnknown || site.isCutOff != (upstream == "apart") {
+				t.Errorf("%s with %s: unknown %q, cut off %v", file, upstream, site.unknownUpstream, site.isCutOff)
+			}
 		}
 	}
 }

@@ -131,6 +131,10 @@ func Accept(v *state.View, stack string) (item state.Item, accepted []state.Site
 		if isWrong := s.Grade == state.SiteFailing || s.Grade == state.SiteDoubted; isWrong && s.Answer != state.AnswerNoTask {
 			answer = s.Answer
 		}
+		if s.UnknownUpstream != "" {
+			s.AcceptedUpstream = s.UnknownUpstream
+			answer = s.Answer
+		}
 		if answer == "" || answer == state.AnswerErrors || s.IsTrial {
 			continue
 		}

@@ -35,6 +35,10 @@ func (r *round) record(id string, t *target) {
 	if t.isCutOff && isOfProxy {
 		s.Answer = state.AnswerCutOff
 	}
+	s.UnknownUpstream = ""
+	if mayBeLogin(s.Answer) && t.unknownUpstream != s.AcceptedUpstream {
+		s.UnknownUpstream = t.unknownUpstream
+	}
 	if t.kind != kindClients {
 		s.Detail = r.describeRefusal(t, s)
 	}
