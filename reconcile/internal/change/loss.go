@@ -7,6 +7,7 @@ import (
 	"unicode"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -84,8 +85,26 @@ func (r *Revision) newLossFinder(updates map[string]Update, files MountedFiles) 
 			f.all = append(f.all, data.User{Stack: u.Stack, Spec: u.Next})
 		}
 	}
+	f.all = append(f.all, r.returningServices(updates)...)
 	f.holders = data.GroupBy(f.all, Holdings)
 	return f
+}
+
+// returningServices lists those that have left Git, are still kept, and come back without an update.
+func (r *Revision) returningServices(updates map[string]Update) (all []data.User) {
+	for i := range r.Bundle.Stacks {
+		stack := &r.Bundle.Stacks[i]
+		applied := lookup.Applied(r.View, stack.Name)
+		for k := range stack.Services {
+			spec := &stack.Services[k]
+			key := state.ServiceKey(stack.Name, spec.Name)
+			_, isUpdated := updates[key]
+			if isKept := r.View.Services.Has(key) && applied.Services[spec.Name] == ""; isKept && !isUpdated {
+				all = append(all, data.User{Stack: stack.Name, Spec: spec})
+			}
+		}
+	}
+	return all
 }
 
 // describeEntrances describes the ports and routes that close.
