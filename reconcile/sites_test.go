@@ -188,7 +188,7 @@ func TestErrorsOfClientsCountOnlyOnPathsThatWorked(t *testing.T) {
 }
 
 func TestFailedRollbackNamesADatabaseOfAnotherStack(t *testing.T) {
-	for _, host := range []string{"pg", "pg.store", "store-pg-1"} {
+	for _, host := range []string{"pg", "pg.store", "store-pg-1", "pg.site", "store-pg-1.site"} {
 		w, run := idleSite(t)
 		edits := map[string]string{"blog": "on-80:1 env.DB_HOST=" + host, "new": "store\n  pg postgres:15 net=site@site"}
 		run("commit c2", siteStacks(edits))

@@ -67,9 +67,17 @@ func Names(spec *manifest.Service, network string) []string {
 
 // HasName reports whether a DNS name, declared or generated, leads to a service of a stack or to one of its tasks.
 func HasName(stack string, spec *manifest.Service, name string) bool {
+	name = strings.ToLower(name)
+	return hasUnqualifiedName(stack, spec, name) || slices.ContainsFunc(spec.Networks, func(at manifest.Attachment) bool {
+		short, isQualified := strings.CutSuffix(name, "."+strings.ToLower(at.Network))
+		return isQualified && hasUnqualifiedName(stack, spec, short)
+	})
+}
+
+// hasUnqualifiedName is HasName for a lowercase name that does not end with a network.
+func hasUnqualifiedName(stack string, spec *manifest.Service, full string) bool {
 	service := strings.ToLower(spec.Name)
-	full := strings.ToLower(name)
-	name = strings.TrimPrefix(strings.TrimSuffix(full, "."+stack), "tasks.")
+	name := strings.TrimPrefix(strings.TrimSuffix(full, "."+stack), "tasks.")
 	task := strings.TrimSuffix(name, "."+service)
 	prefix := strings.TrimRight(task, "0123456789")
 	taskPrefixes := []string{service + "-", stack + "-" + service + "-", stack + "_" + service + "_"}
