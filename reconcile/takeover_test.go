@@ -163,7 +163,7 @@ func TestSwapToAClosedPortStalls(t *testing.T) {
 }
 
 func TestRenamedStackMakesRoom(t *testing.T) {
-	const web = "\n web on-80:1 port=8080:80 order=start-first reserve=6GiB"
+	const web = "\n web on-80:1 port=8080:80 order=start-first reserve=6GiB net=site@site"
 	w := newPlanWorld(t)
 	w.deployRevision("apps", "shop"+web+otherStacks)
 	w.accept(w.readRevision("apps", "mall"+web+otherStacks))
@@ -282,5 +282,53 @@ func TestMoveToASandboxIsDeployed(t *testing.T) {
 		if got := w.outcomeOf("shop"); got.Kind != want {
 			t.Errorf("%s: got %+v, want %s", next, got, want)
 		}
+	}
+}
+
+// One replica crashes while the other one is still being prepared.
+func TestFailedRolloutStopsNoServingTask(t *testing.T) {
+	const old, bad = "shop\n web on-80:1", " crash:1 replicas=2"
+	const room = " reserve=6GiB net=site@site"
+	for name, c := range map[string]struct{ before, after, serves string }{
+		"service name": {old + room, "shop\n site" + bad + room, "shop/web.1.1"},
+		"stack name":   {old + room, "mall\n web" + bad + room + " action=pause", "shop/web.1.1"},
+		"update":       {old + " replicas=2", "shop\n web" + bad + " parallelism=2 action=pause", "shop/web.2.2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newPlanWorld(t)
+			w.deployRevision("apps", c.before+otherStacks)
+			w.put(state.Set("n2", state.Node{Name: "n2", Block: "10.2.0.0/20", CPU: 4e9, Memory: 8 << 30}))
+			w.accept(w.readRevision("apps", c.after+otherStacks))
+			var late state.Task
+			for range 10 {
+				w.propose(w.decide())
+				w.nodes()
+				for id, e := range w.view().Tasks.All() {
+					if e.Value.Desired == state.DesiredReady && e.Value.Slot == 2 {
+						late = e.Value
+						w.put(state.Set(id, state.Report{Node: late.Node, Phase: state.PhasePulling}))
+					}
+				}
+			}
+			if late.ID == "" || w.outcomeOf(late.Stack).Kind != state.Stalled {
+				t.Fatalf("want a stall while a task is being prepared: %s", w.summary())
+			}
+			w.settleFor(time.Minute, false)
+			kept, _ := w.view().Tasks.Get(c.serves)
+			if kept.Value.Desired != state.DesiredRun || w.outcomeOf(late.Stack).Kind != state.Stalled {
+				t.Errorf("the old task is %q, with the outcome %+v", kept.Value.Desired, w.outcomeOf(late.Stack))
+			}
+		})
+	}
+}
+
+func TestRevertOfAnUnfinishedMoveClosesNoPort(t *testing.T) {
+	const before = "shop\n a a:1\n web on-80:1 port=8080:80" + otherStacks
+	w := newPlanWorld(t)
+	w.deployRevision("apps", before)
+	w.accept(w.readRevision("apps", "shop\n a a:1\nmall\n web sick:1 port=8080:80 order=start-first"+otherStacks))
+	w.settleFor(5*time.Second, false)
+	if plan := w.forecast(before); strings.Contains(plan, "closes") || !strings.Contains(plan, "remove") {
+		t.Errorf("the plan is\n%s", plan)
 	}
 }

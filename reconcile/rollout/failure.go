@@ -92,6 +92,17 @@ func (m *machine) failedOnDependency() bool {
 	})
 }
 
+// hasFailedRun reports whether the rollout is paused for a task that was told to run and does not work. A task that was
+// prepared before the pause then displaces none that serves.
+func (m *machine) hasFailedRun() bool {
+	svc := &m.out.Service
+	return svc.Step == state.StepPaused && slices.ContainsFunc(m.in.Slots, func(slot Slot) bool {
+		cur, _ := splitCurrent(slot.Tasks)
+		hasFailed := cur != nil && cur.Desired == state.DesiredRun && slices.Contains(svc.Failed, cur.ID)
+		return hasFailed && (!cur.Report.Ready() || HasCrashed(&cur.Report))
+	})
+}
+
 func (m *machine) failureAction() manifest.FailureAction {
 	a := m.policy.FailureAction
 	if m.in.Service.Step == state.StepRollback && a == manifest.ActionRollback {
@@ -122,7 +133,7 @@ func (m *machine) startOf(t *Task, at time.Time) time.Time {
 // deadlineOf returns when a task must be ready. A prepared task's clock restarts when it is told to
 // run.
 func (m *machine) deadlineOf(t *Task) time.Time {
-	return m.startOf(t, t.Made).Add(m.policy.Deadline.Std())
+	return m.startOf(t, t.Made).Add(m.policy.Deadline.Std() + t.Extension)
 }
 
 // checkTask reports whether a task has failed: it exited or turned unhealthy before the rollout

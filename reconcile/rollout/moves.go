@@ -287,7 +287,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 		}
 		last := cmp.Or(stoppingTask(slot.Tasks), slot.Behind, m.dataHolder)
 		switch {
-		case last == nil && cur.TakesOver && m.awaitsGate(cur):
+		case last == nil && cur.TakesOver && (m.hasFailedRun() || m.awaitsGate(cur)):
 		case last == nil:
 			m.addMove(Move{Verb: Run, Slot: slot.Number, Task: cur.ID})
 		case last.Report.Phase == state.PhaseStopping:
@@ -321,7 +321,7 @@ func (m *machine) takeDisruption(slot Slot, cur *Task) bool {
 	if !anyServing(slot.Tasks) {
 		return true
 	}
-	if m.awaitsGate(cur) || m.awaitsLostMember(slot, 0) || m.awaitsUnreadyMember(cur) {
+	if m.hasFailedRun() || m.awaitsGate(cur) || m.awaitsLostMember(slot, 0) || m.awaitsUnreadyMember(cur) {
 		return false
 	}
 	if m.spare > 0 {

@@ -46,6 +46,8 @@ type Task struct {
 	Outdated bool
 	// FailAt, if set, is when a task that is not ready fails with the reason of its report, before its progress deadline.
 	FailAt time.Time
+	// Extension is added to the task's progress deadline.
+	Extension time.Duration
 	// IsUnheard is set while the task's node is silent but not lost yet. The task neither serves nor fails.
 	IsUnheard bool
 }
