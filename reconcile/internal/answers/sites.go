@@ -156,7 +156,7 @@ func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
 // start of its own deployment for an ordinary restart.
 func (c *siteCheck) hadFailedBefore(site *state.Site) bool {
 	owner := lookup.Stack(c.View, site.Stack)
-	if owner.Outcome.Kind == state.Deployed || !startOf(owner).Before(startOf(c.stack)) {
+	if owner.Outcome.Kind == state.Deployed || !deployment.StartOf(owner).Before(deployment.StartOf(c.stack)) {
 		return false
 	}
 	began := c.firstRollout(c.stack)
@@ -172,18 +172,6 @@ func (c *siteCheck) firstRollout(s *state.Stack) (first time.Time) {
 		}
 	}
 	return cmp.Or(first, s.Outcome.Started)
-}
-
-// startOf returns the start of a stack's deployment, or of those that it supersedes or undoes.
-func startOf(s *state.Stack) time.Time {
-	start := s.Outcome.Started
-	for i, o := range s.History {
-		if isUndone := i == 0 && deployment.WentBack(*s); !isUndone && o.Kind != state.Superseded {
-			break
-		}
-		start = o.Started
-	}
-	return start
 }
 
 func isStalledBySite(o *state.Outcome) bool {

@@ -196,3 +196,15 @@ func FreezeReason(old state.Stack, spec *manifest.Stack) *state.Reason {
 	}
 	return nil
 }
+
+// StartOf returns the start of a stack's deployment, or of those that it supersedes or undoes.
+func StartOf(s *state.Stack) time.Time {
+	start := s.Outcome.Started
+	for i, o := range s.History {
+		if isUndone := i == 0 && WentBack(*s); !isUndone && o.Kind != state.Superseded {
+			break
+		}
+		start = o.Started
+	}
+	return start
+}

@@ -33,7 +33,7 @@ func (c *Checker) AwaitedNewcomer(s *state.Stack, updated *manifest.Service, now
 	}
 	for _, n := range c.newcomers {
 		other := lookup.Stack(c.View, n.Stack)
-		isOfCommit := other.Source == s.Source && !other.Outcome.Started.After(s.Outcome.Started.Add(time.Second))
+		isOfCommit := other.Source == s.Source && !deployment.StartOf(other).After(s.Outcome.Started.Add(time.Second))
 		if isOfCommit && change.SharesNetwork(n.Spec, updated) {
 			return state.ServiceKey(n.Stack, n.Spec.Name)
 		}
@@ -94,7 +94,9 @@ func (c *Checker) isStarting(s *state.Stack, release *state.Release, spec *manif
 		if r.Sockets == nil || len(r.Sockets.Open) > 0 {
 			return !r.Ready() && now.Before(t.Since.Add(listenWait))
 		}
-		mayListen := len(r.Exposed) > 0 || e.Value.Baseline != nil || s.Ties != nil || e.Value.Step != state.StepDone
+		hasPorts := func(f manifest.Frontend) bool { return len(f.Ports) > 0 }
+		declaresPort := len(r.Exposed) > 0 || slices.ContainsFunc(spec.Frontends, hasPorts)
+		mayListen := declaresPort || e.Value.Baseline != nil || s.Ties != nil || e.Value.Step != state.StepDone
 		return mayListen && now.Before(t.Since.Add(listenWait))
 	})
 }
