@@ -22,16 +22,39 @@ func (a *acceptance) retryRestOfCommit() {
 	written := a.writtenStacks()
 	var index routes.Index
 	for name, e := range a.v.Stacks.All() {
-		if written[name] || e.Value.Source != a.in.Source || !hasFailed(&e.Value) {
+		if e.Value.Source != a.in.Source || !hasFailed(&e.Value) {
 			continue
 		}
 		mayRepair := func(other string) bool {
 			isDeployable := a.revision.Rendered(other) != nil && !a.in.Reviews[other].Deny && len(a.holds[other]) == 0
 			stored := a.v.Stacks.Ref(other)
-			return isDeployable && stored != nil && a.mayRepair(&stored.Value, &e.Value, &index)
+			return other != name && isDeployable && stored != nil && a.mayRepair(&stored.Value, &e.Value, &index)
 		}
-		if slices.ContainsFunc(state.Keys(written), mayRepair) {
+		switch {
+		case !slices.ContainsFunc(state.Keys(written), mayRepair):
+		case written[name]:
+			a.retryUnchangedServices(name)
+		default:
 			a.retry(&e)
+		}
+	}
+}
+
+// retryUnchangedServices has a stack that gets a new release try the specs again that were rolled back.
+func (a *acceptance) retryUnchangedServices(stack string) {
+	isDeployed := func(s plan.Step) bool { return s.Action == plan.ActAccept && s.Stack == stack }
+	next := a.revision.Rendered(stack)
+	if next == nil || !a.isChanged(stack) || !slices.ContainsFunc(a.plan.Steps, isDeployed) {
+		return
+	}
+	release := ReleaseOf(next)
+	for _, name := range release.Names() {
+		key := state.ServiceKey(stack, name)
+		e, _ := a.v.Services.Get(key)
+		isWritten := func(c state.Change) bool { return c.Key == key }
+		if e.Value.Bad == release.Services[name] && !slices.ContainsFunc(slices.Concat(a.plan.Items...), isWritten) {
+			rollout.Retry(&e.Value)
+			a.plan.Items = append(a.plan.Items, state.Item{state.Put(key, e.Version, e.Value)})
 		}
 	}
 }
@@ -44,7 +67,9 @@ func (a *acceptance) mayRepair(next, failed *state.Stack, index *routes.Index) b
 	if !wasWithheld && !a.isChanged(next.Name) {
 		return false
 	}
-	isUndoneBySite := last.Reason.ID == plan.ReasonRouteErrors && (deployment.WentBack(*failed) || last.Kind == state.RolledBack)
+	isRolledBack := func(svc *state.Service) bool { return svc.Bad != "" }
+	isUndone := deployment.WentBack(*failed) || last.Kind == state.RolledBack || lookup.HasService(a.v, failed.Name, isRolledBack)
+	isUndoneBySite := last.Reason.ID == plan.ReasonRouteErrors && isUndone
 	if isUndoneBySite && a.mayRepairSite(next.Name, failed, last.Reason.Cause) {
 		return true
 	}
