@@ -2,12 +2,14 @@ package reconcile
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -50,7 +52,7 @@ func (s *stackRun) checkAnswers(isPruning bool) (r answers.Result) {
 	s.next.Settled = time.Time{}
 	s.next.Down = state.Reason{}
 	switch {
-	case !isUndecided || !s.hasSites():
+	case !isUndecided || !s.hasSites() || s.changesOnlyUnusedSecrets():
 	case isPruning || s.portAnswer.IsPending || !s.haveRolloutsEnded():
 		r.IsPending = true
 		r.HasBroken = true
@@ -61,6 +63,14 @@ func (s *stackRun) checkAnswers(isPruning bool) (r answers.Result) {
 	}
 	r.Add(s.portAnswer)
 	return r
+}
+
+// changesOnlyUnusedSecrets reports whether a deployed stack gets new values of secrets that no service of it reads.
+func (s *stackRun) changesOnlyUnusedSecrets() bool {
+	st := &s.next
+	wasDeployed := st.Stable != nil && len(st.History) > 0 && st.History[0].Kind == state.Deployed
+	isForSecret := st.Outcome.Trigger.Kind == state.TriggerSecret
+	return isForSecret && wasDeployed && maps.Equal(lookup.Release(s.v, st.Stable).Services, s.release.Services)
 }
 
 func (s *stackRun) hasSites() bool {

@@ -80,7 +80,7 @@ func (s *serviceRun) gatherSlots(
 			s.plan.WakeAt(s.name, answers.RequireServing(&t, &svc, s.v.ServiceSpec(t.Spec), s.now.Log, s.dry != nil))
 		}
 		if !absent && slices.Contains(svc.Withheld, t.Gen) {
-			answers.RequireAnswers(&t, &svc, s.trialsOf(&t.Task))
+			answers.RequireAnswers(s.v, &t, &svc, s.trialsOf(&t.Task))
 		}
 		if t.IsUnheard = !absent && t.Report.Running() && nodes.IsUnheard(s.v, t.Node); t.IsUnheard {
 			t.Report.Health = state.HealthUnknown

@@ -165,17 +165,22 @@ func isUnpassed(trial state.Site) bool {
 	return trial.Asked.IsZero() || trial.Grade == state.SiteFailing && !trial.IsUnrelated
 }
 
-// RequireAnswers makes a withheld task count as starting. It fails once the failure of a trial is confirmed.
-func RequireAnswers(t *rollout.Task, svc *state.Service, trials []state.Site) {
+// RequireAnswers makes a withheld task count as starting. It fails once the failure of a trial is confirmed. That
+// can take longer than its deadline if a neighbor is still changing, and costs nothing while another task serves.
+func RequireAnswers(v *state.View, t *rollout.Task, svc *state.Service, trials []state.Site) {
 	if !sites.IsDueForTrial(svc, &t.Report) {
 		return
+	}
+	isFailing := func(trial state.Site) bool { return trial.Grade == state.SiteFailing }
+	if t.Report.Ready() && slices.ContainsFunc(trials, isFailing) && isServing(v, t.Key(), nil) {
+		t.Extension = AnswerWatch
 	}
 	if t.Report.Ready() {
 		t.Report.Health = state.HealthStarting
 		t.Report.Reason = plan.Reasonf(converge.ReasonStarting, "has not answered a request yet")
 	}
 	for _, trial := range trials {
-		if trial.Grade == state.SiteFailing && t.FailAt.IsZero() {
+		if isFailing(trial) && t.FailAt.IsZero() {
 			t.Report.Reason = Describe(&trial, t.Stack)
 			t.FailAt = trial.Confirmed
 		}
