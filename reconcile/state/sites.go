@@ -31,10 +31,10 @@ type Site struct {
 	Grade  SiteGrade  `json:"grade,omitempty"`
 	Detail string     `json:"detail,omitempty"` // replaces the description of the answer
 
-	// UnknownUpstream is a name in the proxy's file that no service has, if the answer may be a login that hides this.
-	// The name may be that of another machine, so it decides nothing.
+	// UnknownUpstream is an address in the proxy's file that no service has, if the answer may be a login that hides this.
+	// It may be that of another machine, so it decides nothing.
 	UnknownUpstream  string `json:"unknownUpstream,omitempty"`
-	AcceptedUpstream string `json:"acceptedUpstream,omitempty"` // one that a user has declared to be intended
+	AcceptedUpstream string `json:"acceptedUpstream,omitempty"` // one that needs no warning
 
 	Good     SiteAnswer `json:"good,omitempty"`     // the last answer that worked
 	Rejected SiteAnswer `json:"rejected,omitempty"` // the last one that was confirmed to fail

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -62,6 +63,7 @@ func (a *activity) addService(v *state.View, now time.Time, s *state.Stack, key 
 	}
 	isWaiting := rollout.Waits(svc) || svc.Halted != nil || rollout.Canary(*svc, spec) && svc.Step == state.StepMonitoring
 	isPresent, isLost := false, false
+	isLeftAsItIs := change.DepartureOf(s, v.AppliedRelease(s), spec.Name).WillBeRemoved() // nothing may end its rollout
 	for id, t := range v.TasksOf(key) {
 		r, _ := v.Reports.Get(id)
 		if nodes.IsAbsent(v, t.Value.Node) {
@@ -70,6 +72,7 @@ func (a *activity) addService(v *state.View, now time.Time, s *state.Stack, key 
 			continue
 		}
 		isPresent = true
+		isLeftAsItIs = isLeftAsItIs && (!t.Value.Done.IsZero() || r.Value.HasEnded())
 		if t.Value.Desired != state.DesiredRun {
 			isWaiting = isWaiting || converge.Gated(r.Value.Reason)
 			continue
@@ -83,7 +86,7 @@ func (a *activity) addService(v *state.View, now time.Time, s *state.Stack, key 
 	}
 	a.hasOutage = a.hasOutage || isLost && !isPresent && !spec.Job()
 	isReplacing := deployment.IsRollingOut(svc.Step) && (svc.Step != state.StepMonitoring || spec.Job())
-	a.isBusy = a.isBusy || isReplacing && isPresent && !isWaiting && !svc.Removing
+	a.isBusy = a.isBusy || isReplacing && isPresent && !isWaiting && !svc.Removing && !isLeftAsItIs
 }
 
 // openingTime returns how long a task may take to open the ports that it still lacks. One that listens where its

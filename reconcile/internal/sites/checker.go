@@ -247,6 +247,9 @@ func IsDueForTrial(svc *state.Service, r *state.Report) bool {
 func (r *round) askAfter(s *state.Site) (at time.Time) {
 	for _, stack := range r.groups.StacksOf(s) {
 		at = plan.Later(at, stack.Settled)
+		if stack.Outcome.Kind == state.Stalled && stack.Settled.IsZero() { // it ended without a check
+			at = plan.Later(at, stack.Outcome.Ended)
+		}
 		at = plan.Later(at, lookup.Ties(stack).Withdrawn)
 		if isNew := s.Asked.IsZero() && s.AddedBy != ""; deployment.IsOpen(stack) && !isNew {
 			at = plan.Later(at, stack.Outcome.Started)

@@ -144,9 +144,7 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 	for _, h := range proxy.hosts[:min(len(proxy.hosts), maxPerSource)] {
 		owner := cmp.Or(s.named(h.upstream.host, proxy), proxy)
 		t := proxy.through(&h, owner)
-		if s.lacksUpstream(h.upstream.host, proxy) {
-			t.unknownUpstream = h.upstream.host
-		}
+		t.unknown = s.findUnknown(h.upstream, proxy)
 		if !strings.Contains(h.host, ".") { // many services have a server called localhost
 			t.url = proxy.key + " as " + t.url
 		}
@@ -172,21 +170,10 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 			first.service = t.service
 			first.proxy = t.proxy
 			first.isCutOff = t.isCutOff
-			first.unknownUpstream = cmp.Or(first.unknownUpstream, t.unknownUpstream)
+			first.unknown = cmp.Or(first.unknown, t.unknown)
 		}
 	}
 	return slices.DeleteFunc(append(all, hidden...), func(t target) bool { return slices.Contains(ignored, t.url) })
-}
-
-// lacksUpstream reports whether a proxy calls a name that looks like that of a service, although none has it.
-func (s source) lacksUpstream(name string, proxy *member) bool {
-	isExtraHost := func(entry string) bool { return strings.HasPrefix(strings.ToLower(entry), name+"=") }
-	isLocal := name == "localhost" || name == "unix" || slices.ContainsFunc(proxy.spec.ExtraHosts, isExtraHost)
-	if name == "" || isLocal || proxy.spec.NetworkMode == "host" || s.named(name, proxy) != nil {
-		return false
-	}
-	_, domain, hasDomain := strings.Cut(strings.TrimPrefix(name, "tasks."), ".")
-	return !hasDomain || slices.ContainsFunc(s, func(m *member) bool { return lookup.StackName(m.key) == domain })
 }
 
 // named returns the service that a caller means by a name, or nil. Its own stack comes first, and then its networks.

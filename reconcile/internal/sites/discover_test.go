@@ -157,8 +157,8 @@ func TestUpstreamsThatALoginWouldHide(t *testing.T) {
 			}
 			s := source{service("edge/proxy", "traefik", "front"), service("blog/web", "", "front"), service("blog/apart", "", "back")}
 			site := s.targets()[0]
-			if (site.unknownUpstream == upstream) != isUnknown || site.isCutOff != (upstream == "apart") {
-				t.Errorf("%s with %s: unknown %q, cut off %v", file, upstream, site.unknownUpstream, site.isCutOff)
+			if site.unknown.looksLikeService != isUnknown || site.isCutOff != (upstream == "apart") {
+				t.Errorf("%s with %s: unknown %v, cut off %v", file, upstream, site.unknown, site.isCutOff)
 			}
 		}
 	}

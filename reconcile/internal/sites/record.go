@@ -35,14 +35,11 @@ func (r *round) record(id string, t *target) {
 	if t.isCutOff && isOfProxy {
 		s.Answer = state.AnswerCutOff
 	}
-	s.UnknownUpstream = ""
-	if mayBeLogin(s.Answer) && t.unknownUpstream != s.AcceptedUpstream {
-		s.UnknownUpstream = t.unknownUpstream
-	}
 	if t.kind != kindClients {
 		s.Detail = r.describeRefusal(t, s)
 	}
 	s.Grade = t.grade(s, w.isChanging)
+	t.unknown.record(s, w.isChanging)
 	siteID, _, _ := strings.Cut(id, "@")
 	site := r.sites[siteID]
 	switch s.Grade {
@@ -52,6 +49,9 @@ func (r *round) record(id string, t *target) {
 		}
 		if s.Answer == s.Accepted {
 			s.Accepted = ""
+		}
+		if before.Grade == state.SiteFailing && !s.IsTrial {
+			r.doubtClientErrors(s, w.sent)
 		}
 		s.Good = s.Answer
 		s.AddedBy = ""
@@ -162,6 +162,20 @@ func (r *round) hasNewImage(s *state.Site) bool {
 	}
 	old, next := r.v.FindSpec(lookup.Release(r.v, stable).Services[s.Service]), r.v.FindSpec(svc.Value.Target)
 	return old != nil && next != nil && old.Main().Image != next.Main().Image
+}
+
+// doubtClientErrors ends the alarm for the errors of clients when a site of their service recovers, because the counts
+// of the ingress lag behind. Errors that go on raise it again.
+func (r *round) doubtClientErrors(recovered *state.Site, at time.Time) {
+	for _, id := range state.Keys(r.sites) {
+		s := r.sites[id]
+		isOfService := s.Stack == recovered.Stack && s.Service == recovered.Service
+		if isOfService && s.Answer == state.AnswerErrors && s.IsDown {
+			s.FailingSince = at
+			s.Confirmed = time.Time{}
+			s.IsDown = false
+		}
+	}
 }
 
 // haveClientsErrors reports whether the errors that the ingress has counted make a site fail, and describes them.

@@ -60,12 +60,12 @@ type target struct {
 	status     int    // as declared
 	isDisabled bool   // its labels tell the proxy not to serve it, which may be intended
 	// exposedScheme is set if Traefik chooses the port, which only a running task shows.
-	exposedScheme   string
-	isCutOff        bool   // the proxy is not on the network over which it calls the task
-	unknownUpstream string // see [state.Site.UnknownUpstream]
-	needsLogin      bool   // it is requested only if the proxy's answer may be a login
-	route           *manifest.Route
-	fault           state.Entry[state.RouteFault]
+	exposedScheme string
+	isCutOff      bool // the proxy is not on the network over which it calls the task
+	unknown       unknownUpstream
+	needsLogin    bool // it is requested only if the proxy's answer may be a login
+	route         *manifest.Route
+	fault         state.Entry[state.RouteFault]
 }
 
 // id identifies a site across renames and moves of its service.
