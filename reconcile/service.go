@@ -85,8 +85,9 @@ func (s *serviceRun) decideService() {
 	if known && svc.Target != e.Value.Target {
 		item = s.inheritDigests(&e.Value, svc.Target)
 	}
-	if isRestarting := svc.Step == state.StepUpdating && svc.Stable == svc.Target; isRestarting && svc.Baseline == nil {
-		svc.Baseline = answers.Baseline(s.v, s.key)
+	knowsNoPort := svc.Baseline == nil || len(svc.Baseline.Open) == 0 // a node may report the first one late
+	if isRestarting := svc.Step == state.StepUpdating && svc.Stable == svc.Target; isRestarting && knowsNoPort {
+		svc.Baseline = cmp.Or(answers.Baseline(s.v, s.key), svc.Baseline)
 	}
 	s.declarations = s.stackOf(s.service, svc.Target)
 	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), target)

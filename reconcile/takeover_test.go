@@ -332,3 +332,18 @@ func TestRevertOfAnUnfinishedMoveClosesNoPort(t *testing.T) {
 		t.Errorf("the plan is\n%s", plan)
 	}
 }
+
+// The node reports the first port of the old tasks just after the restart has begun.
+func TestRestartLearnsOfALatePort(t *testing.T) {
+	w, run := threeNodes(t)
+	w.sockets = map[string]string{"shop/app.1.1": "on", "shop/app.2.2": "on"}
+	run("commit c1", "shop\n app on-80:1 replicas=2")
+	w.settle(false)
+	run("restart shop/app", "")
+	w.propose(w.decide())
+	w.sockets = map[string]string{"shop/app.1.3": "on"}
+	w.settleFor(10*time.Second, false)
+	if old, _ := w.view().Tasks.Get("shop/app.2.2"); old.Value.Desired != state.DesiredRun {
+		t.Errorf("the second replica stopped before the first one listened:\n%s", run("status", ""))
+	}
+}

@@ -26,6 +26,8 @@ const (
 	firstEphemeral = 32768 // from here on, ports come and go
 	// recountLimit is how long an unchanged number of sockets is taken to mean the same sockets.
 	recountLimit = 5 * time.Second
+	// usualStart is how long the first port of a task is looked for without backing off.
+	usualStart = 10 * time.Second
 )
 
 // socketWatch follows the sockets of one attempt of a task.
@@ -115,7 +117,7 @@ func socketPollDelay(unchanged time.Duration, needed []string, last *state.Socke
 	case len(needed) > 0:
 		return min(max(unchanged, time.Second), 30*time.Second)
 	case last != nil && len(last.Open) == 0: // a rollout may wait for its first port
-		return min(max(unchanged/4, 100*time.Millisecond), 5*time.Minute)
+		return min(max((unchanged-usualStart)/4, 100*time.Millisecond), 5*time.Minute)
 	}
 	return min(max(unchanged/4, time.Second), 5*time.Minute)
 }
