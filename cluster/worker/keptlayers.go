@@ -111,7 +111,8 @@ func (j *job) canTakeOver(ctx context.Context, layer string, rec *layerRecord) (
 		return false, nil
 	}
 	if _, err := j.cfg.Runtime.Get(ctx, rec.ID); !errors.Is(err, ErrNotFound) {
-		return false, errors.Join(fmt.Errorf("its files are still used by container %s", rec.ID), err)
+		inUse := errors.Join(fmt.Errorf("its files are still used by container %s", rec.ID), err)
+		return false, &reasonError{id: ReasonCreate, err: inUse} // no fault: that container is being removed
 	}
 	return true, nil
 }

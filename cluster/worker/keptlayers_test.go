@@ -1,0 +1,26 @@
+package worker
+
+import (
+	"context"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// slowRemover still has every container.
+type slowRemover struct{ Runtime }
+
+func (slowRemover) Get(context.Context, string) (Container, error) { return Container{}, nil }
+
+func TestWaitForTheFilesOfAStoppingTaskIsNoFault(t *testing.T) {
+	j := mounter(t, manifest.Service{})
+	j.cfg.Log = fixedView{view: state.New().View()}
+	j.cfg.Runtime = slowRemover{}
+	j.task.Gen = 2
+	isFree, err := j.canTakeOver(t.Context(), "layer", &layerRecord{ID: "old"})
+	if isFree || err == nil || classify(converge.Create, err).Fault {
+		t.Errorf("got %t and %v, want a wait that does not fail the task", isFree, err)
+	}
+}
