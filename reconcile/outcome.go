@@ -263,6 +263,10 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 			why = why.Restate("%s, even after the rollback; the new image may have migrated %s", why.Message, state.ListSome(changed))
 			return why.Advise("see `gitopsctl events %s`, and push a fixed image or restore that database", s.name)
 		}
+		if jobs := deployment.NotUndone(s.v, s.name, s.next.Wanted.Release, cmp.Or(s.next.Stable, s.next.Applied).Release); jobs != "" {
+			why = why.Restate("%s, even after the rollback%s", why.Message, jobs)
+			return why.Advise("%s, and push a fix or restore the data", state.TraitsOf(why.ID).Next(s.name))
+		}
 		why = why.Restate("%s, even after the rollback, so the cause is elsewhere", why.Message)
 		return why.Advise("%s, and run `gitopsctl retry %s` once it answers", state.TraitsOf(why.ID).Next(s.name), s.name)
 	}

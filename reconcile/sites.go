@@ -40,6 +40,11 @@ func (s *stackRun) awaitsBaseline() bool {
 		return false
 	}
 	until := answers.AwaitedBaseline(&s.sites, &s.entry, s.now.Log)
+	if until.IsZero() {
+		var why state.Reason
+		why, until = answers.AwaitedRecovery(&s.sites, &s.next, s.now.Log)
+		s.next.Delay = cmp.Or(why, s.next.Delay)
+	}
 	s.plan.WakeAt(s.name, until)
 	return !until.IsZero()
 }
@@ -128,7 +133,7 @@ func (s *serviceRun) admitTasks(svc *state.Service) {
 	svc.Withheld = nil
 	for _, e := range s.v.TasksOf(s.key) {
 		isWithheld := slices.Contains(before, e.Value.Gen) && e.Value.Desired != state.DesiredStop
-		if isWithheld && s.dry == nil && !answers.HasPassed(s.v, s.key, s.trialsOf(&e.Value)) {
+		if isWithheld && s.dry == nil && !answers.HasPassed(&s.sites, &e.Value, s.trialsOf(&e.Value)) {
 			svc.Withheld = append(svc.Withheld, e.Value.Gen)
 		}
 	}

@@ -156,9 +156,8 @@ func isUnpublished(svc *state.Service, r *state.Report) bool {
 
 // HasPassed reports whether a withheld task of a service may get traffic. If no other task serves, one working site is
 // enough: a proxy must not lose all its sites for one that fails.
-func HasPassed(v *state.View, key string, trials []state.Site) bool {
-	isWorking := func(trial state.Site) bool { return trial.Grade == state.SiteWorking }
-	return !slices.ContainsFunc(trials, isUnpassed) || slices.ContainsFunc(trials, isWorking) && !isServing(v, key, nil)
+func HasPassed(g *sites.Groups, t *state.Task, trials []state.Site) bool {
+	return !slices.ContainsFunc(trials, isUnpassed) || g.HasWorkingTrial(t.ID) && !isServing(g.View, t.Key(), nil)
 }
 
 func isUnpassed(trial state.Site) bool {

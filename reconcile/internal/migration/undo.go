@@ -67,7 +67,7 @@ func hasExclusiveCheckpoint(v *state.View, t *state.Task) bool {
 func findErrorPage(v *state.View, t *state.Task) state.Reason {
 	for _, e := range state.Sites.Below(v, t.Stack+"/") {
 		site := &e.Value
-		hasFailed := site.IsTrial && site.Task == t.ID && !site.Confirmed.IsZero()
+		hasFailed := site.IsTrial && site.Task == t.ID && site.Proxy == "" && !site.Confirmed.IsZero()
 		if hasFailed && slices.Contains([]state.SiteAnswer{"404", "500", state.AnswerLoop}, site.Answer) {
 			return answers.Describe(site, t.Stack)
 		}

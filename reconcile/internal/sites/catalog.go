@@ -40,8 +40,7 @@ func (c *catalog) targets(v *state.View, files change.MountedFiles) map[string]*
 }
 
 func (c *catalog) update(v *state.View, files change.MountedFiles) {
-	var staying, leaving []deployed
-	c.trials = map[string]*target{}
+	var staying, leaving, withheld []deployed
 	for name, stack := range v.Stacks.All() {
 		s := &stack.Value
 		applied := v.AppliedRelease(s)
@@ -56,13 +55,17 @@ func (c *catalog) update(v *state.View, files change.MountedFiles) {
 				leaving = append(leaving, d)
 			}
 			if len(e.Value.Withheld) > 0 {
-				c.addTrials(v, d, e.Value.Withheld)
+				withheld = append(withheld, d)
 			}
 		}
 	}
 	if specs := slices.Concat(staying, leaving); !slices.Equal(specs, c.specs) {
 		c.specs = specs
 		c.discover(v, files)
+	}
+	c.trials = map[string]*target{}
+	for _, d := range withheld {
+		c.addTrials(v, d, lookup.Service(v, d.key).Withheld)
 	}
 }
 
@@ -92,11 +95,18 @@ func (c *catalog) discover(v *state.View, files change.MountedFiles) {
 }
 
 func (c *catalog) addTrials(v *state.View, d deployed, withheld []int) {
+	var proxied []target
+	for _, id := range state.Keys(c.sites) {
+		if t := c.sites[id]; t.kind == kindProxied && t.proxy == d.key {
+			proxied = append(proxied, *t)
+		}
+	}
+	proxied = proxied[:min(len(proxied), maxPerService)]
 	for task, e := range v.TasksOf(d.key) {
 		if !slices.Contains(withheld, e.Value.Gen) {
 			continue
 		}
-		for _, t := range ownTargets(d.key, v.ServiceSpec(e.Value.Spec)) {
+		for _, t := range append(ownTargets(d.key, v.ServiceSpec(e.Value.Spec)), proxied...) {
 			t.Task = task
 			c.trials[trialID(t.id(d.source), task)] = &t
 		}

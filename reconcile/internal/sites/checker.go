@@ -213,7 +213,8 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 	switch siteID, _, isTrial := strings.Cut(id, "@"); {
 	case isTrial:
 		site := r.sites[siteID]
-		if site == nil || !isBaseline(site) || !r.canAnswer(t) {
+		isNeeded := t.proxy == "" || r.groups.failsOwnTrial(t.Task)
+		if site == nil || !isNeeded || !isBaseline(site) || !r.canAnswer(t) {
 			return nil
 		}
 		s.IsTrial = true

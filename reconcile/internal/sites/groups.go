@@ -19,6 +19,7 @@ type Groups struct {
 	stacks map[string][]*state.Stack
 	sites  map[string][]*state.Site
 	byID   map[string]*state.Site
+	trials map[string][]*state.Site // by task
 }
 
 func (g *Groups) groupOf(stack string) string {
@@ -57,11 +58,16 @@ func (g *Groups) readSites() {
 	}
 	g.byID = map[string]*state.Site{}
 	g.sites = map[string][]*state.Site{}
+	g.trials = map[string][]*state.Site{}
 	for name, e := range state.Sites.All(g.View) {
 		g.byID[idOf(name)] = &e.Value
+		if e.Value.IsTrial {
+			g.trials[e.Value.Task] = append(g.trials[e.Value.Task], &e.Value)
+			continue
+		}
 		own, other := g.groupsOf(&e.Value)
 		for _, group := range []string{own, other} {
-			if group != "" && !e.Value.IsTrial {
+			if group != "" {
 				g.sites[group] = append(g.sites[group], &e.Value)
 			}
 		}
@@ -90,6 +96,18 @@ func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string)
 		all = append(all, *cmp.Or(g.byID[trialID(id, task)], &state.Site{URL: t.shownURL()}))
 	}
 	return all
+}
+
+// HasWorkingTrial reports whether a withheld task serves any site: its own, or one for which it is the proxy.
+func (g *Groups) HasWorkingTrial(task string) bool {
+	g.readSites()
+	return slices.ContainsFunc(g.trials[task], func(s *state.Site) bool { return s.Grade == state.SiteWorking })
+}
+
+// failsOwnTrial reports whether a withheld task fails one of the requests that [Groups.Trials] lists.
+func (g *Groups) failsOwnTrial(task string) bool {
+	g.readSites()
+	return slices.ContainsFunc(g.trials[task], func(s *state.Site) bool { return s.Proxy == "" && s.Grade == state.SiteFailing })
 }
 
 // isBaseline reports whether a site worked before the open deployments.

@@ -42,6 +42,9 @@ func (r *round) record(id string, t *target) {
 	t.unknown.record(s, w.isChanging)
 	siteID, _, _ := strings.Cut(id, "@")
 	site := r.sites[siteID]
+	if t.proxy != "" { // the trial of a proxy says nothing about the task behind it
+		site = s
+	}
 	switch s.Grade {
 	case state.SiteWorking:
 		if s.IsTrial || s.AddedBy != "" {

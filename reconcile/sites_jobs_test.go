@@ -1,0 +1,68 @@
+package reconcile_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+const newJob = "tools\n  migrate done:1 job net=site@site"
+
+func TestCommitWithAJobWaitsOutABriefOutage(t *testing.T) {
+	for name, c := range map[string]struct {
+		recovers bool
+		within   time.Duration
+	}{
+		"it ends":  {true, 8 * time.Second},
+		"it lasts": {false, 25 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, run := idleSite(t)
+			w.setAnswer("502", "shop/web")
+			w.put() // a commit gets the time of the last entry
+			run("commit c2", siteStacks(map[string]string{"blog": "on-80:2", "new": newJob}))
+			w.settleFor(10*time.Second, false)
+			status := run("status", "")
+			if w.failures() != "blog open, tools open" || !strings.Contains(status, "tools/migrate waits until") {
+				t.Fatalf("during the outage:\n%s", status)
+			}
+			if c.recovers {
+				w.setAnswer("", "shop/web")
+			}
+			if w.settleFor(c.within, false); w.failures() != "" {
+				t.Errorf("afterwards:\n%s", run("status", ""))
+			}
+		})
+	}
+}
+
+// The job may be the repair.
+func TestKnownOutageHoldsNoJob(t *testing.T) {
+	w, run := idleSite(t)
+	w.setAnswer("502", "shop/web")
+	w.checker.Demand("", w.time().Log)
+	w.settleFor(2*time.Second, false)
+	w.put() // a commit gets the time of the last entry
+	run("commit c2", siteStacks(map[string]string{"new": newJob}))
+	if w.settleFor(6*time.Second, false); w.failures() != "" {
+		t.Errorf("got %q:\n%s", w.failures(), run("status", ""))
+	}
+}
+
+func TestFailedRollbackNamesItsJob(t *testing.T) {
+	for name, env := range map[string]string{"of the service": " env.ANSWER=500", "of the stack": ""} {
+		t.Run(name, func(t *testing.T) {
+			w, run := idleSite(t)
+			run("commit c2", siteStacks(map[string]string{"new": "news\n  web on-80:1 route=80\n  migrate done:1 job"}))
+			w.settleFor(time.Minute, false)
+			next := "news\n  migrate done:2 job\n  web on-80:2 route=80 after=migrate:completed" + env
+			run("commit c3", siteStacks(map[string]string{"new": next}))
+			w.settleFor(time.Second, false)
+			w.setAnswer("500", "news/web")
+			w.settleFor(2*time.Minute, false)
+			if status := run("status", ""); !strings.Contains(status, "rollback; changes made by migrate are not undone") {
+				t.Errorf("the job is not named:\n%s", status)
+			}
+		})
+	}
+}
