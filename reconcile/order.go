@@ -2,12 +2,15 @@ package reconcile
 
 import (
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -15,11 +18,15 @@ import (
 // This file orders the changes of a commit on each network, in any stack: new services, then updates, then jobs.
 // A service that waits keeps its current spec, and so do those that depend on it.
 
+// isOrdered reports whether the stack's services wait for each other, and for those of other stacks.
+func (s *stackRun) isOrdered() bool {
+	isUnfinished := s.next.Outcome.Kind == "" || s.next.Outcome.Kind == state.Stalled
+	return isUnfinished && s.dry == nil && s.next.Pinned == nil && s.v.Format >= state.TiesFormat
+}
+
 // findTurns records which services may not begin their updates yet.
 func (s *stackRun) findTurns() {
-	o := &s.next.Outcome
-	isUnfinished := o.Kind == "" || o.Kind == state.Stalled
-	if !isUnfinished || s.dry != nil || s.next.Pinned != nil || s.v.Format < state.TiesFormat {
+	if !s.isOrdered() {
 		return
 	}
 	for _, name := range s.order {
@@ -57,6 +64,16 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 		s.next.Delay = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s has run", spec.Name, job)
 		return turnWaits
 	}
+	why := s.awaitedUpdate(spec)
+	if why.ID == "" {
+		return turnNow
+	}
+	s.next.Delay = why
+	return turnWaits
+}
+
+// awaitedUpdate returns why a service waits for another one of its commit, or the zero reason.
+func (s *stackRun) awaitedUpdate(spec *manifest.Service) state.Reason {
 	awaited := ""
 	if ties.RunsOnce(spec) {
 		awaited = s.ties.AwaitedServer(&s.next, data.User{Stack: s.name, Declarations: &s.release.Stack, Spec: spec})
@@ -66,11 +83,25 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 		}
 	}
 	if awaited == "" || !s.now.Log.Before(s.next.Outcome.Started.Add(spec.Update.Deadline.Std())) {
-		return turnNow
+		return state.Reason{}
 	}
 	s.plan.WakeAt(s.name, s.now.Log.Add(time.Second))
-	s.next.Delay = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s is deployed", spec.Name, awaited)
-	return turnWaits
+	return plan.Reasonf(plan.ReasonWaiting, "%s waits until %s is deployed", spec.Name, awaited)
+}
+
+// holdRerun returns why a job that has its spec, but no task for this run, must wait. A retry takes no turn.
+func (s *serviceRun) holdRerun(svc *state.Service, target *manifest.Service) state.Reason {
+	isDue := deployment.IsOneTimeJob(target) && svc.Step == state.StepUpdating && !s.isFailureHook(s.service)
+	isOfRun := func(t rollout.Task) bool { return t.Spec == svc.Target && t.Restart == svc.Restart }
+	if !isDue || !s.isOrdered() || slices.ContainsFunc(deployment.TasksOf(s.v, s.key), isOfRun) {
+		return state.Reason{}
+	}
+	why := s.awaitedUpdate(target)
+	if why.ID != "" {
+		s.next.Delay = why
+		why.ID = rollout.ReasonDependency
+	}
+	return why
 }
 
 // isUpdate reports whether a service that works would get new tasks or files. A repair does not wait.

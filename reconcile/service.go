@@ -323,7 +323,7 @@ func (s *serviceRun) stepRollout(
 		Target:         *target,
 		Service:        *svc,
 		Slots:          slots,
-		Hold:           s.holdReason(svc, target),
+		Hold:           cmp.Or(s.holdReason(svc, target), s.holdRerun(svc, target)),
 		Away:           s.loss.why,
 		HasStaleMember: s.hasStaleMember(svc, target, slots),
 		Unplaced:       isPausedForPlacement(svc) && s.dry == nil,

@@ -81,8 +81,17 @@ func (j joinedNetworks) root(n sourceNetwork) sourceNetwork {
 	return root
 }
 
-// networksOf returns the networks of the applied release and of the stable one.
+// networksOf returns the networks of a stack, and of those from which it is taking something over.
 func networksOf(v *state.View, stack *state.Stack) []manifest.Network {
+	all := ownNetworks(v, stack)
+	for _, giver := range lookup.Ties(stack).Takes {
+		all = slices.Concat(all, ownNetworks(v, lookup.Stack(v, giver)))
+	}
+	return all
+}
+
+// ownNetworks returns the networks of the applied release and of the stable one.
+func ownNetworks(v *state.View, stack *state.Stack) []manifest.Network {
 	applied := v.AppliedRelease(stack)
 	if applied == nil {
 		return nil

@@ -20,24 +20,39 @@ import (
 // revision changes that part.
 func (a *acceptance) retryRestOfCommit() {
 	written := a.writtenStacks()
+	names := state.Keys(written)
 	var index routes.Index
 	for name, e := range a.v.Stacks.All() {
-		if e.Value.Source != a.in.Source || !hasFailed(&e.Value) {
-			continue
-		}
-		mayRepair := func(other string) bool {
-			isDeployable := a.revision.Rendered(other) != nil && !a.in.Reviews[other].Deny && len(a.holds[other]) == 0
-			stored := a.v.Stacks.Ref(other)
-			return other != name && isDeployable && stored != nil && a.mayRepair(&stored.Value, &e.Value, &index)
-		}
 		switch {
-		case !slices.ContainsFunc(state.Keys(written), mayRepair):
+		case !a.isRepairedBy(names, &e.Value, &index):
 		case written[name]:
 			a.retryUnchangedServices(name)
 		default:
 			a.retry(&e)
 		}
 	}
+}
+
+// isRepairedBy reports whether a stack has failed, and the next version of one of some others may remove the cause.
+func (a *acceptance) isRepairedBy(others []string, s *state.Stack, index *routes.Index) bool {
+	return s.Source == a.in.Source && hasFailed(s) && slices.ContainsFunc(others, func(other string) bool {
+		isDeployable := a.revision.Rendered(other) != nil && !a.in.Reviews[other].Deny && len(a.holds[other]) == 0
+		stored := a.v.Stacks.Ref(other)
+		return other != s.Name && isDeployable && stored != nil && a.mayRepair(&stored.Value, s, index)
+	})
+}
+
+// isDeployedAgain reports whether the revision is about to retry a stack.
+func (a *acceptance) isDeployedAgain(name string) bool {
+	s := lookup.Stack(a.v, name)
+	if !a.canRetry(*s) {
+		return false
+	}
+	var others []string
+	for _, f := range a.in.Bundle.Found {
+		others = append(others, f.Name)
+	}
+	return a.isRepairedBy(others, s, &routes.Index{})
 }
 
 // retryUnchangedServices has a stack that gets a new release try the specs again that were rolled back.
@@ -123,19 +138,26 @@ func hasFailed(s *state.Stack) bool {
 	return last.Kind == state.RolledBack || last.Kind == state.Stalled
 }
 
+// canRetry reports whether the wanted release of a stack has failed, and may be deployed again.
+func (a *acceptance) canRetry(s state.Stack) bool {
+	last, _ := deployment.Latest(&s)
+	hasWantedFailed := last.Release == s.Wanted.Release && hasFailed(&s)
+	if deployment.WentBack(s) {
+		s.Pinned = nil
+	}
+	followsGit := s.Wanted.Decision == state.DecisionAccepted && deployment.FreezeReason(s, nil) == nil
+	return hasWantedFailed && followsGit && a.v.Releases.Has(s.Wanted.Release) && !deployment.SuspendedInGit(s.Wanted)
+}
+
 // retry deploys the wanted release of a stack again, if that has failed.
 func (a *acceptance) retry(e *state.Entry[state.Stack]) {
-	next := e.Value
-	if deployment.WentBack(next) {
-		next.Pinned = nil
-	}
-	last, _ := deployment.Latest(&e.Value)
-	release := a.v.Releases.Ref(next.Wanted.Release)
-	hasWantedFailed := last.Release == next.Wanted.Release && hasFailed(&e.Value)
-	followsGit := next.Wanted.Decision == state.DecisionAccepted && deployment.FreezeReason(next, nil) == nil
-	if release == nil || !hasWantedFailed || !followsGit || deployment.SuspendedInGit(next.Wanted) {
+	if !a.canRetry(e.Value) {
 		return
 	}
+	next := e.Value
+	next.Pinned = nil
+	last, _ := deployment.Latest(&e.Value)
+	release := a.v.Releases.Ref(next.Wanted.Release)
 	item := deployment.RestartRelocated(a.v, &next, release.Value, a.now())
 	for key, service := range a.v.Services.Below(next.Name + "/") {
 		isWritten := slices.ContainsFunc(item, func(c state.Change) bool { return c.Key == key })

@@ -16,7 +16,10 @@ func (a *acceptance) findTies() {
 	if a.v.Format < state.TiesFormat || a.in.approved {
 		return
 	}
-	in := change.TieInput{IsChanged: a.isChanged, IsDenied: func(name string) bool { return a.in.Reviews[name].Deny }}
+	in := change.TieInput{
+		IsChanged: func(name string) bool { return a.isChanged(name) || a.isDeployedAgain(name) },
+		IsDenied:  func(name string) bool { return a.in.Reviews[name].Deny },
+	}
 	// The others must also wait if a stack stays only because its successor cannot be deployed.
 	in.Removed = slices.DeleteFunc(slices.Clone(a.revision.UnlistedStacks()), func(name string) bool {
 		return a.isPruneOff(a.v.Stacks.Ref(name).Value)

@@ -17,7 +17,7 @@ import (
 type TieInput struct {
 	Removed   []string                // the stacks that the revision removes
 	IsDenied  func(stack string) bool // whether policy denies it
-	IsChanged func(stack string) bool // whether this revision changes what Git wants of a stack
+	IsChanged func(stack string) bool // whether this revision changes what Git wants of a stack, or retries it
 }
 
 // pendingStack is a stack whose version in Git has not been deployed yet.

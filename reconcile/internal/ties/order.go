@@ -164,7 +164,9 @@ func (c *Checker) runningJobs() []string {
 			continue
 		}
 		for key, e := range c.View.Services.Below(name + "/") {
-			if deployment.IsRollingOut(e.Value.Step) && RunsOnce(c.View.FindSpec(e.Value.Target)) {
+			spec := c.View.FindSpec(e.Value.Target)
+			isWaiting := deployment.IsOneTimeJob(spec) && rollout.Waits(&e.Value)
+			if deployment.IsRollingOut(e.Value.Step) && RunsOnce(spec) && !isWaiting {
 				c.jobs = append(c.jobs, key)
 			}
 		}
