@@ -36,7 +36,8 @@ func (s *serviceRun) portDonors(target *manifest.Service) []string {
 func (s *serviceRun) yieldsInPlace(holder string, target *manifest.Service) bool {
 	next := s.wantedSpec(holder)
 	stack, _, _ := strings.Cut(holder, "/")
-	isRelated := stack == s.name || s.next.Ties != nil && slices.Contains(s.next.Ties.Takes, stack)
+	takesBack := change.IsKeeping(&s.next) && lookup.Stack(s.v, stack).Source == s.next.Source
+	isRelated := stack == s.name || takesBack || s.next.Ties != nil && slices.Contains(s.next.Ties.Takes, stack)
 	if next == nil || !change.GivesUpPorts(next, target) || !isRelated {
 		return false
 	}

@@ -61,7 +61,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		case s.isFailureHook(name):
 		case turn == turnNever:
 			isHeldBack = true
-		case deployment.HasFailed(svc) && migration.IsUndoing(s.v, state.ServiceKey(s.name, name), svc):
+		case deployment.HasFailed(svc) && migration.IsUndoing(s.v, state.ServiceKey(s.name, name), svc), s.isRecovering(name, svc):
 			return serviceResults{pending: true}
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
@@ -86,6 +86,24 @@ func (s *stackRun) collectResults() (r serviceResults) {
 	r.isTied = isHeldBack && s.tie.Culprit != ""
 	r.pending = isHeldBack && r.stalled == nil && r.rolledBack == nil && !r.denied && !r.isTied
 	return r
+}
+
+// isRecovering reports whether a service has failed during the stack's rollback, but is now ready and being monitored.
+func (s *stackRun) isRecovering(name string, svc *state.Service) bool {
+	if !deployment.HasFailed(svc) || !deployment.IsOpen(&s.next) || !deployment.IsUnrestored(&s.next) {
+		return false
+	}
+	var end time.Time
+	for _, t := range deployment.TasksOf(s.v, state.ServiceKey(s.name, name)) {
+		if t.Desired == state.DesiredRun && t.Report.Running() && t.Report.Ready() {
+			end = plan.Later(end, t.Since.Add(s.v.ServiceSpec(svc.Target).Update.Monitor.Std()))
+		}
+	}
+	if !s.now.Log.Before(end) || !end.Before(s.next.Outcome.Started.Add(AnswerWatch)) {
+		return false
+	}
+	s.plan.WakeAt(s.name, end)
+	return true
 }
 
 // awaitsNode reports whether a node has yet to apply an in-place change to a running task of the service.

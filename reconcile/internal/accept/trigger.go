@@ -212,12 +212,16 @@ func hasBegunRollback(v *state.View, s *state.Stack, last state.Outcome) bool {
 
 // isValueReplaced reports whether a value of a failed deployment has changed since, or is no longer used.
 func (a *acceptance) isValueReplaced(s *state.Stack, failed state.Outcome, spec *manifest.Stack) bool {
+	edits := variableEdits(a.v, s)
+	isEdited := func(name string) bool { return edits[name].After(failed.Started) }
 	if failed.Trigger.Kind == state.TriggerVariable {
-		edits := variableEdits(a.v, s)
-		return slices.ContainsFunc(failed.Trigger.List(), func(name string) bool { return edits[name].After(failed.Started) })
+		return slices.ContainsFunc(failed.Trigger.List(), isEdited)
 	}
 	stable, _ := a.v.Rendered(s.Stable.Release)
 	bad, _ := a.v.Rendered(failed.Release)
+	if hadVariables := !differsOnlyInValues(&stable, &bad); hadVariables && slices.ContainsFunc(state.Keys(edits), isEdited) {
+		return true
+	}
 	dropped := changedSecrets(spec, &bad)
 	return slices.ContainsFunc(changedSecrets(&stable, &bad), func(use secretUse) bool { return slices.Contains(dropped, use) })
 }

@@ -77,6 +77,7 @@ func (r *Revision) newLossFinder(updates map[string]Update, files MountedFiles) 
 	f := &lossFinder{Revision: r, files: files}
 	for _, user := range r.DeployedServices() {
 		if _, isUpdated := updates[state.ServiceKey(user.Stack, user.Spec.Name)]; !isUpdated {
+			user.Spec = r.unchangedSpec(user)
 			f.all = append(f.all, user)
 		}
 	}
@@ -88,6 +89,20 @@ func (r *Revision) newLossFinder(updates map[string]Update, files MountedFiles) 
 	f.all = append(f.all, r.returningServices(updates)...)
 	f.holders = data.GroupBy(f.all, Holdings)
 	return f
+}
+
+// unchangedSpec returns the spec of a service that the plan does not update. That is not the applied one if the revision
+// reverts an update which has not begun.
+func (r *Revision) unchangedSpec(deployed data.User) *manifest.Service {
+	target := lookup.Service(r.View, deployed.Key()).Target
+	stack := r.Rendered(deployed.Stack)
+	if stack == nil || target == lookup.Applied(r.View, deployed.Stack).Services[deployed.Spec.Name] {
+		return deployed.Spec
+	}
+	if next := stack.Service(deployed.Spec.Name); next != nil && manifest.Hash(*next) == target {
+		return next
+	}
+	return deployed.Spec
 }
 
 // returningServices lists those that have left Git, are still kept, and come back without an update.

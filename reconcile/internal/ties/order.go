@@ -216,7 +216,7 @@ func (c *Checker) releaseUnderWay(s *state.Stack) *state.Release {
 	case s.Removing:
 	case wanted != nil && (c.MayResume(s) || builds.IsBuilding(s) || deployment.HasChangedSinceRevert(s)):
 		return &wanted.Value
-	case s.Outcome.Kind == "":
+	case s.Outcome.Kind == "" && !change.IsKept(s):
 		return c.View.AppliedRelease(s)
 	}
 	return nil
