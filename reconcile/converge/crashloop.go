@@ -22,7 +22,7 @@ const (
 // NoteExit records how long a container that ended its attempt had run. It may be called repeatedly.
 func (m *Memory) NoteExit(c Container) {
 	ran := time.Millisecond
-	if !c.Started.IsZero() {
+	if !c.Started.IsZero() && m.Health != state.HealthStarting { // a healthy attempt has already got further
 		ran = max(ran, c.Exited.Sub(c.Started))
 	}
 	switch {
