@@ -14,8 +14,9 @@ package state
 //	7  cause codes, evidence that clients get answers
 //	8  written repository mounts as volumes, deployments without a commit
 //	9  ties between stacks, one-off tasks, kept host names
-//	10 unreleased
-const Format = 10
+//	10 site checks, checkpoints, backups of host paths
+//	11 unreleased
+const Format = 11
 
 // The features that log format 7 added.
 const (
