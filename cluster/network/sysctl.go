@@ -33,7 +33,13 @@ type savedSysctls struct {
 	ForwardRules int      `json:"forwardRules,omitzero"`
 }
 
+// spareSysctlsFile takes the record if the machine has booted with a full disk.
+func (m *Manager) spareSysctlsFile() string { return filepath.Join(m.cfg.RunDir, "sysctls.json") }
+
 func (m *Manager) savedSysctlsFile() string {
+	if _, err := os.Stat(m.spareSysctlsFile()); err == nil {
+		return m.spareSysctlsFile()
+	}
 	return filepath.Join(m.cfg.StateDir, "network-"+m.cfg.Name+".json")
 }
 
@@ -74,13 +80,13 @@ func (m *Manager) enableForwarding() error {
 		record.Links = append(record.Links, l.Attrs().Name)
 	}
 	data, err := json.Marshal(record)
-	if err == nil {
-		err = os.MkdirAll(m.cfg.StateDir, 0o700)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		err = replaceFile(m.savedSysctlsFile(), data)
+	if err = errors.Join(os.MkdirAll(m.cfg.StateDir, 0o700), replaceFile(m.savedSysctlsFile(), data)); err != nil {
+		err = replaceFile(m.spareSysctlsFile(), data)
 	}
-	if err != nil { // as with a full disk after a reboot: the tasks' networking matters more than the record
+	if err != nil { // the tasks' networking matters more than the record
 		m.log.Warn("failed to save the original sysctls; teardown will leave IP forwarding on until reboot",
 			"error", err)
 	}
