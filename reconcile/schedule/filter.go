@@ -92,13 +92,16 @@ var filters = [...]filter{
 			return n.Availability != Active && !(d.stays && n.Availability == Paused)
 		},
 		func(_ *demand, n *node) string { return n.name() + " " + n.Availability.describe() }},
-	{"constraint", func(d *demand) bool { return len(d.constraints) > 0 || d.parseErr != nil },
+	{"constraint", func(d *demand) bool { return d.spec.IsConstrained() },
 		func(d *demand, n *node) bool {
-			return d.parseErr != nil || manifest.Unmet(d.constraints, &n.Facts) != nil
+			return d.parseErr != nil || !d.spec.MayRunOn(n.name()) || manifest.Unmet(d.constraints, &n.Facts) != nil
 		},
 		func(d *demand, n *node) string {
 			if d.parseErr != nil {
 				return d.parseErr.Error()
+			}
+			if !d.spec.MayRunOn(n.name()) {
+				return fmt.Sprintf("its stack is listed for node %s, not for %s", d.spec.Node, n.name())
 			}
 			c := manifest.Unmet(d.constraints, &n.Facts)
 			if has := c.Of(&n.Facts); has != "" {

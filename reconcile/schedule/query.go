@@ -120,7 +120,7 @@ func (b *Board) closeQuery() {
 // classOf runs the static filters on all nodes. The result is cached by constraints and platforms.
 func (b *Board) classOf(d *demand) *class {
 	var key strings.Builder
-	for _, list := range [][]string{d.spec.Placement.Constraints, d.platforms} {
+	for _, list := range [][]string{{d.spec.Node}, d.spec.Placement.Constraints, d.platforms} {
 		for _, s := range list {
 			key.WriteString(s)
 			key.WriteByte(0)

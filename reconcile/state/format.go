@@ -18,6 +18,9 @@ package state
 //	11 unreleased
 const Format = 11
 
+// MachinesFormat is the first log format with stacks that are listed for a node.
+const MachinesFormat = 11
+
 // The features that log format 7 added.
 const (
 	// CausesFormat is the first log format with [Reason.Cause] and the other cause codes.

@@ -26,7 +26,9 @@ func (c *converter) networks() {
 			c.Errorf("network", pos, "networks."+key+": "+format, args...)
 		}
 		switch in.Driver {
-		case "", "bridge", "overlay", "default":
+		case "", "bridge", "default":
+		case "overlay":
+			n.Overlay = !n.External
 		case "macvlan":
 			if !in.External {
 				n.Macvlan = macvlanOf(in, refuse)

@@ -43,7 +43,7 @@ var inPlacePaths = []string{
 	"backup", "skipsCheckpoints", "standby", "kind", "definition", "dns.aliases", "containers[].mustComplete",
 	"replicas", "update", "rollback", "canary", "blueGreen", "restart", "placement", "labels", "stopGrace", "dependsOn",
 	"ports", "endpoint", "disconnect", "jobLimit", "stateful", "partition", "autoscale", "disruption", "drain",
-	"rolloutDeadline", "checks", "appProtocols", "containers[].reloadCheck",
+	"rolloutDeadline", "checks", "appProtocols", "containers[].reloadCheck", "node", "clusterWide", "project",
 	"shareData", "containerFiles", "keepUnhealthy", "ignoresAnswers", "sensitive", "networks[].aliases",
 	"containers[].health.interval", "containers[].health.timeout", "containers[].health.startPeriod",
 	"containers[].health.startInterval", "containers[].health.retries",

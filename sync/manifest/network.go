@@ -19,6 +19,8 @@ type Network struct {
 	Labels   map[string]string `json:"labels,omitempty"`
 
 	Pool *AddressPool `json:"pool,omitempty" since:"7"` // of a bridge; nil for the whole subnet
+	// Overlay is set by driver: overlay, and never on an external network, which follows its declaration. See [CanSee].
+	Overlay bool `json:"overlay,omitzero" since:"11"`
 }
 
 // AddressPool limits the addresses that are allocated from a subnet.

@@ -21,6 +21,11 @@ type Service struct {
 	// Kind is that of the Kubernetes workload that the service was made from. See [Service.IsPod].
 	Kind string `json:"kind,omitempty" since:"8"`
 
+	// Node, ClusterWide and Project repeat the fields of its [Stack]. See [Service.MayRunOn] and [Service.Machine].
+	Node        string `json:"node,omitempty" since:"11"`
+	ClusterWide bool   `json:"clusterWide,omitzero" since:"11"`
+	Project     string `json:"project,omitempty" since:"11"`
+
 	// Containers are those of each task, in start order. The first has the service's name; the others joined it with
 	// network_mode: service:NAME.
 	Containers []Container `json:"containers"`

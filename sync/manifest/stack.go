@@ -41,6 +41,14 @@ type Stack struct {
 	// Claims has its Kubernetes claims by volume name. The key SERVICE/ stands for the claim templates of a StatefulSet.
 	Claims map[string]Claim `json:"claims,omitempty" since:"8"`
 
+	// Node is the name of the node for which gitops.yaml lists the stack, or empty. See [Stack.Machine].
+	Node string `json:"node,omitempty" since:"11"`
+	// ClusterWide is set if a listed stack is only placed on its node, because its format is not Compose.
+	ClusterWide bool `json:"clusterWide,omitzero" since:"11"`
+	// Project is the Compose project of a listed stack that has a second name, and otherwise empty. The names of its
+	// networks, volumes and containers derive from the project. See [Stack.ProjectName].
+	Project string `json:"project,omitempty" since:"11"`
+
 	// Origins has the position of each field, by service and field path ("web.privileged"), or "" for the stack. It is
 	// not part of the hash.
 	Origins map[string]Pos `json:"-"`

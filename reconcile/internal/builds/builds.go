@@ -254,7 +254,7 @@ func buildPlatform(v *state.View, spec *manifest.Service) (platform string) {
 	cache, best := nodes.NewCache(v), -1
 	for id, e := range v.Nodes.All() {
 		score := 0
-		if manifest.Unmet(constraints, &cache.Get(id).Facts) == nil {
+		if spec.MayRunOn(v.NodeName(id)) && manifest.Unmet(constraints, &cache.Get(id).Facts) == nil {
 			score += 2
 		}
 		if isLiveServer(&e.Value) {

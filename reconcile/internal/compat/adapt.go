@@ -11,6 +11,7 @@ import (
 // the newest log format that all nodes read; 0 means that of this build. It does not modify b.
 func AdaptBundle(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 	return EditStacks(keepUnfetchedFiles(v, b), func(next *manifest.Stack) []manifest.Problem {
+		deferOverlays(v, b, next, format)
 		deferJobRules(next, format)
 		deferLifetimes(v, b, next, format)
 		notices := deferLateKeys(v, next, b.FormerMounts[next.Name])

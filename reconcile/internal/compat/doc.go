@@ -52,6 +52,10 @@
 //
 //   - findSetClaim in sync/kubernetes: the claim of a StatefulSet's pod, mounted by name, was an external volume.
 //
+// # Stacks that 0.7.0 deployed
+//
+//   - [deferOverlays]: driver: overlay was discarded.
+//
 // # Stacks that any earlier release deployed
 //
 //   - [KeepDeployed]: a correction of a renderer waits for the next commit. It needs no shim of its own.

@@ -13,6 +13,7 @@ import (
 // below end with format 6. Later fields are found by their `since` tags; only a new value of an old field needs a line.
 func UnsupportedKey(spec *manifest.Stack, format int) (who, key string) {
 	key = firstUnsupported(format, []keyUse{
+		{state.MachinesFormat, "nodes: in gitops.yaml", spec.Node != ""},
 		{3, "x-gitops: approval", spec.Approval},
 		{3, "x-gitops: windows", len(spec.Windows) > 0},
 		{3, "x-gitops: hooks", spec.Hooks != nil},

@@ -103,7 +103,7 @@ func (c *Cache) Hostname(id string) string {
 func (c *Cache) MatchingNodes(spec *manifest.Service) (out []string) {
 	constraints, _ := manifest.ParseConstraints(spec.Placement.Constraints) // validated when it was rendered
 	for id := range c.v.Nodes.All() {
-		if manifest.Unmet(constraints, &c.Get(id).Facts) == nil {
+		if spec.MayRunOn(c.v.NodeName(id)) && manifest.Unmet(constraints, &c.Get(id).Facts) == nil {
 			out = append(out, id)
 		}
 	}
@@ -266,7 +266,7 @@ func MayDisplace(n *schedule.Node, spec *manifest.Service) bool {
 	if n == nil || n.Availability == schedule.Gone {
 		return false
 	}
-	return n.Availability != schedule.Active || len(spec.Placement.Constraints) > 0
+	return n.Availability != schedule.Active || spec.IsConstrained()
 }
 
 // TeamNodes returns the nodes as the limits of a source see them, by ID.

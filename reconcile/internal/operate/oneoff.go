@@ -36,6 +36,7 @@ func OneOffSpec(of *manifest.Service) *manifest.Service {
 		NetworkMode: of.NetworkMode, Allow: of.Allow, Hostname: of.Hostname, Domainname: of.Domainname, DNS: of.DNS,
 		ExtraHosts: of.ExtraHosts, Sysctls: of.Sysctls, PID: of.PID, IPC: of.IPC, UserNS: of.UserNS, FSGroup: of.FSGroup,
 		Restart: manifest.RestartPolicy{Condition: manifest.RestartNever}, Update: of.Update, StopGrace: of.StopGrace,
+		Node: of.Node, ClusterWide: of.ClusterWide, Project: of.Project,
 		Placement: manifest.Placement{Constraints: of.Placement.Constraints},
 		Stateful:  of.Stateful, ShareData: true, IgnoresAnswers: true, Sensitive: of.Sensitive,
 	}
