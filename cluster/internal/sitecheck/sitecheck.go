@@ -22,6 +22,7 @@ import (
 )
 
 const (
+	// maxConcurrent is the limit for each node, so that one which does not answer delays no other.
 	maxConcurrent = 32
 	// askTimeout leaves a node the time to try both schemes.
 	askTimeout = 2*requestTimeout + 2*time.Second
@@ -56,13 +57,19 @@ func (s *service) run(ctx context.Context, leader control.Leader) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var checker reconcile.SiteChecker
-	slots := make(chan struct{}, maxConcurrent)
+	slotsByNode := map[string]chan struct{}{}
 	for ctx.Err() == nil {
 		v := leader.View()
 		began := time.Now()
 		step := checker.Next(v, leader.Now(), filediff.Opener(s.Blobs.Open).Texts())
 		rest := min(restFactor*time.Since(began), maxRest)
 		for id, request := range step.Requests {
+			task, _ := v.Tasks.Get(request.Task)
+			slots := slotsByNode[task.Value.Node]
+			if slots == nil {
+				slots = make(chan struct{}, maxConcurrent)
+				slotsByNode[task.Value.Node] = slots
+			}
 			requests.Go(func() {
 				slots <- struct{}{}
 				answer := s.ask(ctx, v, request)

@@ -49,10 +49,10 @@ func AwaitedRecovery(g *sites.Groups, s *state.Stack, now time.Time) (state.Reas
 		}
 		return isOfCommit && deployment.HasBegun(g.View, other) || lookup.HasService(g.View, other.Name, isRollingOut)
 	}
-	if at < 0 || slices.ContainsFunc(g.StacksOf(all[at]), isUnderWay) {
+	if at < 0 || slices.ContainsFunc(g.ActiveStacksOf(all[at]), isUnderWay) {
 		return state.Reason{}, time.Time{}
 	}
-	job := findPendingJob(g.View, g.StacksOf(all[at]))
+	job := findPendingJob(g.View, g.ActiveStacksOf(all[at]))
 	if job == "" {
 		return state.Reason{}, time.Time{}
 	}

@@ -90,7 +90,7 @@ func (c *siteCheck) awaitsOthers(site *state.Site) (awaits bool) {
 		return false
 	}
 	isReturning := func(svc *state.Service) bool { return deployment.IsRollingOut(svc.Step) && !change.WasHandedOver(svc) }
-	for _, other := range c.StacksOf(site) {
+	for _, other := range c.ActiveStacksOf(site) {
 		isUnchecked := other.Settled.IsZero() || !site.Asked.After(other.Settled)
 		switch {
 		case other.Name == c.stack.Name:
@@ -167,7 +167,7 @@ func isStalledBySite(o *state.Outcome) bool {
 // fail makes a site fail the deployment, once its failure is confirmed.
 func (c *siteCheck) fail(site *state.Site) {
 	isNewer := func(s *state.Stack) bool { return deployment.IsOpen(s) && !site.Confirmed.After(s.Outcome.Started) }
-	isConfirmed := site.Confirmed.After(c.stack.Settled) && !slices.ContainsFunc(c.StacksOf(site), isNewer)
+	isConfirmed := site.Confirmed.After(c.stack.Settled) && !slices.ContainsFunc(c.ActiveStacksOf(site), isNewer)
 	if !isConfirmed && c.wait() {
 		return
 	}

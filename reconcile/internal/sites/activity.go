@@ -27,8 +27,9 @@ type activity struct {
 	hasOutage  bool      // a service has lost its node during a deployment
 }
 
-func observe(v *state.View, now plan.Now, stacks []*state.Stack) (a activity) {
-	for _, s := range stacks {
+// observe returns the activity of some stacks. Only the deployments of the active ones count.
+func observe(v *state.View, now plan.Now, stacks, active []*state.Stack) (a activity) {
+	for _, s := range active {
 		a.changed = plan.Later(a.changed, s.Settled)
 		if deployment.IsOpen(s) {
 			a.opened = plan.Earlier(a.opened, s.Outcome.Started)
@@ -72,6 +73,7 @@ func (a *activity) addService(v *state.View, now time.Time, s *state.Stack, key 
 			continue
 		}
 		isPresent = true
+		a.isBusy = a.isBusy || !a.opened.IsZero() && nodes.IsUnheard(v, t.Value.Node) // it soon returns, or is lost
 		isLeftAsItIs = isLeftAsItIs && (!t.Value.Done.IsZero() || r.Value.HasEnded())
 		if t.Value.Desired != state.DesiredRun {
 			isWaiting = isWaiting || converge.Gated(r.Value.Reason)

@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -15,11 +16,13 @@ type catalog struct {
 	index   uint64
 	specs   []deployed
 	members map[deployed]*member
-	sites   map[string]*target // by ID
+	nodes   map[string][]string // by service
+	sites   map[string]*target  // by ID
 	trials  map[string]*target
 }
 
-type deployed struct{ source, key, spec string }
+// deployed is a service with the hashes of its target and of its spec in the stack's stable release.
+type deployed struct{ source, key, spec, stable string }
 
 // targets returns all that is checked in a view, by ID.
 func (c *catalog) targets(v *state.View, files change.MountedFiles) map[string]*target {
@@ -28,7 +31,7 @@ func (c *catalog) targets(v *state.View, files change.MountedFiles) map[string]*
 		return len(keys) > 0 || !isComplete || c.index == 0
 	}
 	if v.Format >= state.SitesFormat {
-		if hasChanged("services") || hasChanged("stacks") {
+		if hasChanged("services") || hasChanged("stacks") || hasChanged("tasks") {
 			c.update(v, files)
 		}
 		c.index = v.Index
@@ -41,12 +44,16 @@ func (c *catalog) targets(v *state.View, files change.MountedFiles) map[string]*
 
 func (c *catalog) update(v *state.View, files change.MountedFiles) {
 	var staying, leaving, withheld []deployed
+	located := map[string][]string{}
 	for name, stack := range v.Stacks.All() {
 		s := &stack.Value
 		applied := v.AppliedRelease(s)
 		isStuck := s.Waits != nil || deployment.HasRolloutFailed(s) // what has left Git serves for now
 		for key, e := range v.Services.Below(name + "/") {
-			d := deployed{s.Source, key, e.Value.Target}
+			d := deployed{s.Source, key, e.Value.Target, lookup.Release(v, s.Stable).Services[key[len(name)+1:]]}
+			if located[key] = nodes.OfService(v, key); len(located[key]) == 0 { // it is between two tasks, or asleep
+				located[key] = c.nodes[key]
+			}
 			switch {
 			case e.Value.Removing || change.WasHandedOver(&e.Value):
 			case !change.DepartureOf(s, applied, key[len(name)+1:]).WillBeRemoved():
@@ -59,8 +66,10 @@ func (c *catalog) update(v *state.View, files change.MountedFiles) {
 			}
 		}
 	}
-	if specs := slices.Concat(staying, leaving); !slices.Equal(specs, c.specs) {
+	specs := slices.Concat(staying, leaving)
+	if !slices.Equal(specs, c.specs) || !maps.EqualFunc(located, c.nodes, slices.Equal) {
 		c.specs = specs
+		c.nodes = located
 		c.discover(v, files)
 	}
 	c.trials = map[string]*target{}
@@ -77,20 +86,20 @@ func (c *catalog) discover(v *state.View, files change.MountedFiles) {
 		m := known[d]
 		if m == nil {
 			m = newMember(d.key, v.ServiceSpec(d.spec), files)
+			if old := v.FindSpec(d.stable); old != nil && d.stable != d.spec && readsLabels(old) {
+				m.stable = newMember(d.key, old, files)
+			}
+		}
+		m.nodes = c.nodes[d.key]
+		if m.stable != nil {
+			m.stable.nodes = m.nodes
 		}
 		c.members[d] = m
 		sources[d.source] = append(sources[d.source], m)
 	}
 	c.sites = map[string]*target{}
 	for _, name := range state.Keys(sources) {
-		for _, t := range sources[name].targets() {
-			id := t.id(name)
-			first := c.sites[id]
-			isInner := first != nil && first.proxy == "" && t.proxy != "" // its own nginx, behind another proxy
-			if first == nil || isInner {
-				c.sites[id] = &t
-			}
-		}
+		c.identify(v, name, sources[name].targets())
 	}
 }
 
@@ -108,7 +117,7 @@ func (c *catalog) addTrials(v *state.View, d deployed, withheld []int) {
 		}
 		for _, t := range append(ownTargets(d.key, v.ServiceSpec(e.Value.Spec)), proxied...) {
 			t.Task = task
-			c.trials[trialID(t.id(d.source), task)] = &t
+			c.trials[trialID(idAmong(c.sites, &t, d.source), task)] = &t
 		}
 	}
 }

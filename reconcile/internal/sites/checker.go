@@ -293,7 +293,7 @@ func (r *round) isAfter(at time.Time) bool {
 
 // isChanging reports whether a deployment on a site's networks has changed anything.
 func (r *round) isChanging(s *state.Site) bool {
-	return s.IsTrial || slices.ContainsFunc(r.groups.StacksOf(s), func(stack *state.Stack) bool {
+	return s.IsTrial || slices.ContainsFunc(r.groups.ActiveStacksOf(s), func(stack *state.Stack) bool {
 		isBeingRemoved := stack.Removing && !deployment.IsRemovalWatched(stack)
 		return isBeingRemoved || deployment.IsOpen(stack) && deployment.HasBegun(r.v, stack)
 	})
@@ -303,7 +303,7 @@ func (r *round) activityOf(s *state.Site) activity {
 	own, other := r.groups.groupsOf(s)
 	a, isKnown := r.activities[[2]string{own, other}]
 	if !isKnown {
-		a = observe(r.v, r.now, r.groups.StacksOf(s))
+		a = observe(r.v, r.now, r.groups.StacksOf(s), r.groups.ActiveStacksOf(s))
 		r.activities[[2]string{own, other}] = a
 	}
 	return a
@@ -319,7 +319,7 @@ func (r *round) prepare(t *target, s *state.Site) (Request, state.SiteAnswer) {
 		return Request{}, state.AnswerErrors
 	}
 	own := endpoints.Find(r.v, endpoints.Observer{}, t.service)
-	receiver := endpoints.Find(r.v, endpoints.Observer{}, cmp.Or(t.proxy, t.service))
+	receiver := endpoints.Find(r.v, endpoints.Observer{}, t.receiver())
 	if isOff(own) || isOff(receiver) {
 		return Request{}, state.AnswerIdle
 	}
@@ -330,6 +330,10 @@ func (r *round) prepare(t *target, s *state.Site) (Request, state.SiteAnswer) {
 	ready := endpoints.Ready(receiver.Tasks)
 	if len(ready) == 0 {
 		return Request{}, state.AnswerNoTask
+	}
+	isBesideSite := func(task endpoints.Task) bool { return slices.Contains(r.catalog.nodes[t.service], task.Node) }
+	if local := endpoints.Filter(ready, isBesideSite); len(local) > 0 {
+		ready = local
 	}
 	task := slices.MaxFunc(ready, byAge)
 	request, isClosed := r.requestTo(t, task.Task)
@@ -364,5 +368,6 @@ func (r *round) requestTo(t *target, task *state.Task) (request Request, isClose
 // twinOf returns the record of the same host at the proxy or at the task. It is zero if there is none.
 func (r *round) twinOf(t *target, of kind) *state.Site {
 	stack, _ := r.v.Stacks.Get(lookup.StackName(t.service))
-	return cmp.Or(r.sites[(&target{kind: of, url: t.url}).id(stack.Value.Source)], &state.Site{})
+	twin := &target{kind: of, url: t.url, service: t.service}
+	return cmp.Or(r.sites[idAmong(r.sites, twin, stack.Value.Source)], &state.Site{})
 }

@@ -21,6 +21,9 @@ type member struct {
 	own     []target
 	labeled []host
 	proxyFiles
+
+	nodes  []string // on which it runs, as far as that is known
+	stable *member  // a proxy as it was before the open deployment, or nil
 }
 
 func newMember(key string, spec *manifest.Service, files change.MountedFiles) *member {
@@ -36,7 +39,7 @@ func newMember(key string, spec *manifest.Service, files change.MountedFiles) *m
 // source has the services of one source.
 type source []*member
 
-// targets lists its sites. Of those with the same ID, the first counts.
+// targets lists its sites. Several may have the same URL; see [catalog.identify].
 func (s source) targets() (all []target) {
 	proxies := map[string]source{}
 	for _, m := range s {
@@ -68,24 +71,6 @@ func (s source) targets() (all []target) {
 		}
 	}
 	return all[:min(len(all), maxPerSource)]
-}
-
-// nearest returns the proxy that most likely serves a label, or nil. One on another network will do, because leaving
-// the proxy's network is a mistake to notice.
-func (s source) nearest(m *member, h *host) *member {
-	rank := func(proxy *member) (points int) {
-		if slices.ContainsFunc(h.entryPoints, func(name string) bool { return proxy.entryPoints[name] != 0 }) {
-			points++
-		}
-		if change.SharesNetwork(proxy.spec, m.spec) {
-			points += 2
-		}
-		return points
-	}
-	if len(s) == 0 {
-		return nil
-	}
-	return slices.MaxFunc(s, func(a, b *member) int { return rank(a) - rank(b) })
 }
 
 // through returns the request for a host of this proxy.
@@ -176,14 +161,18 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 	return slices.DeleteFunc(append(all, hidden...), func(t target) bool { return slices.Contains(ignored, t.url) })
 }
 
-// named returns the service that a caller means by a name, or nil. Its own stack comes first, and then its networks.
+// named returns the service that a caller means by a name, or nil. Its own stack comes first, then its networks,
+// and then its node.
 func (s source) named(name string, caller *member) (found *member) {
+	closeness := func(m *member) int {
+		return 2*count(change.SharesNetwork(m.spec, caller.spec)) + count(overlap(m.nodes, caller.nodes))
+	}
 	for _, m := range s {
 		switch {
 		case name == "" || !change.HasName(lookup.StackName(m.key), m.spec, name):
 		case lookup.StackName(m.key) == lookup.StackName(caller.key):
 			return m
-		case found == nil, !change.SharesNetwork(found.spec, caller.spec):
+		case found == nil, closeness(m) > closeness(found), closeness(found) == 0:
 			found = m
 		}
 	}
@@ -198,12 +187,16 @@ func (s source) resolve(t target, owner *member, known []target) target {
 	for i := range known {
 		k := &known[i]
 		isPrefix := k.Host == t.Host && k.kind != kindBehind && strings.HasPrefix(t.Host+t.Path, k.url)
-		if isPrefix && (site == nil || len(k.url) > len(site.url)) {
+		isOwnRepeat := site != nil && k.url == site.url && !s.isBeside(site.service, owner) && s.isBeside(k.service, owner)
+		if isPrefix && (site == nil || len(k.url) > len(site.url) || isOwnRepeat) {
 			site = k
 		}
 	}
 	port := max(t.Port, t.TLSPort)
-	publisher := slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 })
+	publisher := slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 && overlap(m.nodes, owner.nodes) })
+	if publisher < 0 {
+		publisher = slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 })
+	}
 	switch named := s.named(t.Host, owner); {
 	case site != nil:
 		t.proxy = cmp.Or(site.proxy, site.service)
@@ -226,6 +219,11 @@ func (s source) resolve(t target, owner *member, known []target) target {
 		t.proxy = ""
 	}
 	return t
+}
+
+// isBeside reports whether a service runs on a node of another one.
+func (s source) isBeside(key string, other *member) bool {
+	return slices.ContainsFunc(s, func(m *member) bool { return m.key == key && overlap(m.nodes, other.nodes) })
 }
 
 // sourceOf returns the services of a revision.

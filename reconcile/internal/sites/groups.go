@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -17,7 +18,9 @@ type Groups struct {
 
 	groups map[string]string // by stack
 	stacks map[string][]*state.Stack
+	active map[string][]*state.Stack // those that are not off
 	sites  map[string][]*state.Site
+	off    map[*state.Site][]string // see offStacks
 	byID   map[string]*state.Site
 	trials map[string][]*state.Site // by task
 }
@@ -27,11 +30,16 @@ func (g *Groups) groupOf(stack string) string {
 		var index routes.Index
 		g.groups = map[string]string{}
 		g.stacks = map[string][]*state.Stack{}
+		g.active = map[string][]*state.Stack{}
+		hasAbsentNode := len(absentNodes(g.View)) > 0
 		for name := range g.View.Stacks.All() {
 			s := &g.View.Stacks.Ref(name).Value
 			group := index.Group(g.View, s)
 			g.groups[name] = group
 			g.stacks[group] = append(g.stacks[group], s)
+			if !hasAbsentNode || !nodes.IsStackOff(g.View, name) {
+				g.active[group] = append(g.active[group], s)
+			}
 		}
 	}
 	return g.groups[stack]
@@ -52,6 +60,40 @@ func (g *Groups) StacksOf(s *state.Site) []*state.Stack {
 	return append(slices.Clip(g.stacks[own]), g.stacks[other]...)
 }
 
+// ActiveStacksOf is [Groups.StacksOf] without the stacks whose nodes are off. Their deployments change nothing.
+func (g *Groups) ActiveStacksOf(s *state.Site) []*state.Stack {
+	own, other := g.groupsOf(s)
+	return append(slices.Clip(g.active[own]), g.active[other]...)
+}
+
+func absentNodes(v *state.View) (all []*state.Node) {
+	for id := range v.Nodes.All() {
+		if nodes.IsAbsent(v, id) {
+			all = append(all, &v.Nodes.Ref(id).Value)
+		}
+	}
+	return all
+}
+
+// offStacks returns the stacks of a site's service and proxy, if their nodes are off. An upstream that is the address
+// of such a node is in no stack, and adds "".
+func offStacks(v *state.View, s *state.Site, absent []*state.Node) (stacks []string) {
+	if len(absent) == 0 {
+		return nil
+	}
+	for _, key := range []string{state.ServiceKey(s.Stack, s.Service), s.Proxy} {
+		if key != "" && nodes.IsServiceOff(v, key) {
+			stacks = append(stacks, lookup.StackName(key))
+		}
+	}
+	host, _, _ := strings.Cut(s.AcceptedUpstream, ":")
+	isUpstream := func(n *state.Node) bool { return slices.Contains([]string{n.Addr, n.Name, n.Hostname}, host) }
+	if host != "" && slices.ContainsFunc(absent, isUpstream) {
+		stacks = append(stacks, "")
+	}
+	return stacks
+}
+
 func (g *Groups) readSites() {
 	if g.byID != nil {
 		return
@@ -59,11 +101,16 @@ func (g *Groups) readSites() {
 	g.byID = map[string]*state.Site{}
 	g.sites = map[string][]*state.Site{}
 	g.trials = map[string][]*state.Site{}
+	g.off = map[*state.Site][]string{}
+	absent := absentNodes(g.View)
 	for name, e := range state.Sites.All(g.View) {
 		g.byID[idOf(name)] = &e.Value
 		if e.Value.IsTrial {
 			g.trials[e.Value.Task] = append(g.trials[e.Value.Task], &e.Value)
 			continue
+		}
+		if stacks := offStacks(g.View, &e.Value, absent); len(stacks) > 0 {
+			g.off[&e.Value] = stacks
 		}
 		own, other := g.groupsOf(&e.Value)
 		for _, group := range []string{own, other} {
@@ -74,12 +121,19 @@ func (g *Groups) readSites() {
 	}
 }
 
-// SitesOf returns the sites that a stack may be behind.
+// SitesOf returns the sites that a stack may be behind. A site that needs a node which is off says nothing about the
+// stacks on other nodes.
 func (g *Groups) SitesOf(stack string) []*state.Site {
 	if g.readSites(); len(g.sites) == 0 {
 		return nil
 	}
-	return g.sites[g.groupOf(stack)]
+	all := g.sites[g.groupOf(stack)]
+	if len(g.off) == 0 {
+		return all
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(s *state.Site) bool {
+		return len(g.off[s]) > 0 && !slices.Contains(g.off[s], stack)
+	})
 }
 
 // Trials returns a record for each request that a new task must answer because its predecessors have. It is empty if
@@ -89,7 +143,7 @@ func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string)
 		return nil
 	}
 	for _, t := range ownTargets(state.ServiceKey(stack.Name, spec.Name), spec) {
-		id := t.id(stack.Source)
+		id := idAmong(g.byID, &t, stack.Source)
 		if site := g.byID[id]; site == nil || !isBaseline(site) {
 			continue
 		}

@@ -36,7 +36,7 @@ func (r *round) record(id string, t *target) {
 		s.Answer = state.AnswerCutOff
 	}
 	if t.kind != kindClients {
-		s.Detail = r.describeRefusal(t, s)
+		s.Detail = cmp.Or(r.describeRefusal(t, s), r.describeDistance(t, s))
 	}
 	s.Grade = t.grade(s, w.isChanging)
 	t.unknown.record(s, w.isChanging)
@@ -101,6 +101,21 @@ func (r *round) describeRefusal(t *target, s *state.Site) string {
 		return ""
 	}
 	return fmt.Sprintf("leads to port %s, but the task listens on %s", port, state.ListSome(open))
+}
+
+// describeDistance names the nodes if a proxy fails to reach a task on the host network of another node, or returns "".
+// A proxy calls such a task at an address of its own node.
+func (r *round) describeDistance(t *target, s *state.Site) string {
+	spec := r.v.FindSpec(lookup.Service(r.v, t.service).Target)
+	own, other := r.catalog.nodes[t.service], r.catalog.nodes[t.proxy]
+	isApart := len(own) > 0 && len(other) > 0 && !overlap(own, other)
+	isUnreached := statusOf(s.Answer) >= 502 || s.Answer == state.AnswerTimeout
+	if t.kind != kindProxied || !isUnreached || !isApart || spec == nil || spec.NetworkMode != "host" {
+		return ""
+	}
+	answer := strings.TrimPrefix(state.Site{Answer: s.Answer}.Describe(), " ")
+	return fmt.Sprintf("%s: its task uses the host network of %s, but the proxy runs on %s; constrain both to one node",
+		answer, r.v.NodeName(own[0]), r.v.NodeName(other[0]))
 }
 
 // warmUpOf returns how long a task that now answers has failed by itself.

@@ -1,6 +1,6 @@
 // Package sites finds the web sites of a source, decides when they are requested, and grades their answers.
 //
-// target.go, discover.go and proxies.go say what is requested. Every request goes to a task of the site's own source.
+// target.go, discover.go, nearest.go and proxies.go say what is requested. Every request goes to a task of the site's own source.
 // [Checker] keeps the records of [state.Sites], and package answers decides what follows from them. A host name that
 // was misread does no harm: it never works, and so never counts.
 package sites
@@ -66,11 +66,6 @@ type target struct {
 	needsLogin    bool // it is requested only if the proxy's answer may be a login
 	route         *manifest.Route
 	fault         state.Entry[state.RouteFault]
-}
-
-// id identifies a site across renames and moves of its service.
-func (t *target) id(source string) string {
-	return manifest.Hash([]any{source, t.kind, t.url, t.status, t.Text})[:16]
 }
 
 func (t *target) shownURL() string {

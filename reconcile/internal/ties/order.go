@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -85,7 +86,7 @@ func (c *Checker) isStarting(s *state.Stack, release *state.Release, spec *manif
 	}
 	return e.Value.Step != state.StepPaused && slices.ContainsFunc(deployment.TasksOf(c.View, key), func(t rollout.Task) bool {
 		r := &t.Report
-		if t.Spec != e.Value.Target || r.HasEnded() || r.Failures > 0 || r.Retry {
+		if t.Spec != e.Value.Target || r.HasEnded() || r.Failures > 0 || r.Retry || nodes.IsAbsent(c.View, t.Node) {
 			return false
 		}
 		if !r.Running() {
@@ -124,8 +125,9 @@ func (c *Checker) AwaitedServer(s *state.Stack, job data.User) string {
 		// As under Compose, a new stack starts all at once, except for the order that it declares.
 		hasDeclaredOrder := isOwn && (len(job.Spec.DependsOn) > 0 || s.Stable == nil)
 		isRelated := lookup.Stack(c.View, server.Stack).Source == s.Source && change.SharesNetwork(job.Spec, server.Spec)
-		if isRelated && !hasDeclaredOrder && !change.MayAwaitJob(server, job) {
-			return state.ServiceKey(server.Stack, server.Spec.Name)
+		isOff := isRelated && !isOwn && nodes.IsServiceOff(c.View, server.Key())
+		if isRelated && !isOff && !hasDeclaredOrder && !change.MayAwaitJob(server, job) {
+			return server.Key()
 		}
 	}
 	return ""
@@ -166,7 +168,7 @@ func (c *Checker) runningJobs() []string {
 		for key, e := range c.View.Services.Below(name + "/") {
 			spec := c.View.FindSpec(e.Value.Target)
 			isWaiting := deployment.IsOneTimeJob(spec) && rollout.Waits(&e.Value)
-			if deployment.IsRollingOut(e.Value.Step) && RunsOnce(spec) && !isWaiting {
+			if deployment.IsRollingOut(e.Value.Step) && RunsOnce(spec) && !isWaiting && !nodes.IsServiceOff(c.View, key) {
 				c.jobs = append(c.jobs, key)
 			}
 		}

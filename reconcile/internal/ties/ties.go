@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/graph"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -139,12 +140,13 @@ func (c *Checker) partnersOf(s *state.Stack) []string {
 	return append(awaited, s.Ties.Follows...)
 }
 
-// isTolerated reports whether an awaited stack has failed, and only shares a network with s.
+// isTolerated reports whether an awaited stack has failed or is off, and only shares a network with s.
 func (c *Checker) isTolerated(s *state.Stack, name string) bool {
 	other := lookup.Stack(c.View, name)
 	isUnreadable := other.Wanted.Decision == state.DecisionFailed
 	hasEnded := c.standingOf(name) > held && other.Outcome.Kind != ""
-	return s.Ties.IsTentative && !takesFrom(other, s) && (hasEnded || isUnreadable)
+	isOff := c.standingOf(name) > ready && nodes.IsStackOff(c.View, name)
+	return s.Ties.IsTentative && !takesFrom(other, s) && (hasEnded || isUnreadable || isOff)
 }
 
 func takesFrom(s, giver *state.Stack) bool {
