@@ -15,13 +15,14 @@ import (
 // This file implements the routing mesh. A node forwards a published port to a task on another
 // node from its mesh address, so that replies come back the same way. The mesh address is the first
 // address of the node's block, which no task or link has. The receiving node accepts it only for
-// the ports that it exposes.
+// the ports that it exposes. Public clients get a second address; see mesh_public.go.
 
 const (
 	meshChain         = "mesh-"
 	meshForwardChain  = meshChain + "forward"
 	meshIncomingChain = meshChain + "incoming"
 	meshOutgoingChain = meshChain + "outgoing"
+	meshProxiedChain  = meshChain + "proxied"
 
 	meshPeerSet = "meshpeers" // mesh addresses of the other nodes
 	exposedSet  = "exposed"   // task address . protocol . port
@@ -43,7 +44,7 @@ func acceptMeshHosts(peers []Peer) (problems []error) {
 		}
 	}
 	for _, p := range peers {
-		taken = append(taken, p.Block, netip.PrefixFrom(p.Addr, p.Addr.BitLen()))
+		taken = append(taken, p.Block, netip.PrefixFrom(p.Addr, p.Addr.BitLen()), netip.PrefixFrom(p.PublicMesh, 32))
 	}
 	for i, p := range peers {
 		peers[i].MeshHosts = nil
@@ -79,7 +80,9 @@ func (m *Manager) specMesh(spec *tableSpec) {
 	peers := setSpec{name: meshPeerSet, set: nftables.Set{KeyType: nftables.TypeIPAddr}}
 	exposed := setSpec{name: exposedSet, set: nftables.Set{KeyType: key}}
 	for _, p := range m.peers {
-		peers.elements = append(peers.elements, nftables.SetElement{Key: p.Block.Addr().AsSlice()})
+		for _, addr := range p.meshAddrs() {
+			peers.elements = append(peers.elements, nftables.SetElement{Key: addr.AsSlice()})
+		}
 	}
 	for _, s := range m.balancing.Exposed {
 		for _, p := range s.Ports {
@@ -91,11 +94,16 @@ func (m *Manager) specMesh(spec *tableSpec) {
 	}
 	spec.sets = append(spec.sets, peers, exposed)
 
-	var incoming, forward, outgoing []ruleSpec
+	var incoming, forward, outgoing, proxied []ruleSpec
 	if own := m.balancing.Block.Addr(); own.Is4() {
 		incoming, forward, outgoing = probeRules(own), m.meshForwardRules(), meshOutgoingRules(own)
 	}
+	if public := m.balancing.PublicMesh; public.Is4() {
+		outgoing = slices.Insert(outgoing, 0, publicClientRule(public))
+		proxied = m.publicProxyRules(public)
+	}
 	spec.chains = append(spec.chains,
+		chainSpec{name: meshProxiedChain, rules: proxied},
 		chainSpec{name: meshIncomingChain, rules: incoming},
 		chainSpec{name: meshForwardChain, rules: forward},
 		chainSpec{name: meshOutgoingChain, rules: outgoing})
@@ -125,16 +133,23 @@ func (m *Manager) meshForwardRules() []ruleSpec {
 
 // meshOutgoingRules apply to packets for other nodes' blocks.
 func meshOutgoingRules(own netip.Addr) []ruleSpec {
-	translate := []expr.Any{
-		&expr.Immediate{Register: 1, Data: own.AsSlice()},
+	return []ruleSpec{
+		{text: "published: from " + own.String(), exprs: join(ctBits(expr.CtKeySTATUS, ctDNAT), sourceNAT(own))},
+		// These are probes, the ingress and the IPv6 proxy.
+		{text: "sent by the host: from " + own.String(), exprs: join(fromLocalAddress(), sourceNAT(own))},
+	}
+}
+
+func sourceNAT(addr netip.Addr) []expr.Any {
+	return []expr.Any{
+		&expr.Immediate{Register: 1, Data: addr.AsSlice()},
 		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1, FullyRandom: true},
 	}
-	fromHost := []expr.Any{ // probes and the IPv6 proxy
+}
+
+func fromLocalAddress() []expr.Any {
+	return []expr.Any{
 		&expr.Fib{Register: 1, FlagSADDR: true, ResultADDRTYPE: true},
 		compare(expr.CmpOpEq, binary.NativeEndian.AppendUint32(nil, unix.RTN_LOCAL)),
-	}
-	return []ruleSpec{
-		{text: "published: from " + own.String(), exprs: join(ctBits(expr.CtKeySTATUS, ctDNAT), translate)},
-		{text: "sent by the host: from " + own.String(), exprs: join(fromHost, translate)},
 	}
 }

@@ -56,11 +56,13 @@ type Peer struct {
 	Hosts map[string][]netip.Addr
 	// MeshHosts are like Hosts, for networks that are not on this node. Only the routing mesh uses them.
 	MeshHosts []netip.Addr
+	// PublicMesh, if valid, is the [PublicMeshAddr] of Block.
+	PublicMesh netip.Addr
 	// IPv6 has the IPv6 addresses of its tasks by network ID. The overlay [Routes] does not carry them.
 	IPv6 map[string][]netip.Addr
 }
 
-// ranges returns all IPv4 addresses of the peer's tasks. No other peer has them.
+// ranges returns all IPv4 addresses of the peer's tasks and of its mesh. No other peer has them.
 func (p Peer) ranges() []netip.Prefix {
 	out := []netip.Prefix{p.Block}
 	for _, id := range sortedKeys(p.Hosts) {
@@ -68,7 +70,7 @@ func (p Peer) ranges() []netip.Prefix {
 			out = append(out, netip.PrefixFrom(a, a.BitLen()))
 		}
 	}
-	for _, a := range p.MeshHosts {
+	for _, a := range slices.Concat(p.MeshHosts, p.meshAddrs()[1:]) {
 		out = append(out, netip.PrefixFrom(a, a.BitLen()))
 	}
 	return out
@@ -158,6 +160,7 @@ func (m *Manager) accept(peers []Peer) (out []Peer, err error) {
 		}
 		out = append(out, p)
 	}
+	dropCoveredPublicMesh(out)
 	problems = append(problems, m.acceptHosts(out)...)
 	problems = append(problems, acceptMeshHosts(out)...)
 	return out, errors.Join(problems...)

@@ -133,6 +133,7 @@ func (m *Manager) spec() tableSpec {
 				{text: "to a network: drop", exprs: join(oif(ours), drop())},
 			}, uplinkRules()...)},
 			{name: "outgoing", base: hook(nftables.ChainTypeNAT, nftables.ChainHookPostrouting, 90), rules: []ruleSpec{
+				jumpRule(meshProxiedChain),
 				{text: "from 127.0.0.0/8 to a network: masquerade", exprs: join(oif(ours), fromPrefix(netip.MustParsePrefix("127.0.0.0/8")), masquerade())},
 				m.vipOutgoingRule(),
 				{text: "to a network: its chain", exprs: []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1},

@@ -40,7 +40,9 @@ type VirtualIP struct {
 // Balancing configures the virtual IPs and the routing mesh of a node.
 type Balancing struct {
 	// Block is the node's own address block. Without it the node takes no part in the mesh.
-	Block      netip.Prefix
+	Block netip.Prefix
+	// PublicMesh, if valid, is the source of forwarded public clients. Every peer must have it in [Peer.PublicMesh].
+	PublicMesh netip.Addr
 	VirtualIPs []VirtualIP
 	// Exposed lists the local tasks and target ports that other nodes may forward to.
 	Exposed []Service

@@ -199,6 +199,9 @@ func testMesh(t *testing.T, mode Overlay) {
 	internal := n1.attach("internal", "inner "+n1.network("inner", 1, true)(2))
 	serveUDP(t, server, "server", 53)
 	serveAt(t, server, "private", 81)
+	for _, n := range nodes {
+		n.peer.PublicMesh = PublicMeshAddr(n.peer.Block)
+	}
 	introduce(nodes...)
 	web := Service{
 		Key:      "shop/web",
@@ -235,6 +238,19 @@ func testMesh(t *testing.T, mode Overlay) {
 			}
 		}
 	})
+	t.Run("only private clients look private", func(t *testing.T) {
+		n1.do(order{Balancing: &Balancing{
+			Block: n1.peer.Block, PublicMesh: n1.peer.PublicMesh,
+			VirtualIPs: []VirtualIP{virtualIP("shop", "10.209.0.1", serverAddr)},
+		}})
+		mustSee(t, host, "192.0.2.1:8080", "server", "240.43.72.64")
+		mustSee(t, client, "192.0.2.1:8080", "server", "10.210.16.0")
+		mustSee(t, n1.ns, serverAddr+":80", "server", "10.210.16.0")
+		mustSee(t, client, "10.209.0.1:80", "server", clientAddr)
+		if got := udpClient(t, host, "192.0.2.1:5353")(); got != "server" {
+			t.Errorf("UDP: got %q", got)
+		}
+	})
 	t.Run("nothing else is opened", func(t *testing.T) {
 		mustFail(t, n1.ns, serverAddr+":81")
 		mustFail(t, internal, "10.210.17.1:8080")
@@ -265,8 +281,8 @@ func testMesh(t *testing.T, mode Overlay) {
 		}
 		want := map[Overlay]string{WireGuard: "mtu 1312", VXLAN: "mtu 1344"}[mode]
 		for _, n := range []*node{n1, n2} {
-			wait.Until(t, patient, "only the narrow route of "+n.id+" has "+want, func() bool {
-				return n.try(order{Probe: true}) == "" && strings.Count(n.run(t, "", "ip", "route"), want) == 1
+			wait.Until(t, patient, "only the routes to the narrow peer of "+n.id+" have "+want, func() bool {
+				return n.try(order{Probe: true}) == "" && strings.Count(n.run(t, "", "ip", "route"), want) == 2
 			})
 		}
 		c, err := dial(t, client, "10.209.0.1:80", patient)

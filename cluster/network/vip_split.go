@@ -149,7 +149,9 @@ func (m *Manager) addMeshRoutes(routes map[string][]netip.Prefix) {
 			continue
 		}
 		for _, p := range m.peers {
-			routes[id] = append(routes[id], netip.PrefixFrom(p.Block.Addr(), 32))
+			for _, addr := range p.meshAddrs() {
+				routes[id] = append(routes[id], netip.PrefixFrom(addr, addr.BitLen()))
+			}
 		}
 	}
 }

@@ -36,7 +36,7 @@ func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned [
 	w.applyIPv6(ctx, ipv6)
 	w.applyBalancing(ctx, network.Balancing{
 		Block: block, VirtualIPs: vips, Exposed: exposed, ProxyPort: w.reach.proxy.Port,
-		Lost: lostAddresses(view, peers),
+		Lost: lostAddresses(view, peers), PublicMesh: publicMeshOf(view, block),
 	})
 	w.acknowledgeProxy()
 	w.applyPublished(ctx, append(published, w.dynamicPublications(assigned)...))

@@ -25,6 +25,7 @@ func (w *Worker) peersOf(view *state.View) []network.Peer {
 			continue
 		}
 		p := network.Peer{Node: id, Addr: addr, Block: block, Key: e.Value.Overlay, Hosts: hosts[id]}
+		p.PublicMesh = network.PublicMeshAddr(block)
 		for here := range w.networks {
 			n, _ := view.Networks.Get(here)
 			if subnet, err := netip.ParsePrefix(n.Value.Subnets[id]); err == nil && n.Value.Subnet == "" {
@@ -37,6 +38,18 @@ func (w *Worker) peersOf(view *state.View) []network.Peer {
 		out = append(out, p)
 	}
 	return out
+}
+
+// publicMeshFormat is the first log format whose nodes accept connections from [network.PublicMeshAddr].
+const publicMeshFormat = 11
+
+// publicMeshOf returns the address from which the node with a block forwards public clients, or the zero Addr while an
+// older node would drop their connections.
+func publicMeshOf(view *state.View, block netip.Prefix) netip.Addr {
+	if max(view.Format, view.Readable("")) < publicMeshFormat {
+		return netip.Addr{}
+	}
+	return network.PublicMeshAddr(block)
 }
 
 // addMeshHosts adds the addresses of forwarded services on ipam networks that are not on this node.

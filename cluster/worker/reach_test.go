@@ -265,6 +265,8 @@ func TestPeersAreToldWhenTheyChange(t *testing.T) {
 		{Node: "n3", Addr: netip.MustParseAddr("192.0.2.3"), Block: prefix("10.3.0.0/16"), Key: "key-n3",
 			Subnets: map[string]netip.Prefix{"shop_default": prefix("10.3.0.0/24")}},
 	}
+	want[0].PublicMesh = netip.MustParseAddr("240.40.8.0")
+	want[1].PublicMesh = netip.MustParseAddr("240.40.12.0")
 	if !reflect.DeepEqual(nets.peers, want) {
 		t.Errorf("told %+v, want %+v", nets.peers, want)
 	}

@@ -25,6 +25,26 @@ const (
 	dialTimeout = 3 * time.Second
 )
 
+// PublicClientMark is the packet mark of the connections that the proxy opens for clients with a public address. The
+// firewall gives them a source that is not private either.
+const PublicClientMark = 0x20
+
+// dialerFor returns the dialer for the backend connections of a client.
+func dialerFor(client netip.Addr) *net.Dialer {
+	d := &net.Dialer{Timeout: dialTimeout}
+	if client.IsPrivate() || client.IsLoopback() || client.IsLinkLocalUnicast() {
+		return d
+	}
+	d.Control = func(_, _ string, c syscall.RawConn) error {
+		var refused error
+		err := c.Control(func(fd uintptr) {
+			refused = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_MARK, PublicClientMark)
+		})
+		return errors.Join(err, refused)
+	}
+	return d
+}
+
 type proxyKey struct {
 	addr     netip.Addr
 	port     uint16
@@ -90,7 +110,7 @@ func (s *server) open(ctx context.Context, p *proxy, protocol, at string) error 
 			return err
 		}
 		p.listener = conn
-		s.running.Go(func() { p.relay(conn.(*net.UDPConn)) })
+		s.running.Go(func() { p.relay(ctx, conn.(*net.UDPConn)) })
 		return nil
 	}
 	l, err := lc.Listen(ctx, "tcp6", at)
@@ -132,8 +152,10 @@ func (s *server) open(ctx context.Context, p *proxy, protocol, at string) error 
 func (p *proxy) connect(ctx context.Context, client *net.TCPConn) {
 	defer client.Close()
 	var backend *net.TCPConn
+	from, _ := client.RemoteAddr().(*net.TCPAddr)
+	dialer := dialerFor(from.AddrPort().Addr())
 	for _, at := range p.pick() {
-		c, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp4", at.String())
+		c, err := dialer.DialContext(ctx, "tcp4", at.String())
 		if err == nil {
 			backend = c.(*net.TCPConn)
 			break
@@ -205,7 +227,7 @@ func (c *peer) pass(send func([]byte) error) error {
 }
 
 // relay serves a UDP port: a client keeps its backend while it sends, unless the backend is gone.
-func (p *proxy) relay(conn *net.UDPConn) {
+func (p *proxy) relay(ctx context.Context, conn *net.UDPConn) {
 	if raw, err := conn.SyscallConn(); err == nil { // without PKTINFO, the kernel chooses the reply's source address
 		_ = raw.Control(func(fd uintptr) {
 			_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_RECVPKTINFO, 1)
@@ -245,7 +267,7 @@ func (p *proxy) relay(conn *net.UDPConn) {
 		if c != nil {
 			c.Close()
 		}
-		up, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(order[0]))
+		up, err := dialerFor(who.from.Addr()).DialUDP(ctx, "udp4", netip.AddrPort{}, order[0])
 		if err != nil {
 			return nil
 		}

@@ -20,7 +20,7 @@ func TestClientsOfUDP(t *testing.T) {
 	var p proxy
 	p.backends.Store(&[]netip.AddrPort{echo(t, "1")})
 	var relay sync.WaitGroup
-	relay.Go(func() { p.relay(conn) })
+	relay.Go(func() { p.relay(t.Context(), conn) })
 	defer relay.Wait()
 	defer conn.Close()
 	say := func(to string) string {

@@ -69,6 +69,7 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 		steps = append(steps, s)
 	}
 	addLosses(steps, revision, in.MountedFiles)
+	addAllowListWarnings(steps, revision, in.MountedFiles)
 	p.Steps = steps
 	return p, nil
 }
