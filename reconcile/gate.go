@@ -14,7 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// passGate applies the wanted release of a gated stack once it is approved or a sync window opens.
+// passGate applies the wanted release of a gated stack once it is approved, a sync window opens or its node is there.
 // It reports whether it did; the next plan then decides the services.
 func (s *stackRun) passGate() bool {
 	st, w := &s.next, s.next.Wanted
@@ -30,8 +30,9 @@ func (s *stackRun) passGate() bool {
 	isPending := rel != nil && !deployment.IsUpToDate(*st, w)
 	followsHook := deployment.AwaitsFailureHook(st) && !w.Removal()
 	willRevert := followsHook && s.rollbackRelease() != nil
-	isKept := change.IsKept(st) // it has passed its gate
-	hasGate := isPending && (deployment.GateOf(s.v, st, rel).Gated() || builds.AreNeeded(s.v, w.Release))
+	isKept := change.IsKept(st)                                   // it has passed its gate
+	isListed := isPending && !w.Removal() && rel.Stack.Node != "" // Accept has applied it unless its node was absent
+	hasGate := isListed || isPending && (deployment.GateOf(s.v, st, rel).Gated() || builds.AreNeeded(s.v, w.Release))
 	gated := hasGate || isPending && (hasAwaitedReturn || followsHook || isKept)
 	frozen := st.Pinned != nil || st.Suspended != nil || deployment.SuspendedInGit(w)
 	if !gated || frozen || willRevert {
@@ -87,7 +88,7 @@ func (s *stackRun) gateReason(rel *state.Release) *state.Reason {
 	return why
 }
 
-// waitReason returns what the wanted release waits for: approval, then its builds, then a window.
+// waitReason returns what the wanted release waits for: approval, then its node, then its builds, then a window.
 func (s *stackRun) waitReason(rel *state.Release) *state.Reason {
 	var why *state.Reason
 	if deployment.GateOf(s.v, &s.next, rel).Gated() {
@@ -95,6 +96,9 @@ func (s *stackRun) waitReason(rel *state.Release) *state.Reason {
 	}
 	if why != nil && why.ID == ReasonApproval {
 		return why
+	}
+	if absent := deployment.AwaitedNode(s.v, &rel.Stack); absent != nil && !s.next.Wanted.Removal() {
+		return absent
 	}
 	return cmp.Or(s.buildReason(), why)
 }

@@ -76,6 +76,9 @@ func TestReconcile(t *testing.T) {
 			if format < state.CredentialsFormat && strings.Contains(path, "credentials/") {
 				continue
 			}
+			if format < state.MachinesFormat && strings.Contains(path, "listing/") {
+				continue
+			}
 			if text, _ := os.ReadFile(path); format < state.TiesFormat && strings.Contains(string(text), needsTies) {
 				continue
 			}

@@ -59,6 +59,10 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 	v := h.View()
 	node, _ := v.Nodes.Get(h.ID)
 	out := api.Layout{Node: h.ID, Boot: node.Value.Boot, DataRoot: node.Value.DataRoot}
+	out.NodeName = v.NodeName(h.ID)
+	if q.Stack == "" {
+		out.Stacks = locateStacks(v)
+	}
 	describeData(v, q.Stack, &out)
 	if err := h.describeWrites(ctx, v, q.Stack, &out); err != nil {
 		return out, err
@@ -86,6 +90,21 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 		}
 	}
 	return out, nil
+}
+
+// locateStacks describes each stack by its wanted release, or else by its applied one.
+func locateStacks(v *state.View) (out []api.StackLocation) {
+	for name, e := range v.Stacks.All() {
+		release := v.AppliedRelease(&e.Value)
+		if wanted := v.Releases.Ref(e.Value.Wanted.Release); wanted != nil {
+			release = &wanted.Value
+		}
+		if release != nil {
+			s := &release.Stack
+			out = append(out, api.StackLocation{Name: name, Dir: e.Value.Dir, Node: s.Node, Project: s.Project})
+		}
+	}
+	return out
 }
 
 // describeWrites inspects this node's copies, because their records may be minutes old.
@@ -252,6 +271,11 @@ func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) 
 	if v.Nodes.Ref(op.Node) == nil {
 		return nil, api.NotFoundf("node", op.Node, control.Keys(v.Nodes))
 	}
+	stack, _ := v.Stacks.Get(op.Stack)
+	listed := v.ListedNode(&stack.Value)
+	if listed != "" && listed != v.NodeName(op.Node) {
+		return nil, api.Conflictf("stack %s is listed for node %s; run adopt there", op.Stack, listed)
+	}
 	changes := reconcile.ResetRollouts(v, op.Stack, s.Now().Log)
 	for _, e := range v.Volumes.Below(op.Node + "/") {
 		if e.Value.Kind.IsWorkCopy() && e.Value.Stack == op.Stack { // an undo has moved its files away
@@ -260,7 +284,9 @@ func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) 
 	}
 	for _, vol := range volumes {
 		for id, node := range v.Nodes.All() {
-			hasCopy := id != op.Node && v.Volumes.Ref(state.VolumeKey(id, vol.Kind, vol.Name)) != nil
+			other := v.Volumes.Ref(state.VolumeKey(id, vol.Kind, vol.Name))
+			// The volumes of a listed stack belong to its machine, so another stack's namesake is no copy.
+			hasCopy := id != op.Node && other != nil && (listed == "" || other.Value.Stack == op.Stack)
 			if hasCopy && vol.Kind != manifest.MountBind {
 				return nil, api.Conflictf("node %s also has volume %s; run `gitopsctl volume forget` for that copy",
 					node.Value.Name, vol.Name)

@@ -140,6 +140,7 @@ func Concerns(e Evidence) []Concern {
 	for _, n := range e.Nodes {
 		all = append(all, nodeConcerns(n, e)...)
 	}
+	all = append(all, unjoinedNodeConcerns(e)...)
 	for _, s := range e.Sources {
 		all = append(all, sourceConcerns(s)...)
 	}

@@ -77,6 +77,10 @@ func lostNodeOf(c *Concern, s *reconcile.StackStatus, lost []string) string {
 	if len(lost) == 0 || !c.IsWaiting() {
 		return ""
 	}
+	awaitsOwnNode := c.Reason == state.ReasonNodeAbsent || s.AbsentNode == s.Node
+	if awaitsOwnNode && slices.Contains(lost, s.AbsentNode) {
+		return s.AbsentNode
+	}
 	for _, svc := range s.Services {
 		for _, t := range svc.Tasks {
 			isSubject := c.Subject == s.Name || c.Subject == state.ServiceKey(s.Name, svc.Name)

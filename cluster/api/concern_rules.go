@@ -163,6 +163,8 @@ func stackConcerns(s reconcile.StackStatus, sources []SourceStatus) (out []Conce
 		switch {
 		case isRejected && (i == 0 || why.ID == s.Reasons[0].ID || why.Is(state.ClassHold) || slices.Contains(ofSource, why)):
 			add(ConcernDeployment, SeverityError, why)
+		case why.ID == state.ReasonNodeAbsent:
+			add(ConcernDeployment, absentNodeSeverity(&s), why)
 		case why.ID == reconcile.ReasonRollingBack:
 			add(ConcernRollback, SeverityError, why)
 		case s.Outcome.Kind == state.Stalled && why == s.Outcome.Reason:

@@ -76,6 +76,7 @@ type Overview struct {
 type StackSummary struct {
 	Name         string           `json:"name"`
 	Source       string           `json:"source"`
+	Node         string           `json:"node,omitempty"` // for which it is listed
 	Sync         reconcile.Sync   `json:"sync"`
 	Health       reconcile.Health `json:"health"`
 	Outcome      state.Outcome    `json:"outcome"`
@@ -93,6 +94,7 @@ func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
 	for i, s := range status.Stacks {
 		row := StackSummary{
 			Name: s.Name, Source: s.Source, Sync: s.Sync, Health: s.Health, Outcome: s.Outcome, Reasons: s.Reasons,
+			Node: s.Node,
 		}
 		for _, svc := range s.Services {
 			if !isJobStatus(svc) {

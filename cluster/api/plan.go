@@ -42,12 +42,13 @@ func PreviewOf(v *state.View, b *manifest.Bundle, steps []reconcile.Step) Previe
 			Stack: d.Stack, Name: d.Name, Kind: string(d.Kind), Node: d.Node, Message: d.Message, Effect: d.Effect,
 		})
 	}
+	p.addMachines(v, b)
 	return p
 }
 
 // StandIn returns the text that a client renders with in place of the value of a sealed variable.
 func StandIn(set manifest.VariableSet, name string) string {
-	return manifest.Placeholder(strings.Join([]string{"stand-in", set.Stack, set.File, set.From}, "\x00"), name)
+	return manifest.Placeholder(strings.Join([]string{"stand-in", set.Owner(), set.File, set.From}, "\x00"), name)
 }
 
 // UncomparedStep returns the step for secrets of a stack whose new values are unknown.

@@ -299,6 +299,10 @@ type Preview struct {
 	Unchecked []string `json:"unchecked,omitempty"`
 	// Checkpoints has sentences that say whether the new images can be undone with their data.
 	Checkpoints []string `json:"checkpoints,omitempty"`
+	// Listed has the stacks that are listed for a node before or after the revision.
+	Listed []StackLocation `json:"listed,omitempty"`
+	// Machines has sentences that say what a changed listing cuts off, and what stays cluster-wide.
+	Machines []string `json:"machines,omitempty"`
 	// Known lists those Problems and Findings that the deployed revision has too, in stacks that the plan leaves alone.
 	Known []manifest.Problem `json:"known,omitempty"`
 }

@@ -145,6 +145,8 @@ func (s *isolation) run(domain string) error {
 	if err := json.Unmarshal(manifest.Canonical(from.Services), &s.stack.Services); err != nil {
 		return fmt.Errorf("copy stack %s: %w", from.Name, err)
 	}
+	s.stack.ClusterWide = from.ClusterWide
+	s.stack.ListFor(from.Node) // without the Compose project of the original
 	for _, name := range from.DependsOn {
 		if slices.Contains(s.Stacks, name) {
 			s.stack.DependsOn = append(s.stack.DependsOn, s.stackName(name))

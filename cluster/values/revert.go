@@ -1,7 +1,6 @@
 package values
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -48,8 +47,8 @@ func (e *edit) changed() []string {
 
 // isUnproven reports whether a stack has tried the stored value of a variable, and has not deployed it.
 func (e *edit) isUnproven(name string) bool {
-	for stack, entry := range e.view.Stacks.All() {
-		if entry.Value.Source != e.scope.Source || cmp.Or(e.scope.Stack, stack) != stack || entry.Value.Applied == nil {
+	for _, entry := range e.view.Stacks.All() {
+		if !e.appliesTo(&entry.Value) || entry.Value.Applied == nil {
 			continue
 		}
 		o := reconcile.Deployments(entry.Value)[0]
@@ -128,15 +127,17 @@ func (s store) commit(ctx context.Context, r feature.Request, e *edit, message s
 // scopeOf returns where a stack's variable is stored: in the given scope, or else in the only other one that applies.
 func scopeOf(e *edit, name string) manifest.VariableScope {
 	var found []manifest.VariableScope
+	stack, _ := e.view.Stacks.Get(e.scope.Stack)
+	node := e.view.ListedNode(&stack.Value)
 	for _, listing := range listings.All(e.view) {
 		set := listing.Value
-		applies := set.Source == e.scope.Source && (set.Stack == "" || set.Stack == e.scope.Stack)
+		applies := set.Source == e.scope.Source && set.AppliesTo(e.scope.Stack, node)
 		hasName := slices.ContainsFunc(set.Variables, func(v manifest.Variable) bool { return v.Name == name })
 		if applies && hasName && set.From == "" && set.Preview == e.scope.Preview {
 			found = append(found, set.VariableScope)
 		}
 	}
-	if len(found) == 1 && e.scope.File == "" {
+	if len(found) == 1 && e.scope.File == "" && e.scope.Node == "" {
 		return found[0]
 	}
 	return e.scope

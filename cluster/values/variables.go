@@ -80,6 +80,9 @@ func (s store) open(scope manifest.VariableScope) (*edit, error) {
 	if scope.Source = cmp.Or(scope.Source, defaultSource(v, scope.Stack)); scope.Source == "" {
 		return nil, api.Invalidf("cannot tell which source the variables belong to; add --source NAME")
 	}
+	if scope.Node != "" && v.Format < state.MachinesFormat { // an older server would apply them to all stacks
+		return nil, api.Conflictf("an older gitopsd in the cluster does not support variables of a node; upgrade all nodes")
+	}
 	var set manifest.VariableSet
 	stored, exists := v.Secrets.Get(secrets.VariablesName(scope))
 	if exists {
@@ -196,11 +199,29 @@ func (e *edit) describe(names []string) string {
 		stack, _ := e.view.Stacks.Get(e.scope.Stack)
 		text, exists = text+"stack "+e.scope.Stack+" of ", stack.Value.Source == e.scope.Source
 	}
+	if e.scope.Node != "" {
+		text += "node " + e.scope.Node + " of "
+		exists = exists && e.hasStack()
+	}
 	text += "source " + e.scope.Source
 	if !exists {
 		text += " (not deployed)"
 	}
 	return text
+}
+
+// hasStack reports whether the scope applies to a stack.
+func (e *edit) hasStack() bool {
+	for _, entry := range e.view.Stacks.All() {
+		if e.appliesTo(&entry.Value) {
+			return true
+		}
+	}
+	return false
+}
+
+func (e *edit) appliesTo(s *state.Stack) bool {
+	return s.Source == e.scope.Source && e.scope.AppliesTo(s.Name, e.view.ListedNode(s))
 }
 
 // list shows a caller with limited scope the variables that apply to its stacks.

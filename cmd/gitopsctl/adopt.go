@@ -31,7 +31,8 @@ func (c *cli) adoptCmd() *cobra.Command {
 		Use:   "adopt [PROJECT...]",
 		Short: "Take over running Docker Compose projects",
 		Long: `Move Compose projects on this machine into the stacks of the same names. Commit the projects and add
-their source without --yes first. Adopt projects that share a network in one command.
+their source without --yes first. Adopt projects that share a network in one command. With nodes: in
+gitops.yaml, a project gets the stack of this node that has its directory.
 
 After a preview, adopt imports the images and ignored env files, and compares each container with
 the commit. Then it stops all containers, copies their volumes and relative data paths, and starts
@@ -128,7 +129,7 @@ func (c *cli) warnAboutAdoption(previews []adopt.Preview, skipped []string) stri
 		c.note("the originals of copied data are no longer updated; point backup jobs and scripts at the copies")
 	}
 	if len(skipped) > 0 {
-		c.note("staying in Docker, because no source has a stack of that name: %s", strings.Join(skipped, ", "))
+		c.note("staying in Docker, because no source has a stack of that name for this machine: %s", strings.Join(skipped, ", "))
 	}
 	for _, rule := range slices.Compact(slices.Sorted(slices.Values(rules))) {
 		c.note("warning: this firewall rule names a Docker bridge or address and will not apply to the stacks' "+
@@ -141,7 +142,9 @@ func (c *cli) warnAboutAdoption(previews []adopt.Preview, skipped []string) stri
 type surveys map[string][]compose.StackSurvey
 
 // project renders a project with the env files that Git ignores, or with all of them outside a work tree.
-func (cache surveys) project(ctx context.Context, dir string, files []string) (_ compose.StackSurvey, err error) {
+func (cache surveys) project(
+	ctx context.Context, stack, dir string, files []string,
+) (_ compose.StackSurvey, err error) {
 	opts := compose.Options{Readers: formats.Readers, Root: adopt.EnclosingWorkTree(dir), Source: "adopt", AllStacks: true}
 	if opts.Root == "" {
 		opts.Root = dir
@@ -160,7 +163,11 @@ func (cache surveys) project(ctx context.Context, dir string, files []string) (_
 		}
 	}
 	stacks, err := cache.listedIn(ctx, opts, filepath.Dir(names[0]))
-	i := slices.IndexFunc(stacks, func(s compose.StackSurvey) bool { return slices.Equal(s.Files, names) })
+	hasFiles := func(s compose.StackSurvey) bool { return slices.Equal(s.Files, names) }
+	i := slices.IndexFunc(stacks, func(s compose.StackSurvey) bool { return s.Name == stack && hasFiles(s) })
+	if i < 0 {
+		i = slices.IndexFunc(stacks, hasFiles)
+	}
 	if i < 0 && err == nil {
 		opts.Files, i = names, 0
 		stacks, _, err = compose.Survey(ctx, opts)

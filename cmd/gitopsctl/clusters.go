@@ -89,7 +89,10 @@ func (c *cli) statusOfAllContexts(ctx context.Context, target string, strict boo
 	if !slices.ContainsFunc(results, func(r contextStatus) bool { return r.Status != nil || r.Error != "" }) {
 		return fmt.Errorf("no context has %s", target)
 	}
-	t, code := stackTable(c, nil), exitOK
+	hasNodes := slices.ContainsFunc(results, func(r contextStatus) bool {
+		return r.Status != nil && slices.ContainsFunc(r.Status.Stacks, isListed)
+	})
+	t, code := stackTableWith(c, nil, hasNodes), exitOK
 	t.columns = append([]string{"CONTEXT"}, t.columns...)
 	var warnings []api.Concern
 	for _, r := range results {
@@ -104,7 +107,7 @@ func (c *cli) statusOfAllContexts(ctx context.Context, target string, strict boo
 			w.Title = r.Context + ": " + w.Title
 			warnings = append(warnings, w)
 		}
-		for i, row := range stackTable(c, stacks).rows {
+		for i, row := range stackTableWith(c, stacks, hasNodes).rows {
 			t.add(r.Context+"/"+stacks[i].Name, append([]cell{text(r.Context)}, row...)...)
 		}
 		if r.Error != "" {

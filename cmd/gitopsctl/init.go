@@ -12,11 +12,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cmd/internal/onboard"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 type initOptions struct {
 	render        renderOptions
+	nodes         []string
 	dryRun, force bool
 }
 
@@ -33,6 +35,9 @@ func (c *cli) initCmd() *cobra.Command {
   gitops-init/docker.txt       what replaces programs that write to Docker, if any
   gitops-init/values.txt       the commands that store the values missing from Git
 
+For several machines, gitops.yaml lists the stacks of each node. init finds them in directories such
+as hosts/NAME, in files such as compose.NAME.yaml, and in the files of Komodo and doco-cd.
+
 An existing gitops.yaml is used and never changed. No daemon is needed.
 
 Exit codes: 0 success, 1 some stacks have errors, 2 error.`,
@@ -48,6 +53,7 @@ Exit codes: 0 success, 1 some stacks have errors, 2 error.`,
 	f := cmd.Flags()
 	f.StringVar(&o.render.source, "source", "",
 		"`name` that the source will have (default: the repository's directory)")
+	f.StringSliceVar(&o.nodes, "node", nil, "`name` of a machine that directories or files are named after (repeatable)")
 	f.BoolVar(&o.dryRun, "dry-run", false, "print the files instead of writing them")
 	f.BoolVar(&o.force, "force", false, "replace the files in gitops-init")
 	o.render.flags(f)
@@ -68,7 +74,7 @@ func (c *cli) initRepository(ctx context.Context, o initOptions) error {
 	if len(opts.Files) > 0 {
 		return fmt.Errorf("%s is a file; pass the repository's directory", o.render.path)
 	}
-	result, err := onboard.Inspect(ctx, opts, c.now())
+	result, err := onboard.Inspect(ctx, opts, c.now(), o.nodes...)
 	if err != nil {
 		return err
 	}
@@ -80,6 +86,9 @@ func (c *cli) initRepository(ctx context.Context, o initOptions) error {
 		err = c.printData(result)
 	} else {
 		c.writeProblems(result.Problems)
+		if len(result.Nodes) > 0 {
+			c.note("listed stacks for %s; these must be the names of the nodes", state.ListSome(result.Nodes))
+		}
 		c.note("%s; %d commented out, %s to review, %s to store",
 			foundSummary(result.Problems, "stack", len(result.Stacks)),
 			result.Disabled, plural(result.Exemptions, "exemption"), plural(result.Values, "value"))

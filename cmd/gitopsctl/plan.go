@@ -20,6 +20,7 @@ type planOptions struct {
 	render   renderOptions
 	revision string
 	source   string
+	node     string
 	isPolicy bool
 
 	allContexts bool
@@ -62,6 +63,8 @@ Exit codes: 0 no changes, 1 changes or secrets that were not compared, 2 error o
 	f.StringVar(&o.source, "source", "", "`name` of the source (required if there are several)")
 	f.BoolVar(&o.isPolicy, "policy", false, "plan the policy instead of stacks")
 	f.BoolVar(&o.allContexts, "all-contexts", false, "plan the same commit or PATH in the cluster of each context")
+	f.StringVar(&o.node, "node", "", "leave out the stacks that are listed for another node than the one with this `name`")
+	cmd.MarkFlagsMutuallyExclusive("all-contexts", "node")
 	o.render.flags(f)
 	names := c.complete(func(_ []string, st api.Status) []string { return sourceNames(st) })
 	_ = cmd.RegisterFlagCompletionFunc("source", names) // fails for a flag that is not there only
@@ -77,6 +80,13 @@ func (c *cli) plan(ctx context.Context, o planOptions) error {
 	p, err := c.preview(ctx, o)
 	if err != nil {
 		return err
+	}
+	if o.node != "" {
+		isListed := func(l api.StackLocation) bool { return l.Node == o.node || l.FormerNode == o.node }
+		if err := c.checkNodeName(ctx, o.node, slices.ContainsFunc(p.Listed, isListed)); err != nil {
+			return err
+		}
+		p = p.OnNode(o.node)
 	}
 	switch {
 	case c.structured():

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 
 func (c *cli) statusCmd() *cobra.Command {
 	strict, all := false, false
+	node := ""
 	cmd := c.watchable(&cobra.Command{
 		Use:   "status [STACK[/SERVICE]]",
 		Short: "Show the sync status, health and last outcome of each stack",
@@ -37,11 +39,13 @@ STACK) a source is failing or needs approval, or (with --strict) there is any wa
 		if all {
 			return c.statusOfAllContexts(ctx, strings.Join(args, ""), strict)
 		}
-		return c.status(ctx, strings.Join(args, ""), strict)
+		return c.status(ctx, strings.Join(args, ""), node, strict)
 	})
 	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 1 on any warning")
 	cmd.Flags().BoolVar(&all, "all-contexts", false, "list the stacks of all contexts; one that fails to answer gives exit code 2")
+	cmd.Flags().StringVar(&node, "node", "", "leave out the stacks and concerns of all but the node with this `name`")
 	cmd.MarkFlagsMutuallyExclusive("all-contexts", "watch")
+	cmd.MarkFlagsMutuallyExclusive("all-contexts", "node")
 	return cmd
 }
 
@@ -75,7 +79,10 @@ func (c *cli) statusOf(ctx context.Context, target string) (api.Status, error) {
 	return st, nil
 }
 
-func (c *cli) status(ctx context.Context, target string, strict bool) error {
+func (c *cli) status(ctx context.Context, target, node string, strict bool) error {
+	if target != "" && node != "" {
+		return errors.New("status takes a STACK or --node, not both")
+	}
 	if err := c.only("wide", "name"); err != nil {
 		return err
 	}
@@ -84,6 +91,13 @@ func (c *cli) status(ctx context.Context, target string, strict bool) error {
 	st, err := c.statusOf(ctx, target)
 	if err != nil {
 		return err
+	}
+	if node != "" {
+		needsNode := func(s reconcile.StackStatus) bool { return s.Node == node || s.AbsentNode == node }
+		if err := c.checkNodeName(ctx, node, slices.ContainsFunc(st.Stacks, needsNode)); err != nil {
+			return err
+		}
+		st = st.OnNode(node)
 	}
 	stack, _, _ := strings.Cut(target, "/")
 	stale := c.daemon().Age() > api.StaleAfter // an older daemon reports no conditions
@@ -125,6 +139,22 @@ func (c *cli) status(ctx context.Context, target string, strict bool) error {
 		c.writeNotes(st.Concerns[len(warnings):])
 	}
 	return exit(statusCode(warnings, stale, strict))
+}
+
+// checkNodeName fails for a name that neither gitops.yaml nor the cluster has, which would select nothing.
+func (c *cli) checkNodeName(ctx context.Context, name string, isListed bool) error {
+	if isListed {
+		return nil
+	}
+	nodes, err := c.daemon().Nodes(ctx)
+	var names []string
+	for _, n := range nodes {
+		names = append(names, n.Name)
+	}
+	if err == nil && !slices.Contains(names, name) {
+		return api.NotFoundf("node", name, names)
+	}
+	return err
 }
 
 func statusCode(warnings []api.Concern, stale, strict bool) int {
@@ -202,7 +232,17 @@ func runs(o state.Outcome) string {
 }
 
 func stackTable(c *cli, stacks []reconcile.StackStatus) *table {
+	return stackTableWith(c, stacks, slices.ContainsFunc(stacks, isListed))
+}
+
+func isListed(s reconcile.StackStatus) bool { return s.Node != "" }
+
+// stackTableWith has the column NODE only if hasNodes is set.
+func stackTableWith(c *cli, stacks []reconcile.StackStatus, hasNodes bool) *table {
 	t := &table{columns: []string{"STACK", "SYNC", "HEALTH", "OUTCOME", "TASKS", "REVISION", "SINCE"}, wide: []string{"SOURCE", "REASON"}}
+	if hasNodes {
+		t.columns = slices.Insert(t.columns, 1, "NODE")
+	}
 	for _, s := range stacks {
 		ready, desired := 0, 0
 		for _, svc := range s.Services {
@@ -216,8 +256,14 @@ func stackTable(c *cli, stacks []reconcile.StackStatus) *table {
 		if len(s.Reasons) > 0 {
 			reason = s.Reasons[0].ID
 		}
-		t.add(s.Name, text(s.Name), word(string(s.Sync)), word(string(s.Health)), word(string(s.Outcome.Kind)),
-			text(fmt.Sprintf("%d/%d", ready, desired)), text(runs(s.Outcome)), text(c.when(since)), text(s.Source), text(reason))
+		cells := []cell{
+			text(s.Name), word(string(s.Sync)), word(string(s.Health)), word(string(s.Outcome.Kind)),
+			text(fmt.Sprintf("%d/%d", ready, desired)), text(runs(s.Outcome)), text(c.when(since)), text(s.Source), text(reason),
+		}
+		if hasNodes {
+			cells = slices.Insert(cells, 1, text(s.Node))
+		}
+		t.add(s.Name, cells...)
 	}
 	return t
 }
@@ -229,6 +275,9 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 	}
 	field("Stack", cell{s.Name, bold})
 	field("Source", text(s.Source))
+	if s.Node != "" {
+		field("Node", text(s.Node))
+	}
 	field("Sync", word(string(s.Sync)))
 	health := word(string(s.Health))
 	if s.Suspended && s.Health != reconcile.Suspended {

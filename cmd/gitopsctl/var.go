@@ -20,8 +20,8 @@ import (
 
 func (c *cli) varCmd() *cobra.Command {
 	return parent("var", "Manage variables that are kept outside Git",
-		`Store variables for ${NAME} and for env files that Git ignores, per stack or source. Values are
-sealed like secrets. A change replaces only the tasks that use it.`,
+		`Store variables for ${NAME} and for env files that Git ignores, per stack, node or source. Values
+are sealed like secrets. A change replaces only the tasks that use it.`,
 		c.varSetCmd(), c.varImportCmd(), c.varListCmd(), c.varRemoveCmd(), c.varRevertCmd())
 }
 
@@ -30,12 +30,13 @@ func (c *cli) withScope(cmd *cobra.Command, scope *manifest.VariableScope) *cobr
 	f := cmd.Flags()
 	f.StringVar(&scope.Stack, "stack", "", "`name` of the stack; it need not exist yet")
 	f.StringVar(&scope.Source, "source", "", "`name` of the source; without --stack, for all of its stacks")
+	f.StringVar(&scope.Node, "node", "", "`name` of a node, for the stacks that gitops.yaml lists for it")
 	f.StringVar(&scope.File, "env-file", "",
 		"supply this env_file instead of .env; the `path` is relative to the stack or source")
 	f.BoolVar(&scope.Preview, "preview", false, "use the separate variables of pull request previews")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		if scope.Stack == "" && scope.Source == "" {
-			return errors.New("specify --stack NAME, or --source NAME for all stacks of a source")
+		if scope.Stack == "" && scope.Source == "" && scope.Node == "" {
+			return errors.New("specify --stack NAME, --node NAME, or --source NAME for all stacks of a source")
 		}
 		return c.only()
 	}
@@ -206,6 +207,9 @@ func (c *cli) varListCmd() *cobra.Command {
 			}
 			if r.Preview {
 				r.Source += " (previews)"
+			}
+			if r.Node != "" {
+				r.Stack = "(node " + r.Node + ")"
 			}
 			t.add(r.Name, text(r.Name), text(r.Source), text(r.Stack), text(cmp.Or(r.File, ".env")), text(r.Value))
 		})

@@ -66,7 +66,11 @@ func GateInStack(v *state.View, t state.Task, spec *manifest.Service, report rep
 
 // gateOfStacks is the part of [Gate] that is about other stacks.
 func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
-	for _, other := range lookup.Applied(v, t.Stack).Stack.DependsOn {
+	own := &lookup.Applied(v, t.Stack).Stack
+	for _, other := range own.DependsOn {
+		if node := own.WaveNodes[other]; node != "" && !v.HasReachableNode(node) {
+			continue
+		}
 		o, ok := v.Stacks.Get(other)
 		if !ok {
 			return plan.Reasonf(ReasonStackOrder, "waits for stack %s, which does not exist", other)

@@ -69,6 +69,7 @@ var reasonTraits = map[string]Traits{
 	"prune.budget":          {NoFault, ByApproval, ClassPublic, ""},
 	"change.budget":         {NoFault, ByApproval, ClassPublic, ""},
 	"stack.renamed":         {NoFault, ByApproval, ClassHold, ""},
+	"stack.unlisted":        {NoFault, ByApproval, ClassHold, ""},
 	"stack.approval":        {NoFault, ByApproval, ClassPublic, ""},
 	"data.generated-values": {NoFault, ByApproval, ClassHold, ""},
 	"data.hidden":           {NoFault, ByApproval, ClassHold, ""},
@@ -97,6 +98,8 @@ var reasonTraits = map[string]Traits{
 	"stack.tied":            {FaultChange, ByCommit, 0, ""},
 	"stack.waiting":         {NoFault, ByItself, 0, ""},
 	"stack.upgrade":         {FaultCluster, ByOperator, 0, ""},
+	"stack.node-absent":     {FaultCluster, ByOperator, ClassWaiting, ""},
+	"stack.node-conflict":   {FaultChange, ByCommit, 0, ""},
 	"stack.window":          {NoFault, ByItself, ClassPublic, ""},
 	"stack.suspended":       {NoFault, ByOperator, 0, ""},
 	"stack.pinned":          {NoFault, ByOperator, 0, ""},
@@ -130,6 +133,7 @@ var reasonTraits = map[string]Traits{
 
 	// Nodes and placement.
 	"node.gone":          {FaultCluster, ByOperator, ClassNodeDown, ""},
+	"node.not-joined":    {FaultCluster, ByOperator, ClassNodeDown, ""},
 	"node.held":          {FaultCluster, ByOperator, ClassNodeDown, ""},
 	"node.runtime":       {FaultCluster, ByOperator, ClassNodeDown | ClassWaiting, ""},
 	"task.node-gone":     {FaultCluster, ByItself, ClassWaiting, ""},

@@ -94,7 +94,7 @@ func (c *converter) builds(parts map[string]*part) {
 		last := &chain.builds[len(chain.builds)-1]
 		last.Service, last.Tag = "", k.Image
 		last.IsFallback = p.compose.Image != "" && p.compose.PullPolicy != types.PullPolicyBuild
-		byImage[cmp.Or(k.Image, "docker.io/library/"+c.Out.Name+"-"+name+":latest")] = k
+		byImage[cmp.Or(k.Image, "docker.io/library/"+c.Out.ProjectName()+"-"+name+":latest")] = k
 		k.Builds, k.PullPolicy = chain.builds, manifest.PullNever
 		k.Image = path.Join(manifest.BuildRegistry, imagePath(c.Out.Name), imagePath(name)) +
 			":" + manifest.Hash(k.BuildBlobs())[:12]

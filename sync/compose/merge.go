@@ -19,7 +19,7 @@ import (
 )
 
 // mergeFiles lets compose-go merge the files. It returns nil after reporting an error.
-func (s *scanner) mergeFiles(ctx context.Context, in *render.Input, vars *variables.Set) (project *types.Project) {
+func (s *scanner) mergeFiles(ctx context.Context, in *render.Input, name string, vars *variables.Set) (project *types.Project) {
 	p := &in.Plan
 	// compose-go panics on some values that its schema lets through.
 	defer func() {
@@ -35,7 +35,7 @@ func (s *scanner) mergeFiles(ctx context.Context, in *render.Input, vars *variab
 	}
 	var unknown []loader.UnsupportedAttribute
 	configure := func(o *loader.Options) {
-		o.SetProjectName(s.Stack, true)
+		o.SetProjectName(name, true)
 		// Each file is already validated. compose-go's check would report one random error, without a line.
 		o.SkipValidation = true
 		o.SkipConsistencyCheck = true

@@ -67,7 +67,7 @@ func (c *converter) volumes() {
 			c.perTask[key] = true
 			continue
 		case ofNode != "":
-			in.Name = c.Out.Name + "_" + key
+			in.Name = c.Out.ProjectName() + "_" + key
 			for _, of := range templates {
 				if !strings.Contains(of, ".Node.") { // each service has its own
 					in.Name += "." + of

@@ -158,7 +158,7 @@ func byPriority(networks map[string]*types.ServiceNetworkConfig) []string {
 func (c *converter) attach(in types.ServiceConfig, p *part, key string, cfg *types.ServiceNetworkConfig) {
 	decl, ok := c.project.Networks[key]
 	if !ok && key == "default" {
-		decl, ok = types.NetworkConfig{Name: c.Out.Name + "_default"}, true
+		decl, ok = types.NetworkConfig{Name: c.Out.ProjectName() + "_default"}, true
 		c.Out.Networks = append(c.Out.Networks, manifest.Network{Name: decl.Name, Key: key})
 		c.project.Networks = addNetwork(c.project.Networks, key, decl)
 	}

@@ -46,9 +46,9 @@ func (c *stackReader) deployedAs(name string) manifest.DeployedStack {
 // deployedHere returns the stack that was deployed from this directory, unless another entry of
 // gitops.yaml claims it.
 func (c *stackReader) deployedHere() manifest.DeployedStack {
-	dir, entries := c.result.Found.Dir, c.in.Settings.File.Stacks
+	dir, file := c.result.Found.Dir, c.in.Settings.File
 	return c.in.FindDeployed(func(d manifest.DeployedStack) bool {
-		return d.Dir == dir && !slices.ContainsFunc(entries, func(e settings.Stack) bool {
+		return d.Dir == dir && !file.IsSecondName(d.Name) && !slices.ContainsFunc(file.Stacks, func(e settings.Stack) bool {
 			return e.Name == d.Name && len(e.Files) > 0
 		})
 	})
@@ -69,6 +69,10 @@ func (c *stackReader) configure() *variables.Set {
 	if s.Stored[envComposeFile] != "" {
 		c.selectFiles(env)
 	}
+	if p.HasSecondName {
+		projectName = c.findProject(env, all)
+		c.project = projectName
+	}
 	c.checkSettings(env, all)
 	r.Includes, r.Unparsed = sortedKeys(s.reads), s.unread
 	all[envProjectName] = projectName
@@ -76,6 +80,22 @@ func (c *stackReader) configure() *variables.Set {
 		s.Needs.Values = all
 	}
 	return variables.New(all)
+}
+
+// findProject returns the Compose project of a stack with a second name: the name that Docker Compose would give it.
+// A stack that is deployed as a project of its own stays one, because the names of its volumes derive from that.
+func (c *stackReader) findProject(env, all map[string]string) string {
+	if deployed := c.deployedAs(c.plan.Name); deployed.Name != "" && deployed.Project == "" {
+		return deployed.Name
+	}
+	ofDirectory := c.in.DefaultName(c.plan.Dir)
+	all[envProjectName] = ofDirectory
+	for _, name := range []string{c.plan.FirstName, env[envProjectName], c.expandedName(all), ofDirectory} {
+		if settings.IsStackName(name) {
+			return name
+		}
+	}
+	return c.plan.Name
 }
 
 // readVariables returns all variables, and those that can be project settings: the ones from env
@@ -216,7 +236,7 @@ func (c *stackReader) checkSettings(env, all map[string]string) {
 				"leave it unencrypted with `sops --unencrypted-regex`", key)
 		}
 	}
-	if wanted := env[envProjectName]; wanted != "" && wanted != name {
+	if wanted := env[envProjectName]; wanted != "" && wanted != cmp.Or(c.project, name) {
 		c.ignore(envProjectName, "the stack keeps the name %s; set name and path under stacks: in %s to change it",
 			name, settings.FileName)
 	}

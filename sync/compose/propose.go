@@ -30,6 +30,13 @@ type ProposedStack struct {
 	// Disabled says why the entry should not be enabled without review, such as that it is a variant
 	// of another stack.
 	Disabled string
+
+	// IsVariant is set if it is disabled as a variant or an overlay of another file in its directory.
+	IsVariant bool
+	// AllFiles is like Files, but also has those that discovery selects.
+	AllFiles []string
+	// Project is the name that the stack would have alone. UniqueName differs from it if another entry has that name.
+	Project, UniqueName string
 }
 
 // proposal is a possible stack while the files are grouped.
@@ -37,6 +44,7 @@ type proposal struct {
 	*render.Rendering
 	isDiscovered bool // discovery finds exactly these files
 	disabled     string
+	isVariant    bool
 	shape        fileShape
 	exclude      string
 }
@@ -227,12 +235,15 @@ func (l proposer) relate(ctx context.Context, p *proposal, all []*proposal) (isM
 			return true, err
 		}
 	}
+	wasEnabled := p.disabled == ""
 	if isOverlay, err := l.tryAsOverlay(ctx, p, bases); isOverlay || err != nil {
+		p.isVariant = wasEnabled
 		return false, err
 	}
 	for _, base := range bases {
 		if base.disabled == "" && p.shape.isVariantOf(base.shape) {
 			p.disabled = "it is a variant of " + base.Found.Files[0]
+			p.isVariant = wasEnabled
 			break
 		}
 	}
@@ -305,16 +316,21 @@ func (l proposer) entriesFor(all []*proposal) []ProposedStack {
 	for _, p := range all {
 		dir := p.Found.Dir
 		isAlone := p.disabled == "" && enabledIn[dir] == 1
-		name := uniqueName(l.proposedName(p, isAlone), dir, taken)
+		project := settings.NormalizeName(l.proposedName(p, isAlone))
+		name := uniqueName(project, dir, taken)
 		entry := ProposedStack{Path: relativeTo(l.Base(), dir), EnvFiles: l.proposedEnvFiles(p), Disabled: p.disabled}
 		entry.Seeds, entry.Exclude = p.Survey.Seeds, p.exclude
 		if !p.isDiscovered || name != p.Found.Name {
 			entry.Name = name
 		}
+		entry.IsVariant = p.isVariant
+		entry.Project = project
+		entry.UniqueName = name
+		for _, file := range p.Found.Files {
+			entry.AllFiles = append(entry.AllFiles, relativeTo(dir, file))
+		}
 		if !p.isDiscovered {
-			for _, file := range p.Found.Files {
-				entry.Files = append(entry.Files, relativeTo(dir, file))
-			}
+			entry.Files = entry.AllFiles
 		}
 		out = append(out, entry)
 	}
@@ -349,12 +365,7 @@ func uniqueName(name, dir string, taken map[string]bool) string {
 			name = prefix + "-" + name
 		}
 	}
-	unique := name[:min(len(name), settings.MaxNameLength)]
-	for n := 2; taken[unique]; n++ {
-		unique = fmt.Sprintf("%.*s-%d", settings.MaxNameLength-len("-10000"), name, n)
-	}
-	taken[unique] = true
-	return unique
+	return settings.UnusedName(name, taken)
 }
 
 // proposedEnvFiles adds a .env of a parent directory if it sets a variable that the stack lacks.

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -54,6 +55,7 @@ type stackReader struct {
 	result  *render.Result
 	scanner *scanner
 
+	project  string // empty unless the stack has a second name
 	platform string // for the services that name none
 	// problems are the ones to report. Those of the scanner are left out if they may only follow from another.
 	problems []manifest.Problem
@@ -80,7 +82,7 @@ func (c *stackReader) read(ctx context.Context) {
 		return
 	}
 	s.Stack, s.Problems = c.result.Found.Name, nil
-	if project := s.mergeFiles(ctx, c.in, vars); project != nil {
+	if project := s.mergeFiles(ctx, c.in, cmp.Or(c.project, s.Stack), vars); project != nil {
 		c.convert(project, vars)
 	}
 	c.problems = append(c.problems, s.Problems...)
@@ -98,6 +100,9 @@ func (c *stackReader) convert(project *types.Project, vars *variables.Set) {
 	}
 	setDefaultPlatform(project, c.platform)
 	converter := newConverter(c, project, vars)
+	if c.project != converter.Out.Name {
+		converter.Out.Project = c.project
+	}
 	if converter.convertStack() {
 		c.result.Stack = converter.Out
 	}

@@ -38,6 +38,8 @@ type FoundStack struct {
 	Dir  string `json:"dir"` // relative to the repository, "." for its root
 	// Files are the Compose files that were merged, in order, relative to the repository.
 	Files []string `json:"files,omitempty"`
+	// Node is the name of the node for which it is listed, or empty.
+	Node string `json:"node,omitempty"`
 }
 
 // BlobRef locates the bytes of a blob: in a file of the checkout, or in Data.

@@ -9,6 +9,9 @@ import (
 type DeployedStack struct {
 	Name string `json:"name"`
 	Dir  string `json:"dir"`
+	// Node and Project are those of the applied [Stack].
+	Node    string `json:"node,omitempty"`
+	Project string `json:"project,omitempty"`
 	// Ignores lists the [ProjectSettings] that the stack was deployed without.
 	Ignores []string `json:"ignores,omitempty"`
 	// Workloads describes the services that were made from Kubernetes objects, by name.

@@ -224,6 +224,14 @@ func normalizeArch(arch string) string {
 // String returns the constraint as written, without spaces.
 func (c Constraint) String() string { return c.text }
 
+// Hostname returns the one host name that the constraint requires, or "".
+func (c Constraint) Hostname() string {
+	if c.attr != nodeHostname || c.negated || c.isList {
+		return ""
+	}
+	return c.value
+}
+
 // Match reports whether a node meets the constraint. Values are case-insensitive, and a missing label has the value "".
 func (c Constraint) Match(f *Facts) bool {
 	if c.attr == nodeIP {

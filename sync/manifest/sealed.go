@@ -14,10 +14,25 @@ import (
 type VariableScope struct {
 	Source string `json:"source,omitempty"`
 	Stack  string `json:"stack,omitempty"` // empty for all stacks of the source
+	// Node, instead of Stack, limits the set to the stacks of the source that are listed for the node of this name.
+	Node string `json:"node,omitempty"`
 	// File is the env_file that the set supplies, relative to the stack's directory, or without a
 	// stack to the source's path. Empty means .env, which is also used for interpolation.
 	File    string `json:"file,omitempty"`
 	Preview bool   `json:"preview,omitzero"` // for the previews of pull requests only
+}
+
+// Owner identifies the stack or node of the scope within its source. It is empty for the whole source.
+func (s VariableScope) Owner() string {
+	if s.Node != "" {
+		return "@" + strings.ReplaceAll(s.Node, "/", "%2F") // no stack has such a name
+	}
+	return s.Stack
+}
+
+// AppliesTo reports whether the scope includes a stack of its source. node is the stack's [Stack.Node].
+func (s VariableScope) AppliesTo(stack, node string) bool {
+	return (s.Stack == "" || s.Stack == stack) && (s.Node == "" || s.Node == node)
 }
 
 // Variable is a value that the cluster stores.

@@ -48,6 +48,9 @@ type Stack struct {
 	// Project is the Compose project of a listed stack that has a second name, and otherwise empty. The names of its
 	// networks, volumes and containers derive from the project. See [Stack.ProjectName].
 	Project string `json:"project,omitempty" since:"11"`
+	// WaveNodes has the node of each stack in DependsOn that is there only because of a wave, and that is listed for
+	// another node. Such a stack is not awaited while its node is absent.
+	WaveNodes map[string]string `json:"waveNodes,omitempty" since:"11"`
 
 	// Origins has the position of each field, by service and field path ("web.privileged"), or "" for the stack. It is
 	// not part of the hash.

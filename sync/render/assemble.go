@@ -22,7 +22,8 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 	for i, r := range kept {
 		kept[i] = l.failDecrypted(b, r)
 	}
-	duplicates := findDuplicateNames(kept)
+	kept = l.failNewcomers(kept)
+	duplicates := l.findDuplicateNames(kept)
 	slices.SortStableFunc(kept, func(a, b *Rendering) int {
 		return cmp.Or(strings.Compare(a.Found.Name, b.Found.Name), strings.Compare(a.Found.Dir, b.Found.Dir))
 	})
@@ -48,7 +49,8 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 	problems = append(problems, checkSharedVolumes(b)...)
 	problems = append(problems, checkDataOfOtherStacks(b)...)
 	problems = append(problems, checkTemplateServices(b)...)
-	orderWaves(b, plans, rendered)
+	problems = append(problems, l.checkHiddenNodeVariables()...)
+	orderWaves(b, plans, rendered, kept)
 	problems = append(problems, checkDependencies(b)...)
 	problems = append(problems, l.settings.AddAutomation(b, l.hostCluster(), func(file string) ([]byte, error) {
 		return l.tree.Fork().Read(file)

@@ -28,9 +28,9 @@ type CacheStats struct {
 	Reused   int // stacks that were taken from the cache
 }
 
-type cacheKey struct{ format, dir, name string }
+type cacheKey struct{ format, dir, name, node string }
 
-func (p *Plan) cacheKey() cacheKey { return cacheKey{p.format, p.Dir, p.Name} }
+func (p *Plan) cacheKey() cacheKey { return cacheKey{p.format, p.Dir, p.Name, p.listing.Node} }
 
 // cacheEntry is a rendering and what it depends on.
 type cacheEntry struct {

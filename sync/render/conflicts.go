@@ -9,7 +9,7 @@ import (
 )
 
 // findDuplicateNames returns an error for each stack whose name is not unique.
-func findDuplicateNames(all []*Rendering) map[*Rendering]manifest.Problem {
+func (l *Loader) findDuplicateNames(all []*Rendering) map[*Rendering]manifest.Problem {
 	byName := map[string][]*Rendering{}
 	for _, r := range all {
 		byName[r.Found.Name] = append(byName[r.Found.Name], r)
@@ -23,6 +23,11 @@ func findDuplicateNames(all []*Rendering) map[*Rendering]manifest.Problem {
 		for i, r := range same {
 			if hasBadPath { // discovery found the directory that the entry meant
 				out[r] = badPath
+				continue
+			}
+			if isListed(r) {
+				secondName := SecondName(name, r.listing.Node, map[string]bool{})
+				out[r] = l.repeatedName(r, same[(i+1)%len(same)], secondName)
 				continue
 			}
 			other := same[(i+1)%len(same)].NamePos
@@ -68,7 +73,7 @@ func checkSharedPorts(b *manifest.Bundle) []manifest.Problem {
 	for k, all := range findPublishers(b) {
 		for i, p := range all {
 			for n := 1; n < len(all) && k.port != 0; n++ {
-				if other := all[(i+n)%len(all)]; addressesOverlap(p.addresses, other.addresses) {
+				if other := all[(i+n)%len(all)]; canMeet(p.stack, other.stack) && addressesOverlap(p.addresses, other.addresses) {
 					pos := p.stack.Origin(p.service + ".ports")
 					out = append(out, problemAt(manifest.Warn, "port-shared", p.stack.Name, pos,
 						"port %d/%s is also published by stack %s, so it stays node-local and the two cannot "+
@@ -80,6 +85,9 @@ func checkSharedPorts(b *manifest.Bundle) []manifest.Problem {
 	}
 	return out
 }
+
+// canMeet reports whether two stacks may have ports and data in common. Those of different machines do not.
+func canMeet(a, b *manifest.Stack) bool { return manifest.CanSee(a.Machine(), b.Machine(), false) }
 
 func findPublishers(b *manifest.Bundle) map[portKey][]publisher {
 	ports := map[portKey][]publisher{}
@@ -119,7 +127,7 @@ func checkSharedVolumes(b *manifest.Bundle) []manifest.Problem {
 	for i := range b.Stacks {
 		s := &b.Stacks[i]
 		for _, v := range s.Volumes {
-			other := slices.IndexFunc(owners[v.Name], func(o *manifest.Stack) bool { return o != s })
+			other := slices.IndexFunc(owners[v.Name], func(o *manifest.Stack) bool { return o != s && canMeet(s, o) })
 			if v.Own() && other >= 0 {
 				advice := "set external: true in the stack that does not own it"
 				if len(s.Claims) > 0 {

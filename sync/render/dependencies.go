@@ -8,8 +8,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// orderWaves makes the stacks of each wave depend on those of the previous wave.
-func orderWaves(b *manifest.Bundle, plans []Plan, rendered []*Rendering) {
+// orderWaves makes the stacks of each wave depend on those of the previous wave. If all of these are listed for other
+// nodes, which may be off, the wave before them counts too.
+func orderWaves(b *manifest.Bundle, plans []Plan, rendered, kept []*Rendering) {
 	waves := map[string]int{}
 	for i, r := range rendered {
 		if wave := plans[i].Entry.Wave; wave != 0 {
@@ -19,19 +20,38 @@ func orderWaves(b *manifest.Bundle, plans []Plan, rendered []*Rendering) {
 	if len(waves) == 0 {
 		return
 	}
-	members := map[int][]string{}
-	for _, f := range b.Found {
-		members[waves[f.Name]] = append(members[waves[f.Name]], f.Name)
+	members := map[int][]*Rendering{}
+	for _, r := range kept {
+		members[waves[r.Found.Name]] = append(members[waves[r.Found.Name]], r)
 	}
 	order := slices.Sorted(maps.Keys(members))
 	for i := range b.Stacks {
 		s := &b.Stacks[i]
-		if at, _ := slices.BinarySearch(order, waves[s.Name]); at > 0 {
-			s.DependsOn = slices.Concat(s.DependsOn, members[order[at-1]])
-			slices.Sort(s.DependsOn)
-			s.DependsOn = slices.Compact(s.DependsOn)
+		at, _ := slices.BinarySearch(order, waves[s.Name])
+		for isAnchored := false; at > 0 && !isAnchored; at-- {
+			isAnchored = awaitWave(s, members[order[at-1]])
 		}
 	}
+}
+
+// awaitWave makes a stack depend on the members of a wave. It reports whether one of them is awaited in any case.
+func awaitWave(s *manifest.Stack, members []*Rendering) (isAnchored bool) {
+	declared := s.DependsOn
+	s.DependsOn = slices.Clone(declared)
+	for _, r := range members {
+		s.DependsOn = append(s.DependsOn, r.Found.Name)
+		if !isListed(r) || r.listing.Node == s.Node || slices.Contains(declared, r.Found.Name) {
+			isAnchored = true
+			continue
+		}
+		if s.WaveNodes == nil {
+			s.WaveNodes = map[string]string{}
+		}
+		s.WaveNodes[r.Found.Name] = r.listing.Node
+	}
+	slices.Sort(s.DependsOn)
+	s.DependsOn = slices.Compact(s.DependsOn)
+	return isAnchored
 }
 
 // checkDependencies warns about dependencies on unknown stacks, and removes the stacks of a cycle with an error.

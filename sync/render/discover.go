@@ -20,8 +20,7 @@ type walker struct {
 	plans   []Plan
 	covered map[string]bool // directories of the entries that have a path or files
 
-	entryByName map[string]int  // index of each entry that only configures a discovered stack
-	isMatched   map[string]bool // names of those entries whose stack was found
+	entryByName map[string]int // index of each entry that only configures a discovered stack
 
 	dirCount, foreignDirCount int
 	previousDirs, dirs        map[string]*directory // of the previous load and of this one
@@ -45,7 +44,7 @@ type directory struct {
 
 // discover appends a plan for each stack outside the covered directories.
 func (l *Loader) discover(plans []Plan, covered map[string]bool) ([]Plan, error) {
-	w := walker{Loader: l, covered: covered, entryByName: map[string]int{}, isMatched: map[string]bool{}}
+	w := walker{Loader: l, covered: covered, entryByName: map[string]int{}}
 	for i, e := range l.settings.Stacks {
 		if !e.HasLocation() {
 			w.entryByName[e.Name] = i
@@ -57,15 +56,6 @@ func (l *Loader) discover(plans []Plan, covered map[string]bool) ([]Plan, error)
 		return nil, err
 	}
 	l.opts.Cache.setDirectories(l.defaultFormat(), w.dirs)
-	for i, e := range l.settings.Stacks {
-		if !e.HasLocation() && !w.isMatched[e.Name] {
-			w.plans = append(w.plans, Plan{
-				Name: e.Name, Dir: l.base, Entry: e, format: l.defaultFormat(), isDeclared: true,
-				Problem: l.settingsError(l.settings.Line("stacks", i), "stack-unknown",
-					fmt.Sprintf("stack %q not found; add path or files to the entry", e.Name)),
-			})
-		}
-	}
 	return w.plans, nil
 }
 
@@ -180,7 +170,6 @@ func (w *walker) addPlan(dir string, d *directory) {
 		}
 		if ok {
 			p.Entry, p.Line = w.settings.Stacks[i], w.settings.Line("stacks", i)
-			w.isMatched[p.Entry.Name] = true
 		}
 	}
 	w.plans = append(w.plans, p)

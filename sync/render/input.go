@@ -89,17 +89,28 @@ func (in *Input) Profiles() []string { return in.Settings.Profiles(in.loader.opt
 // HasListedFiles reports whether gitops.yaml or [Options.Files] selected the files, instead of Detect.
 func (in *Input) HasListedFiles() bool { return len(in.Plan.Entry.Files)+len(in.loader.opts.Files) > 0 }
 
-// SourceVariables returns the variables that the cluster stores for all stacks of the source.
-func (in *Input) SourceVariables() []manifest.VariableSet { return in.StackVariables("") }
+// SourceVariables returns the variables that the cluster stores for all stacks of the source, followed by those for
+// the stack's node.
+func (in *Input) SourceVariables() []manifest.VariableSet {
+	sets := in.StackVariables("")
+	if node := in.Plan.listing.Node; node != "" {
+		sets = append(sets, in.storedVariables(manifest.VariableScope{Node: node}.Owner())...)
+	}
+	return sets
+}
 
 // StackVariables returns the variables that the cluster stores for one stack, followed by those from secret stores
 // and generated Secrets. They override [Input.SourceVariables].
 func (in *Input) StackVariables(stack string) []manifest.VariableSet {
-	sets := in.loader.sets[stack]
+	return append(in.applyStores(stack, in.storedVariables(stack)), in.generatedVariables(stack)...)
+}
+
+func (in *Input) storedVariables(owner string) []manifest.VariableSet {
+	sets := in.loader.sets[owner]
 	in.rendering.addCondition(func(l *Loader) bool {
-		return len(sets)+len(l.sets[stack]) == 0 || reflect.DeepEqual(sets, l.sets[stack])
+		return len(sets)+len(l.sets[owner]) == 0 || reflect.DeepEqual(sets, l.sets[owner])
 	})
-	return append(in.applyStores(stack, sets), in.generatedVariables(stack)...)
+	return sets
 }
 
 // FindDeployed returns the first deployed stack that matches, or the zero value. The cache keeps matches and calls

@@ -55,7 +55,7 @@ type Loader struct {
 	hasBadSettings bool               // gitops.yaml has an error, so nothing renders
 	candidates     []Candidate        // the files of the default format that discovery saw
 
-	sets     map[string][]manifest.VariableSet // stored variables by stack; "" for the source
+	sets     map[string][]manifest.VariableSet // stored variables by [manifest.VariableScope.Owner]
 	deployed func() []manifest.DeployedStack
 	needs    *stackvalues.Needs  // nil unless this is a survey
 	disguise string              // see withMarkers
@@ -74,7 +74,7 @@ func Open(ctx context.Context, o Options) (*Loader, []Plan, error) {
 		return nil, nil, err
 	}
 	for _, set := range o.Values.Sets {
-		l.sets[set.Stack] = append(l.sets[set.Stack], set)
+		l.sets[set.Owner()] = append(l.sets[set.Owner()], set)
 	}
 	l.deployed = func() []manifest.DeployedStack { return nil }
 	if o.Values.Deployed != nil {
@@ -170,7 +170,7 @@ func (l *Loader) settingsError(line int, rule, message string) *manifest.Problem
 
 // scope returns gitops.yaml as it applies to a plan.
 func (l *Loader) scope(p Plan) settings.Scope {
-	return settings.Scope{File: l.settings, Entry: p.Entry, Line: p.Line, Cluster: l.opts.Cluster}
+	return settings.Scope{File: l.settings, Entry: p.Entry, Line: p.Line, Cluster: l.opts.Cluster, NodeVars: p.nodeVars}
 }
 
 // renderAll renders the plans in parallel. The results are in the order of the plans.

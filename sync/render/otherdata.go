@@ -17,7 +17,10 @@ func checkDataOfOtherStacks(b *manifest.Bundle) (problems []manifest.Problem) {
 		dirs[found.Name] = found.Dir
 	}
 	problems = checkSplitData(b, dirs)
-	type dataPath struct{ stack, name string }
+	type dataPath struct {
+		stack *manifest.Stack
+		name  string
+	}
 	below := map[string][]dataPath{} // by each directory of the repository that contains it
 	for i := range b.Stacks {
 		s := &b.Stacks[i]
@@ -25,7 +28,7 @@ func checkDataOfOtherStacks(b *manifest.Bundle) (problems []manifest.Problem) {
 			if isData := m.Kind == manifest.MountData || m.Seed; isData && !m.ReadOnly {
 				name := path.Join(dirs[s.Name], m.Source)
 				for dir := name; dir != path.Dir(dir); dir = path.Dir(dir) {
-					below[path.Dir(dir)] = append(below[path.Dir(dir)], dataPath{s.Name, name})
+					below[path.Dir(dir)] = append(below[path.Dir(dir)], dataPath{s, name})
 				}
 			}
 		}
@@ -42,10 +45,10 @@ func checkDataOfOtherStacks(b *manifest.Bundle) (problems []manifest.Problem) {
 				covers := func(o manifest.Mount) bool {
 					return len(o.Target) > len(m.Target) && checkout.IsWithin(target, o.Target)
 				}
-				if d.stack != s.Name && !slices.ContainsFunc(c.Mounts, covers) {
+				if d.stack != s && canMeet(d.stack, s) && !slices.ContainsFunc(c.Mounts, covers) {
 					problems = append(problems, problemAt(manifest.Warn, manifest.RuleDataUnseen, s.Name,
 						s.Origin(c.Name+".mounts["+m.Target+"]"), "%s does not show the data of stack %s, because each stack "+
-							"keeps its own; share it through an external volume, or mount a directory without it", target, d.stack))
+							"keeps its own; share it through an external volume, or mount a directory without it", target, d.stack.Name))
 					break
 				}
 			}

@@ -50,7 +50,7 @@ func findIncluders(all []*Rendering) map[*Rendering]*Rendering {
 	}
 	includer := map[*Rendering]*Rendering{}
 	canInclude := func(r, part *Rendering) bool {
-		return part != nil && part != r && !part.isDeclared && includer[part] == nil
+		return part != nil && !areInstances(part, r) && !part.isDeclared && includer[part] == nil
 	}
 	for _, r := range all {
 		for _, f := range r.Includes {
@@ -69,7 +69,20 @@ func findIncluders(all []*Rendering) map[*Rendering]*Rendering {
 			}
 		}
 	}
+	for _, r := range all {
+		if !isListed(r) || len(r.Found.Files) == 0 {
+			continue
+		}
+		if first := owner[r.Found.Files[0]]; includer[first] != nil && areInstances(first, r) && canInclude(includer[first], r) {
+			includer[r] = includer[first]
+		}
+	}
 	return includer
+}
+
+// areInstances reports whether two renderings are the same, or one directory that is listed for two nodes.
+func areInstances(a, b *Rendering) bool {
+	return a == b || a.listing.Node != b.listing.Node && a.Found.Dir == b.Found.Dir
 }
 
 // mayInclude reports whether the stack's unparsed files contain the path of a file.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
+	"github.com/gitopsd/gitopsd/sync/internal/yamlfile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -19,6 +20,14 @@ type Plan struct {
 	Entry   settings.Stack
 	Line    int               // of the entry; 0 if there is none
 	Problem *manifest.Problem // why the stack cannot be read
+
+	// HasSecondName is set if Name is from nodes:, and does not rename the Compose project. FirstName is the Name
+	// that the plan had before.
+	HasSecondName bool
+	FirstName     string
+
+	listing  settings.Listing // the zero value if the stack is unlisted
+	nodeVars map[string]yamlfile.Scalar
 
 	format     string
 	isDeclared bool // by gitops.yaml or Options.Files, so it is never part of another stack
@@ -52,11 +61,15 @@ func (l *Loader) planStacks() ([]Plan, error) {
 			plans = append(plans, l.planEntry(i, covered))
 		}
 	}
-	if l.settings.Discover == nil || *l.settings.Discover {
+	discovers := l.settings.Discover == nil || *l.settings.Discover
+	if discovers {
 		var err error
 		if plans, err = l.discover(plans, covered); err != nil {
 			return nil, err
 		}
+	}
+	if plans = l.applyListings(plans); discovers {
+		plans = append(plans, l.planUnknownEntries(plans)...)
 	}
 	if len(plans) == 0 && !l.hasBadSettings {
 		l.problems = append(l.problems, manifest.Problem{
@@ -70,6 +83,24 @@ func (l *Loader) planStacks() ([]Plan, error) {
 			len(plans), l.opts.Limits.Stacks)
 	}
 	return plans, nil
+}
+
+// planUnknownEntries returns a failed plan for each entry of gitops.yaml that configures none of the stacks.
+func (l *Loader) planUnknownEntries(plans []Plan) (out []Plan) {
+	isMatched := map[string]bool{}
+	for i := range plans {
+		isMatched[plans[i].Entry.Name] = true
+	}
+	for i, e := range l.settings.Stacks {
+		if !e.HasLocation() && !isMatched[e.Name] {
+			out = append(out, Plan{
+				Name: e.Name, Dir: l.base, Entry: e, format: l.defaultFormat(), isDeclared: true,
+				Problem: l.settingsError(l.settings.Line("stacks", i), "stack-unknown",
+					fmt.Sprintf("stack %q not found; add path or files to the entry", e.Name)),
+			})
+		}
+	}
+	return out
 }
 
 // isObsolete reports whether an entry only repeats what discovery would find, and its directory is gone. With settings,

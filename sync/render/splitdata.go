@@ -78,7 +78,7 @@ func (m relativeMount) isSplitFrom(outer relativeMount) bool {
 	hasOwnWarning := m.name != outer.name && outer.Dir
 	isOneDirectory := m.isData() && m.stack.DataRoot != "" && m.stack.DataRoot == outer.stack.DataRoot &&
 		checkout.IsWithin(m.Source, outer.Source)
-	return m.stack != outer.stack && isWritten && !hasOwnWarning && !isOneDirectory
+	return m.stack != outer.stack && canMeet(m.stack, outer.stack) && isWritten && !hasOwnWarning && !isOneDirectory
 }
 
 // explainSplit has the mount's source as its subject if that is data. Committed files may never be written.

@@ -22,6 +22,7 @@ type Rendering struct {
 	buildable    []manifest.Buildable
 	isIncomplete bool                 // see [manifest.Bundle.Incomplete]
 	isDeclared   bool                 // see Plan
+	listing      settings.Listing     // see Plan
 	conditions   []func(*Loader) bool // on the cluster's values, under which it can be reused
 	sharing      []func(*Loader) bool // those of the conditions that concern the Secrets of other stacks
 }
@@ -64,9 +65,13 @@ func (l *Loader) read(ctx context.Context, p Plan, tree *Tree) (*Rendering, *Inp
 
 // newRendering names a stack before its files are read, so that a broken stack is still found.
 func (l *Loader) newRendering(p Plan) *Rendering {
-	r := &Rendering{isDeclared: p.isDeclared}
+	r := &Rendering{isDeclared: p.isDeclared, listing: p.listing}
 	r.Found = manifest.FoundStack{Name: cmp.Or(p.Name, l.defaultName(p.Dir)), Dir: p.Dir, Files: p.Files}
+	r.Found.Node = p.listing.Node
 	r.NamePos, r.Blobs = l.scope(p).Pos(), map[string]manifest.BlobRef{}
+	if p.HasSecondName {
+		r.NamePos = l.listingPos(p)
+	}
 	return r
 }
 
@@ -89,6 +94,7 @@ func (r *Rendering) finish(in *Input) {
 		r.Stack.Format = in.Plan.format
 	}
 	r.Problems, r.storeReads = in.Report.Problems, in.storeReads(r.Found.Name)
+	r.Problems = append(r.Problems, in.list(r.Stack)...)
 	r.encrypted = slices.AppendSeq(in.Values.Encrypted, maps.Keys(in.Tree.Encrypted))
 	if in.Plan.Problem != nil {
 		problem := *in.Plan.Problem

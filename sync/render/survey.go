@@ -65,7 +65,8 @@ func Survey(ctx context.Context, o Options) ([]StackSurvey, []manifest.Problem, 
 		return nil, nil, err
 	}
 	kept, _ := WithoutParts(rendered)
-	duplicates := findDuplicateNames(kept)
+	kept = l.failNewcomers(kept)
+	duplicates := l.findDuplicateNames(kept)
 	var all manifest.Bundle
 	for _, r := range kept {
 		if r.Stack != nil {
@@ -132,9 +133,8 @@ func (l *Loader) SurveyStack(ctx context.Context, p Plan) (*Rendering, error) {
 		}
 		if len(local) > 0 {
 			out.Local = append(out.Local, local...)
-			own.sets = map[string][]manifest.VariableSet{
-				"": l.sets[""], p.Name: slices.Concat(l.sets[p.Name], out.Local),
-			}
+			own.sets = maps.Clone(l.sets)
+			own.sets[p.Name] = slices.Concat(l.sets[p.Name], out.Local)
 			continue
 		}
 		for _, name := range variables.SortedNames(needs.Missing) {

@@ -142,7 +142,7 @@ func markdownSections(w io.Writer, p api.Preview) {
 }
 
 func where(s reconcile.Step) string {
-	if s.Node == "" {
+	if s.Node == "" && s.NodeName == "" {
 		return subject(s)
 	}
 	return subject(s) + " on " + cmp.Or(s.NodeName, s.Node)

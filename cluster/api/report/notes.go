@@ -14,6 +14,7 @@ func notesOf(p api.Preview) (notes []string) {
 		notes = append(notes, "No site or health check shows whether these work: "+state.ListSome(p.Unchecked)+".")
 	}
 	notes = append(notes, p.Checkpoints...)
+	notes = append(notes, p.Machines...)
 	if len(p.Known) > 0 {
 		notes = append(notes, Plural(len(p.Known), "earlier message")+" about unchanged stacks: see `gitopsctl plan -o wide`.")
 	}

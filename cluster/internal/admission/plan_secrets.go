@@ -30,7 +30,7 @@ func (rv *Reviewer) completeSecrets(ctx context.Context, b *manifest.Bundle) err
 	}
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
-		variables, complete := variablesByStandIn(values.Sets, st.Name), map[string][]byte{}
+		variables, complete := variablesByStandIn(values.Sets, st), map[string][]byte{}
 		// A client has none of the values that a chart has generated, and generates others.
 		_, isGenerated := v.Secrets.Get(manifest.RememberedName(st.Name))
 		for name, draft := range st.SecretValues {
@@ -52,10 +52,10 @@ func (rv *Reviewer) completeSecrets(ctx context.Context, b *manifest.Bundle) err
 }
 
 // variablesByStandIn returns the values that a stack may use.
-func variablesByStandIn(sets []manifest.VariableSet, stack string) manifest.SealedValues {
+func variablesByStandIn(sets []manifest.VariableSet, stack *manifest.Stack) manifest.SealedValues {
 	out := manifest.SealedValues{}
 	for _, set := range sets {
-		if set.Stack == "" || set.Stack == stack || set.From != "" { // stacks with the same reference share its values
+		if set.AppliesTo(stack.Name, stack.Node) || set.From != "" { // stacks with the same reference share its values
 			for _, variable := range set.Variables {
 				out[api.StandIn(set, variable.Name)] = variable.Value
 			}

@@ -21,7 +21,7 @@ const (
 
 // VariablesName returns the name of the secret that holds the [manifest.VariableSet] of a scope.
 func VariablesName(scope manifest.VariableScope) string {
-	return variablesOf(scope.Source, scope.Preview) + scope.Stack + "/" + scope.File
+	return variablesOf(scope.Source, scope.Preview) + scope.Owner() + "/" + scope.File
 }
 
 func variablesOf(source string, preview bool) string {
@@ -195,6 +195,8 @@ func addRelease(v *state.View, d *manifest.DeployedStack, hash string, isApplied
 	}
 	if isApplied {
 		d.IsEmpty = len(release.Value.Services) == 0
+		d.Node = release.Value.Stack.Node
+		d.Project = release.Value.Stack.Project
 	}
 	for _, vol := range release.Value.Stack.Volumes {
 		if vol.External && !slices.Contains(d.ExternalVolumes, vol.Name) {

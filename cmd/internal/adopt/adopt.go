@@ -25,7 +25,7 @@ import (
 type Options struct {
 	Projects   []string
 	All        bool   // every running project that a source has a stack for
-	Stack      string // of a single project; defaults to its name
+	Stack      string // of a single project; defaults to the one with its directory or name
 	Source     string // defaults to the source that has the stack
 	DockerHost string
 	Force      bool // accept differences between the projects and the commit
@@ -33,8 +33,8 @@ type Options struct {
 	Client  *api.Client
 	Actor   string
 	Timeout time.Duration // of each wait for the daemon
-	// Survey renders the files of a project with the env files that Git does not have.
-	Survey func(ctx context.Context, dir string, files []string) (compose.StackSurvey, error)
+	// Survey renders the files of a project as a stack, with the env files that Git does not have.
+	Survey func(ctx context.Context, stack, dir string, files []string) (compose.StackSurvey, error)
 	Logf   func(format string, args ...any)
 }
 
@@ -43,6 +43,7 @@ type Adoption struct {
 	Options
 	docker         docker
 	node, dataRoot string
+	matcher        matcher
 	host           *host
 	moves          []*move
 }
@@ -83,6 +84,7 @@ func New(ctx context.Context, o Options) (*Adoption, error) {
 		return nil, errors.New("the daemon runs on another machine; run adopt on the node that runs the project")
 	}
 	a.node, a.dataRoot = probe.layout.Node, probe.layout.DataRoot
+	a.matcher = matcher{node: probe.layout.NodeName, stacks: probe.layout.Stacks}
 	return a, nil
 }
 

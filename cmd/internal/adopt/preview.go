@@ -85,7 +85,7 @@ func (a *Adoption) Preview(ctx context.Context) (previews []Preview, skipped []s
 		if err := a.loadLayout(ctx, m); err != nil {
 			return nil, nil, err
 		}
-		if m.local, err = a.Survey(ctx, m.project.dir, m.project.files); err != nil {
+		if m.local, err = a.Survey(ctx, m.stack, m.project.dir, m.project.files); err != nil {
 			return nil, nil, fmt.Errorf("read the files of project %s: %w", m.name, err)
 		}
 	}
@@ -267,15 +267,17 @@ func (a *Adoption) selectProjects(ctx context.Context) (skipped []string, err er
 		return nil, err
 	}
 	names, offers := a.Projects, &offers{Adoption: a, status: status}
+	a.matcher.running = a.host.runningProjects()
 	if a.All {
-		names = a.host.runningProjects()
+		names = a.matcher.running
 	}
 	for _, name := range names {
-		if _, err := a.host.project(name, nil); err != nil {
+		project, err := a.host.project(name, nil)
+		if err != nil {
 			return nil, err
 		}
-		m := &move{name: name, stack: cmp.Or(a.Stack, name)}
-		switch err := offers.findSource(ctx, m); {
+		m := &move{name: name, project: project}
+		switch err := offers.findStack(ctx, m); {
 		case err == nil:
 			a.moves = append(a.moves, m)
 		case a.All && api.KindOf(err) == api.NotFound:
@@ -313,6 +315,9 @@ func (o *offers) load(ctx context.Context) error {
 		} else if err != nil {
 			return fmt.Errorf("%w; fix source %s, or name another with --source", err, s.Name)
 		}
+		for _, location := range planned.Listed {
+			o.matcher.add(location)
+		}
 		o.added[s.Name] = map[string]bool{}
 		for _, step := range planned.Steps {
 			isKnown := func(s reconcile.StackStatus) bool { return s.Name == step.Stack }
@@ -327,16 +332,30 @@ func (o *offers) load(ctx context.Context) error {
 	return nil
 }
 
-func (o *offers) findSource(ctx context.Context, m *move) error {
+// findStack sets the stack of a project and its source. It plans the sources only if no accepted stack fits.
+func (o *offers) findStack(ctx context.Context, m *move) error {
+	m.stack = cmp.Or(o.Stack, o.matcher.stackFor(m.name, m.project.dir))
+	isAccepted := slices.ContainsFunc(o.status.Stacks, func(s reconcile.StackStatus) bool { return s.Name == m.stack })
+	if fits := isAccepted && o.matcher.checkNode(m.stack) == nil; !fits && o.added == nil {
+		if err := o.load(ctx); err != nil {
+			return err
+		}
+		m.stack = cmp.Or(o.Stack, o.matcher.stackFor(m.name, m.project.dir))
+	}
+	if err := o.matcher.checkNode(m.stack); err != nil {
+		return err
+	}
+	if at := slices.IndexFunc(o.moves, func(other *move) bool { return other.stack == m.stack }); at >= 0 {
+		return fmt.Errorf("projects %s and %s both match stack %s; adopt only one of them", o.moves[at].name, m.name, m.stack)
+	}
+	return o.findSource(m)
+}
+
+func (o *offers) findSource(m *move) error {
 	for _, stack := range o.status.Stacks {
 		if stack.Name == m.stack {
 			m.source = stack.Source
 			return checkStopped(stack)
-		}
-	}
-	if o.added == nil {
-		if err := o.load(ctx); err != nil {
-			return err
 		}
 	}
 	sources := state.Keys(o.added)

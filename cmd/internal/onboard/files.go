@@ -73,8 +73,12 @@ defaults:
 			unused := cmp.Or(e.Exclude, path.Join(e.Path, e.Files[len(e.Files)-1]))
 			excluded = append(excluded, globPattern.ReplaceAllString(unused, `\$0`))
 		}
-		fmt.Fprintf(&b, "%s- path: %s\n", indent, yamlList(e.Path))
-		if e.Name != "" {
+		if e.Path == "" { // it configures a stack that nodes: declares
+			fmt.Fprintf(&b, "%s- name: %s\n", indent, yamlList(e.Name))
+		} else {
+			fmt.Fprintf(&b, "%s- path: %s\n", indent, yamlList(e.Path))
+		}
+		if e.Name != "" && e.Path != "" {
 			fmt.Fprintf(&b, "%s  name: %s\n", indent, yamlList(e.Name))
 		}
 		if len(e.Files) > 0 {

@@ -34,19 +34,23 @@ type File struct {
 type Result struct {
 	Files      []File                `json:"files"`
 	Stacks     []manifest.FoundStack `json:"stacks"`
-	Disabled   int                   `json:"disabled"` // entries of gitops.yaml that are commented out
+	Nodes      []string              `json:"nodes,omitempty"` // those of the proposed gitops.yaml
+	Disabled   int                   `json:"disabled"`        // entries of gitops.yaml that are commented out
 	Exemptions int                   `json:"exemptions"`
 	Values     int                   `json:"values"`             // variables, env files and secrets to store
 	Problems   []manifest.Problem    `json:"problems,omitempty"` // those that remain with all of that
 }
 
-// Inspect surveys a work tree. It proposes a gitops.yaml unless the tree or the options have one.
-func Inspect(ctx context.Context, o compose.Options, now time.Time) (*Result, error) {
-	r := &Result{}
+// Inspect surveys a work tree. It proposes a gitops.yaml unless the tree or the options have one. nodes are the
+// names of the machines, if the user has given them.
+func Inspect(ctx context.Context, o compose.Options, now time.Time, nodes ...string) (*Result, error) {
+	r := &Result{Nodes: nodes}
 	survey := compose.Survey
 	_, err := os.Lstat(filepath.Join(o.Root, o.Path, settingsFile))
 	if errors.Is(err, fs.ErrNotExist) && o.Settings == nil {
 		survey = r.proposeAndSurvey
+	} else if len(nodes) > 0 {
+		return nil, errors.New("--node has no effect with an existing gitops.yaml; list the stacks under nodes: there")
 	}
 	stacks, problems, err := survey(ctx, o)
 	if err != nil {
@@ -103,32 +107,38 @@ func (r *Result) proposeAndSurvey(ctx context.Context, o compose.Options) ([]com
 		return nil, nil, errors.New("no Compose file found, and no manifest or chart; run init in the repository that holds them")
 	}
 	others.amendDisabled(ctx, o)
-	o.Settings = []byte(settingsText(entries, others.text()))
+	named := r.Nodes
+	entries, nodes, err := r.proposeNodes(o, entries)
+	if err != nil {
+		return nil, nil, err
+	}
+	o.Settings = []byte(settingsText(entries, others.text()) + nodes)
 	stacks, problems, err := compose.Survey(ctx, o)
 	for others.amend(stacks, os.DirFS(o.Root)) {
-		o.Settings = []byte(settingsText(entries, others.text()))
+		o.Settings = []byte(settingsText(entries, others.text()) + nodes)
 		stacks, problems, err = compose.Survey(ctx, o)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	listed, err := withoutDiscovered(ctx, o, entries, others.text(), stacks)
+	listed, err := withoutDiscovered(ctx, o, entries, others.text(), nodes, stacks)
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(listed) < len(entries) { // problems refer to the lines of gitops.yaml
-		o.Settings = []byte(settingsText(listed, others.text()))
+		o.Settings = []byte(settingsText(listed, others.text()) + nodes)
 		stacks, problems, err = compose.Survey(ctx, o)
 	}
 	r.Files = append(r.Files, File{settingsFile, string(o.Settings)})
 	isEnabled := func(e compose.ProposedStack) bool { return e.Disabled == "" }
 	r.Disabled = others.countDisabled() + len(slices.DeleteFunc(entries, isEnabled))
-	return stacks, problems, err
+	return stacks, slices.Concat(problems, r.Problems, findUnassigned(stacks, named)), err
 }
 
 // withoutDiscovered drops the entries that have no settings, if discovery finds the same stacks without them.
 func withoutDiscovered(
-	ctx context.Context, o compose.Options, entries []compose.ProposedStack, otherFormats string, want []compose.StackSurvey,
+	ctx context.Context, o compose.Options, entries []compose.ProposedStack, otherFormats, nodes string,
+	want []compose.StackSurvey,
 ) ([]compose.ProposedStack, error) {
 	entriesAt := map[string]int{}
 	for _, e := range entries {
@@ -137,7 +147,7 @@ func withoutDiscovered(
 	isPlain := func(e compose.ProposedStack) bool { // enabling a variant would hide its directory from discovery
 		return e.Name+e.Disabled == "" && len(e.Files)+len(e.EnvFiles)+len(e.Seeds) == 0 && entriesAt[e.Path] == 1
 	}
-	o.Settings = []byte(settingsText(slices.DeleteFunc(slices.Clone(entries), isPlain), otherFormats))
+	o.Settings = []byte(settingsText(slices.DeleteFunc(slices.Clone(entries), isPlain), otherFormats) + nodes)
 	discovered, _, err := compose.Survey(ctx, o)
 	isFound := map[[2]string]bool{}
 	for i := range discovered {

@@ -22,6 +22,7 @@ type hold struct {
 // stackGuards find the holds of a revision. They are reported in this order.
 var stackGuards = []func(a *acceptance) []hold{
 	(*acceptance).checkRenames,
+	(*acceptance).checkUnlisted,
 	(*acceptance).checkHiddenData,
 	(*acceptance).checkEmptyStarts,
 	(*acceptance).checkUnknownData,

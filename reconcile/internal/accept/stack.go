@@ -157,6 +157,7 @@ func (a *acceptance) evaluate(
 func (a *acceptance) findBlocker(old *state.Stack, spec *manifest.Stack, w state.Wanted) *state.Reason {
 	return cmp.Or(
 		a.checkFormat(spec),
+		a.checkListedNode(spec),
 		a.checkVolumeOwners(spec),
 		a.checkPluginOptions(spec),
 		a.checkFailedValue(old, spec, w),
@@ -185,15 +186,16 @@ func (a *acceptance) findDelay(
 	if isSuspendedInGit && next.Wanted.Decision == state.DecisionAccepted {
 		next.Wanted.Reasons = []state.Reason{*frozen} // status reads the suspension from here
 	}
+	awaitsNode := deployment.AwaitedNode(a.v, &release.Stack) != nil
 	if a.in.approved {
-		return frozen, false
+		return frozen, frozen == nil && awaitsNode && !deployment.IsUpToDate(*old, next.Wanted)
 	}
 	if endsRollback && deployment.IsReturning(old) { // the gate opens when the stable release is back
 		next.Pinned = old.Pinned
 		return frozen, frozen == nil
 	}
 	isGuarded := deployment.GateOf(a.v, old, release).Gated()
-	hasGate := spec != nil && (isGuarded || spec.HasBuilds() || deployment.AwaitsFailureHook(old))
+	hasGate := spec != nil && (isGuarded || awaitsNode || spec.HasBuilds() || deployment.AwaitsFailureHook(old))
 	return frozen, frozen == nil && hasGate && !deployment.IsUpToDate(*old, next.Wanted)
 }
 

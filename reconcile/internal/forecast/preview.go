@@ -54,6 +54,7 @@ func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) 
 		}
 	}
 	out.Steps = append(out.Steps, standingRefusals(after, in, first)...)
+	out.Steps = append(out.Steps, nodeWaits(after, in)...)
 	out.Steps = addPlacements(out.Steps, v, after, now, simulate)
 	for i := range out.Steps {
 		if s := &out.Steps[i]; s.Node != "" {
@@ -126,6 +127,20 @@ func standingRefusals(v *state.View, in accept.Intake, told plan.Plan) []plan.St
 			out = append(out, stepLike(of, plan.ActFail, plan.CauseRevision, w.Reasons[0]))
 		case state.DecisionBlocked:
 			out = append(out, stepLike(of, plan.ActBlock, plan.CauseRevision, w.Reasons[0]))
+		}
+	}
+	return out
+}
+
+// nodeWaits returns a step for each stack whose change waits for its node.
+func nodeWaits(v *state.View, in accept.Intake) (out []plan.Step) {
+	for i := range in.Bundle.Stacks {
+		next := &in.Bundle.Stacks[i]
+		e, _ := v.Stacks.Get(next.Name)
+		isPending := e.Value.Source == in.Source && !deployment.IsUpToDate(e.Value, e.Value.Wanted)
+		if why := deployment.AwaitedNode(v, next); why != nil && isPending {
+			of := plan.Step{Source: in.Source, Stack: next.Name, Revision: in.Bundle.Revision}
+			out = append(out, stepLike(of, plan.ActWait, plan.CauseRevision, *why))
 		}
 	}
 	return out

@@ -76,6 +76,11 @@ type StackStatus struct {
 	Removing  bool               `json:"removing,omitempty"`
 	// Undecided is set between the acceptance of a change and the first decision about it.
 	Undecided bool `json:"undecided,omitempty"`
+	// Node is the name of the node for which the stack is listed.
+	Node string `json:"node,omitempty"`
+	// AbsentNode names the node that the stack needs, if that has not joined or is unreachable. It differs from Node
+	// while a move waits.
+	AbsentNode string `json:"absentNode,omitempty"`
 	// DependsOn names the stacks that its tasks wait for.
 	DependsOn []string `json:"dependsOn,omitempty"`
 	// Networks names the networks of its services.
@@ -189,6 +194,8 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	}
 	rel := *lookup.Release(v, s.Applied)
 	st.DependsOn = rel.Stack.DependsOn
+	st.Node = v.ListedNode(&s)
+	st.AbsentNode = absentNode(v, &s)
 	for _, svc := range rel.Names() {
 		for _, attachment := range v.ServiceSpec(rel.Services[svc]).Networks {
 			if !slices.Contains(st.Networks, attachment.Network) {
@@ -262,6 +269,18 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	st.Reasons = append(st.Reasons, own...)
 	st.Ready = st.Sync == Synced && st.Health == Healthy
 	return st, true
+}
+
+// absentNode returns [StackStatus.AbsentNode].
+func absentNode(v *state.View, s *state.Stack) string {
+	node := v.ListedNode(s)
+	if wanted := v.Releases.Ref(s.Wanted.Release); wanted != nil && s.Waits != nil && s.Waits.ID == state.ReasonNodeAbsent {
+		node = wanted.Value.Stack.Node
+	}
+	if node == "" || s.Removing || v.HasReachableNode(node) {
+		return ""
+	}
+	return node
 }
 
 // unlistedServices returns the services that exist but are not in the release. They do not affect

@@ -75,6 +75,7 @@ func (s *File) validate(defaultFormat string) (out []*diag.Fault) {
 	}
 	validateAllowFrom(s.AllowFrom, func(format string, args ...any) { fail("allowFrom", format, args...) })
 	out = append(out, s.validateSelection()...)
+	out = append(out, s.validateNodes()...)
 	if _, err := bytesize.Parse(s.Defaults.Memory); err != nil {
 		fail("defaults", "defaults.memory: %v", err)
 	}

@@ -24,6 +24,7 @@ type File struct {
 	Vars     map[string]yamlfile.Scalar `yaml:"vars" doc:"Variables for all stacks. They override .env."`
 	Profiles []string                   `yaml:"profiles" doc:"Compose profiles to enable."`
 	Clusters map[string]clusterEntry    `yaml:"clusters" doc:"Overrides by cluster name."`
+	Nodes    map[string]nodeEntry       `yaml:"nodes" doc:"The stacks and variables of each machine, by node name."`
 	Prune    pruneEntry                 `yaml:"prune" doc:"Removal of stacks and services that are no longer in Git."`
 	Defaults defaultsEntry              `yaml:"defaults" doc:"Resource limits, the update order and the backup policy for services that set none."`
 	Policy   string                     `yaml:"policy" enum:"enforce warn off" doc:"Default policy level. It can only be stricter than the operator's level."`
@@ -58,7 +59,7 @@ type Stack struct {
 	Format    string                     `yaml:"format" choices:"formats" doc:"Format of the files: compose, kubernetes, kustomize, helm, flux, nomad or ecs. Default compose. Others need path, files or chart."`
 	Only      []string                   `yaml:"only" doc:"Clusters that run the stack, by name or by labels such as env=prod,region!=us. Default: all."`
 	Clusters  map[string]stackCluster    `yaml:"clusters" doc:"Overrides by cluster name."`
-	Vars      map[string]yamlfile.Scalar `yaml:"vars" doc:"Variables for this stack. They override the top-level and cluster variables."`
+	Vars      map[string]yamlfile.Scalar `yaml:"vars" doc:"Variables for this stack. They override the top-level, cluster and node variables."`
 	Profiles  []string                   `yaml:"profiles" doc:"Compose profiles to enable."`
 	DependsOn []string                   `yaml:"dependsOn" doc:"Stacks that must be Ready first."`
 	Wave      int                        `yaml:"wave" min:"-1000" max:"1000" doc:"Stacks in a lower wave must be Ready first. Default 0."`

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 )
@@ -18,4 +19,14 @@ func NormalizeName(s string) string {
 // IsStackName reports whether a name is valid for a stack.
 func IsStackName(name string) bool {
 	return name != "" && NormalizeName(name) == name && len(name) <= MaxNameLength
+}
+
+// UnusedName shortens a name to the limit, numbers it if it is taken, and marks the result as taken.
+func UnusedName(name string, isTaken map[string]bool) string {
+	unique := name[:min(len(name), MaxNameLength)]
+	for n := 2; isTaken[unique]; n++ {
+		unique = fmt.Sprintf("%.*s-%d", MaxNameLength-len("-10000"), name, n)
+	}
+	isTaken[unique] = true
+	return unique
 }

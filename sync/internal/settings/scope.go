@@ -16,16 +16,18 @@ type Scope struct {
 	Entry   Stack // the zero value if the stack has no entry
 	Line    int   // of the entry, or 0
 	Cluster string
+
+	NodeVars map[string]yamlfile.Scalar // of the node for which the stack is listed
 }
 
 // Pos returns the position of the stack's entry.
 func (s Scope) Pos() manifest.Pos { return manifest.Pos{File: s.File.Path, Line: s.Line} }
 
-// Vars returns a new map with the variables of the stack. Its own override the cluster's, and those the source's.
+// Vars returns a new map with the variables of the stack. Later ones win: source, cluster, node, stack.
 func (s Scope) Vars() map[string]string {
 	out := map[string]string{}
 	for _, vars := range []map[string]yamlfile.Scalar{
-		s.File.Vars, s.File.Clusters[s.Cluster].Vars, s.Entry.Vars, s.Entry.Clusters[s.Cluster].Vars,
+		s.File.Vars, s.File.Clusters[s.Cluster].Vars, s.NodeVars, s.Entry.Vars, s.Entry.Clusters[s.Cluster].Vars,
 	} {
 		for name, value := range vars {
 			out[name] = string(value)

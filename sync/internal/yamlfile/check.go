@@ -40,6 +40,12 @@ type Toggle interface {
 	ExampleMapping() string
 }
 
+// Shorthand is implemented by a struct that can also be written as a string.
+type Shorthand interface {
+	// ShortForm describes that string, for messages.
+	ShortForm() string
+}
+
 // Check compares a node with a Go type before it is decoded. It reports unknown keys, values of the wrong kind, and
 // values that violate the tags enum, choices, min and max. at is the path of the node. choices may be nil.
 func Check(n *yaml.Node, t reflect.Type, at string, choices Choices) []*diag.Fault {
@@ -80,6 +86,9 @@ func checkKind(n *yaml.Node, t reflect.Type) (want string, ok bool) {
 		}
 		if toggle, ok := reflect.Zero(t).Interface().(Toggle); ok {
 			return "true or false, or a mapping such as " + toggle.ExampleMapping(), n.ShortTag() == "!!bool"
+		}
+		if short, ok := reflect.Zero(t).Interface().(Shorthand); ok {
+			return short.ShortForm() + " or a mapping", n.Kind == yaml.ScalarNode
 		}
 		return "a mapping", false
 	case reflect.Interface:

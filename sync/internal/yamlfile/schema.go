@@ -32,7 +32,11 @@ func Schema(t reflect.Type) map[string]any {
 			}
 			props[f.Tag.Get("yaml")] = p
 		}
-		return map[string]any{"type": "object", "properties": props, "additionalProperties": false,
+		var kind any = "object"
+		if t.Implements(reflect.TypeFor[Shorthand]()) {
+			kind = []string{"string", "object"}
+		}
+		return map[string]any{"type": kind, "properties": props, "additionalProperties": false,
 			"patternProperties": map[string]any{"^x-": map[string]any{}}}
 	case reflect.Map:
 		return map[string]any{"type": "object", "additionalProperties": Schema(t.Elem())}

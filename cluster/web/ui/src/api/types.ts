@@ -47,6 +47,7 @@ export interface Source {
 }
 
 export interface StackState {
+  node?: string;
   name: string;
   source: string;
   sync: string;
@@ -160,6 +161,7 @@ export interface Change {
 
 export interface PlanStep {
   action: string;
+  nodeName?: string;
   stack?: string;
   service?: string;
   volume?: string;
@@ -170,6 +172,8 @@ export interface PlanStep {
 
 export interface Preview {
   checkpoints?: string[];
+  machines?: string[];
+  listed?: { name: string; dir?: string; node?: string; formerNode?: string }[];
   revision?: Revision;
   steps: PlanStep[];
   compose?: string[];
@@ -392,6 +396,7 @@ export interface Secret {
 }
 
 export interface VariableScope {
+  node?: string;
   source?: string;
   stack?: string;
   file?: string;

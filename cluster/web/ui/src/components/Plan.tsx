@@ -1,8 +1,10 @@
+import { useState } from "preact/hooks";
 import { post } from "../api/client";
 import { composeKey } from "../api/compose";
 import { useLoader } from "../api/query";
 import type { Change, PlanStep, Preview } from "../api/types";
 import { usePaging } from "./layout";
+import { NodeFilter } from "./NodeFilter";
 import { Badge, Message } from "./text";
 
 function FileDiff({ text }: { text: string }) {
@@ -53,10 +55,18 @@ function fieldsOf({ compose }: Preview, { stack = "", service, fields }: PlanSte
 }
 
 export function Plan({ preview, stack }: { preview: Preview; stack?: string }) {
-  const isShown = (item: { stack?: string }) => !stack || !item.stack || item.stack === stack;
+  const [node, setNode] = useState("");
+  const listed = stack ? [] : (preview.listed ?? []);
+  const staysEverywhere = (s: (typeof listed)[number]) => !s.node && !!s.dir;
+  const elsewhere = new Set<string | undefined>(
+    listed.filter((s) => node && s.node !== node && s.formerNode !== node && !staysEverywhere(s)).map((s) => s.name),
+  );
+  const isShown = (item: { stack?: string }) =>
+    (!stack || !item.stack || item.stack === stack) && !elsewhere.has(item.stack);
   const [steps, more] = usePaging(preview.steps.filter(isShown), 100);
   return (
     <div class="column">
+      <NodeFilter nodes={listed.flatMap((s) => [s.node, s.formerNode])} value={node} onChange={setNode} />
       {preview.steps
         .filter((step) => isShown(step) && step.volume)
         .map((step) => (
@@ -73,6 +83,7 @@ export function Plan({ preview, stack }: { preview: Preview; stack?: string }) {
           <div class="row">
             <Badge status={step.action} />
             <strong>{[step.stack ?? "All stacks", step.service, step.volume].filter(Boolean).join("/")}</strong>
+            {step.nodeName && <span class="muted">on {step.nodeName}</span>}
             <span class="muted">
               <Message text={step.reason?.message} />
             </span>
@@ -84,7 +95,7 @@ export function Plan({ preview, stack }: { preview: Preview; stack?: string }) {
         </div>
       ))}
       {more}
-      {preview.checkpoints?.map((note) => (
+      {[...(preview.checkpoints ?? []), ...(preview.machines ?? [])].map((note) => (
         <p class="muted">
           <Message text={note} />
         </p>

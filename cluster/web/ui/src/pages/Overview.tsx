@@ -3,6 +3,7 @@ import { concernsOf, needsAttention, toneOfConcern } from "../attention";
 import { useCluster } from "../cluster";
 import { Concerns } from "../components/Concerns";
 import { Card, Empty, PageHeader, Search, Table } from "../components/layout";
+import { NodeFilter } from "../components/NodeFilter";
 import { Badge, CommitID, Dash, Meter, StackLink, Time } from "../components/text";
 import { count, humanize, matches } from "../format";
 import { href, useParameter } from "../router";
@@ -20,7 +21,16 @@ function Stacks() {
   );
   const urgency = (stack: StackSummary) => tones.indexOf(worst.get(stack.name) ?? toneOf(stack.health));
   const [search] = useParameter("q");
+  const [node, setNode] = useParameter("node");
+  const nodes = stacks.map((s) => s.node);
+  const tools = (
+    <>
+      <NodeFilter nodes={nodes} value={node} onChange={setNode} />
+      <Search label="Filter stacks" />
+    </>
+  );
   const rows = stacks
+    .filter((s) => !node || !s.node || s.node === node)
     .filter((s) => !search || matches(search, s.name, s.source, s.health, humanize(s.sync)))
     .sort((a, b) => urgency(a) - urgency(b));
   const empty =
@@ -34,13 +44,14 @@ function Stacks() {
       </Empty>
     );
   return (
-    <Card title="Stacks" tools={<Search label="Filter stacks" />}>
+    <Card title="Stacks" tools={tools}>
       <Table
         rows={rows}
         rowKey={(s) => s.name}
         empty={empty}
         columns={{
           Stack: (s) => <StackLink name={s.name} />,
+          ...(nodes.some(Boolean) && { Node: (s: StackSummary) => s.node ?? <span class="muted">Any</span> }),
           Health: (s) => <Badge status={s.health} />,
           Sync: (s) => <Badge status={s.sync} />,
           Tasks: (s) => (s.desiredTasks > 0 ? <Meter value={s.readyTasks} total={s.desiredTasks} /> : <Dash />),

@@ -184,6 +184,7 @@ function Header({ stack }: Props) {
       }
     >
       Source {stack.source}
+      {stack.node && ` · Node ${stack.node}`}
       {outcome.revision.commit && (
         <>
           {" "}

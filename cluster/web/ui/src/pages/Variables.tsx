@@ -12,9 +12,9 @@ interface Row extends Variable {
   scope: VariableScope;
 }
 
-function describe({ source, stack, file, preview }: VariableScope) {
+function describe({ source, stack, node, file, preview }: VariableScope) {
   const owner = stack ? `Stack ${stack} of ${source}` : `Source ${source}`;
-  return [owner, file, preview && "previews"].filter(Boolean).join(", ");
+  return [owner, node && `node ${node}`, file, preview && "previews"].filter(Boolean).join(", ");
 }
 
 function VariableForm({ row }: { row?: Row }) {
@@ -99,8 +99,8 @@ export function Variables() {
   return (
     <Loaded query={useQuery("values")}>
       {({ sets }) => {
-        const rows = (sets ?? []).flatMap(({ source, stack, file, preview, variables }) =>
-          (variables ?? []).map((variable): Row => ({ ...variable, scope: { source, stack, file, preview } })),
+        const rows = (sets ?? []).flatMap(({ source, stack, node, file, preview, variables }) =>
+          (variables ?? []).map((variable): Row => ({ ...variable, scope: { source, stack, node, file, preview } })),
         );
         return (
           <Card title={count(rows.length, "variable")} tools={tools}>

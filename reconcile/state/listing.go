@@ -1,0 +1,57 @@
+package state
+
+// ReasonNodeAbsent is given while a release waits for the node for which its stack is listed.
+const ReasonNodeAbsent = "stack.node-absent"
+
+// OverlayNetworks returns the names of the networks that span machines, for [manifest.CanSee]. A stack that uses a
+// network as external follows its declaration. A listed stack that declares the same name without driver: overlay keeps
+// the machines apart. It reads all applied releases, so call it once for a view.
+func (v *View) OverlayNetworks() map[string]bool {
+	overlays := map[string]bool{}
+	var bridges []string
+	for _, e := range v.Stacks.All() {
+		release := v.AppliedRelease(&e.Value)
+		if release == nil {
+			continue
+		}
+		for _, n := range release.Stack.Networks {
+			if n.Overlay {
+				overlays[n.Name] = true
+			} else if !n.External && release.Stack.Machine() != "" {
+				bridges = append(bridges, n.Name)
+			}
+		}
+	}
+	for _, name := range bridges {
+		delete(overlays, name)
+	}
+	return overlays
+}
+
+// ListedNode returns the name of the node for which a stack is listed, or "". That is the node of its applied release,
+// or of the wanted one until a release is applied.
+func (v *View) ListedNode(s *Stack) string {
+	if applied := v.AppliedRelease(s); applied != nil {
+		return applied.Stack.Node
+	}
+	if wanted := v.Releases.Ref(s.Wanted.Release); wanted != nil {
+		return wanted.Value.Stack.Node
+	}
+	return ""
+}
+
+// HasReachableNode reports whether a node of this name has joined, and is not gone.
+func (v *View) HasReachableNode(name string) bool {
+	e := v.Nodes.Ref(v.NodeNamed(name))
+	return e != nil && e.Value.Gone == nil && !e.Value.Joining()
+}
+
+// NodeNamed returns the ID of the node with a name, or "".
+func (v *View) NodeNamed(name string) string {
+	for id := range v.Nodes.All() {
+		if v.NodeName(id) == name {
+			return id
+		}
+	}
+	return ""
+}
