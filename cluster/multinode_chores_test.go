@@ -28,6 +28,22 @@ func TestOnlyServerIsReplaced(t *testing.T) {
 	}
 }
 
+// The leader may disconnect a removed node before it has replicated the removal to it.
+func TestNodeThatMissedItsRemovalConfirmsIt(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		a := w.first("a")
+		b := a.join("b", state.RoleWorker)
+		hearEachOther(a, b)
+		b.cut(true)
+		a.do(api.Operation{Kind: api.OpNodeRemove, Node: "b", Force: true})
+		time.Sleep(6 * time.Second) // its registration checks for an eviction in vain, and does not repeat that soon
+		b.cut(false)
+		if got := b.do(api.Operation{Kind: api.OpNodeRemove, Node: "b"}).Message; !strings.Contains(got, "was removed") {
+			t.Errorf("got %q", got)
+		}
+	})
+}
+
 func TestThreeServersShrinkToAFollower(t *testing.T) {
 	inBubble(t, func(_ *testing.T, w *world) {
 		a, b, c := w.three()

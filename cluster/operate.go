@@ -131,8 +131,8 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 		if api.KindOf(err) != api.NoQuorum {
 			return res, err
 		}
-		if n.member.HasRemovedSelf(op) {
-			return api.Result{Message: n.member.Eviction()}, nil
+		if message := n.member.ConfirmSelfRemoval(ctx, op); message != "" {
+			return api.Result{Message: message}, nil
 		}
 		// Prefer a local cause for the missing leader.
 		if why := n.member.Eviction(); why != "" {

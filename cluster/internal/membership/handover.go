@@ -41,9 +41,13 @@ func (l *Leader) handOverVote(ctx context.Context, v *state.View) error {
 	return api.Conflictf("cannot remove %s: it is the only voter; %s", v.NodeName(l.cfg.ID), why)
 }
 
-// HasRemovedSelf reports whether an operation asks to remove this node, and the cluster has done so. The leader
-// disconnects a removed node before it can respond.
-func (m *Manager) HasRemovedSelf(op api.Operation) bool {
+// ConfirmSelfRemoval returns a message if an operation asks to remove this node, and the cluster has done so. The leader
+// disconnects a removed node before it can respond, and often before it has replicated the removal. Only a new
+// handshake then shows the result.
+func (m *Manager) ConfirmSelfRemoval(ctx context.Context, op api.Operation) string {
 	isSelf := op.Node == m.cfg.ID || op.Node == m.cfg.Record.Name
-	return op.Kind == api.OpNodeRemove && isSelf && m.Eviction() == removedMessage
+	if op.Kind == api.OpNodeRemove && isSelf && (m.Eviction() == removedMessage || m.checkEviction(ctx) == removedMessage) {
+		return removedMessage
+	}
+	return ""
 }

@@ -158,12 +158,12 @@ func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
 	}
 }
 
-// checkEviction tests whether the servers still accept this node. A removed node cannot learn that
-// from the log.
-func (m *Manager) checkEviction(ctx context.Context) {
+// checkEviction tests whether the servers still accept this node, and returns why not. A removed node cannot
+// learn that from the log.
+func (m *Manager) checkEviction(ctx context.Context) string {
 	port := m.Port()
 	if port == nil {
-		return
+		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, retryInterval)
 	defer cancel()
@@ -174,7 +174,7 @@ func (m *Manager) checkEviction(ctx context.Context) {
 		c, err := port.Dial(ctx, ProtoNode, e.Value.Port, id)
 		if err == nil {
 			_ = c.Close() // only the handshake matters
-			return
+			return ""
 		}
 		var why string
 		switch trust.CodeOf(err) {
@@ -189,8 +189,9 @@ func (m *Manager) checkEviction(ctx context.Context) {
 		}
 		m.cfg.Logger.Error("node is no longer a cluster member", "problem", why, "err", err)
 		m.eviction.Store(&why)
-		return
+		return why
 	}
+	return ""
 }
 
 // proposeNodeRecord proposes this node's record if it changed. last holds the previous proposal,
