@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature/diff"
 	"github.com/gitopsd/gitopsd/cluster/feature/diskspace"
 	"github.com/gitopsd/gitopsd/cluster/feature/teams"
+	"github.com/gitopsd/gitopsd/cluster/internal/disklook"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
 	"github.com/gitopsd/gitopsd/cluster/internal/sitecheck"
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopies"
@@ -34,6 +35,7 @@ func (n *Node) BuiltinFeatures() []feature.Feature {
 		logship.New(host),
 		netpolicy.New(host),
 		diff.New(host),
+		disklook.New(host),
 		sitecheck.New(host),
 		workcopies.New(host),
 		n.policyFeature(),

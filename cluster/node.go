@@ -149,6 +149,7 @@ func New(cfg Config, w worker.Config) *Node {
 		Logger:     n.log,
 
 		LookAtDisks: n.lookAtDisks,
+		LookAtHosts: n.lookAtHosts,
 	})
 	n.worker = n.newWorker(w)
 	n.meter = measure.New(s, measure.Config{

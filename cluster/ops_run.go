@@ -54,9 +54,36 @@ func (n *Node) beginOneOff(ctx context.Context, op api.Operation) (api.Result, e
 	if err := n.reviewer.CheckOneOff(ctx, stack, version); err != nil {
 		return api.Result{}, err
 	}
-	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
-		return l.createOneOff(ctx, l.View(), op, nil, version)
+	return n.operateWithFindings(ctx, op, func(l *leader, ctx context.Context, v *state.View, op api.Operation) (api.Result, error) {
+		return l.createOneOff(ctx, v, op, nil, version)
 	})
+}
+
+// operateWithFindings is operateInLoop for the placement of a one-off task. If that depends on the nodes' disks, it
+// asks them outside the loop, and tries again with a view that has their findings.
+func (n *Node) operateWithFindings(
+	ctx context.Context, op api.Operation, do func(*leader, context.Context, *state.View, api.Operation) (api.Result, error),
+) (res api.Result, err error) {
+	var findings state.HostLook
+	for range control.MaxAttempts {
+		res, err = n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
+			v := l.View()
+			if findings != nil {
+				fork := state.Fork(v)
+				if _, err := fork.Try(v.At, []state.Item{{state.HostLooks.Set(op.Stack, findings)}}); err != nil {
+					return api.Result{}, err
+				}
+				v = fork.View()
+			}
+			return do(l, ctx, v, op)
+		})
+		missing, isMissing := errors.AsType[*reconcile.LookError](err)
+		if !isMissing {
+			break
+		}
+		findings = n.lookAtHosts(ctx)(missing.Look)
+	}
+	return res, err
 }
 
 // createOneOff commits a one-off task together with stored, the changes that v has and the log lacks.
@@ -64,7 +91,9 @@ func (l *leader) createOneOff(
 	ctx context.Context, v *state.View, op api.Operation, stored state.Item, version reconcile.OneOffVersion,
 ) (api.Result, error) {
 	item, err := reconcile.BeginOneOffAt(v, op.Stack, op.Service, originalID(op), version, l.Now())
-	if err != nil {
+	if _, needsLook := errors.AsType[*reconcile.LookError](err); needsLook {
+		return api.Result{}, err
+	} else if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
 	}
 	op.Task = reconcile.OneOffID(op.Stack, originalID(op))

@@ -27,11 +27,10 @@ func (n *Node) beginDisabledService(ctx context.Context, s *state.Stack, op api.
 		return api.Result{}, err
 	}
 	spec := onlyService(*rendered.Stack, op.Service)
-	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
+	return n.operateWithFindings(ctx, op, func(l *leader, ctx context.Context, v *state.View, op api.Operation) (api.Result, error) {
 		if err := l.sealOwnSecrets(ctx, spec); err != nil {
 			return api.Result{}, err
 		}
-		v := l.View()
 		release, stored, err := reconcile.StoreRelease(v, &spec, rendered.Platforms)
 		if err != nil {
 			return api.Result{}, api.Conflictf("cannot run %s/%s: %v; %s", op.Stack, op.Service, err, scaleZeroAdvice)

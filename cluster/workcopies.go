@@ -45,3 +45,7 @@ func (n *Node) lookAtDisks(
 ) func(reconcile.MountChange) bool {
 	return disklook.Ask(ctx, n.Host(), b, reviews)
 }
+
+func (n *Node) lookAtHosts(ctx context.Context) func(state.HostLook) state.HostLook {
+	return disklook.AskHosts(ctx, n.Host())
+}

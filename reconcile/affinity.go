@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -41,7 +42,8 @@ func (s *serviceRun) claimedNodes(target *manifest.Service) (out map[string][]st
 		other, _ := s.spec(s.release.Services[name])
 		var nodes []string
 		for slot := 1; slot <= other.Replicas; slot++ {
-			if home := s.newServiceRun(name).homeNode(other, slot); home != "" {
+			run := s.newServiceRun(name)
+			if home := cmp.Or(run.homeNode(other, slot), run.hostUser(other).Pin()); home != "" {
 				nodes = append(nodes, home)
 			}
 		}
@@ -68,6 +70,9 @@ func (s *serviceRun) yieldsTo(target *manifest.Service, name string) bool {
 			return 3
 		}
 		for range data.LocalMounts(s.stackDeclarations(), spec) {
+			return 2
+		}
+		if s.hostUser(spec).Stays() {
 			return 2
 		}
 		if len(spec.Placement.Affinity) > 0 {

@@ -128,6 +128,7 @@ func (s *stackRun) decideStack() {
 	default:
 		s.conclude()
 	}
+	s.storeLook()
 	if !s.deleted && !reflect.DeepEqual(state.ForFormat(&s.next, s.v.Format), &s.entry.Value) {
 		s.plan.Items = append(s.plan.Items, append(s.relocations, state.PutRef(s.name, s.entry.Version, &s.next)))
 	}

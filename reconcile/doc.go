@@ -24,6 +24,7 @@
 //	ties         what a deployment waits for in other stacks, and which of their failures it shares
 //	deployment   outcomes, pins and holds
 //	dependency, jobs, migration   waits for other services, schedules, and data that a new image may have changed
+//	machine      what a service uses of its host, and which nodes have that
 //	data, volumes                 where local data is, and who may use or delete it
 //	plan         Plan, Step and the shared reasons
 //	lookup, graph, tally   stacks and releases that may be missing, chains of references, and counters
@@ -38,6 +39,7 @@
 //	gate.go, hook.go, dependency.go, order.go, hold.go   what an update waits for
 //	slots.go, tasks.go, job.go   from tasks to a rollout, and from its moves back to tasks
 //	place.go, home.go, subnet.go, ports.go     the node, data, addresses and host ports of a new task
+//	machine.go                   a service stays with the machine whose files or devices it uses
 //	nodeloss.go, evacuate.go, rebalance.go, priority.go   why a task moves
 //	handover_tasks.go            a removed service stops for its successor
 //	handover_ports.go            a port moves while both services run

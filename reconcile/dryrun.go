@@ -13,17 +13,18 @@ type dryRun struct {
 	places map[string][]Placement       // by service
 	gone   map[string]bool              // tasks that have left the board
 	specs  map[string]*manifest.Service // of tasks that are changed in place
+	looks  map[string]state.HostLook    // the findings that each stack needs
 	late   []string                     // services that are decided after the others of their stack
 }
 
 // noteCreated records a new task. In a dry run, it also removes the tasks that the new one
 // replaces.
-func (s *stackRun) noteCreated(t *state.Task, spec *manifest.Service) {
+func (s *serviceRun) noteCreated(t *state.Task, spec *manifest.Service) {
 	s.createdTask = true
 	if s.dry == nil {
 		return
 	}
-	p := Placement{Slot: t.Slot, Node: t.Node, Name: s.v.NodeName(t.Node)}
+	p := Placement{Slot: t.Slot, Node: t.Node, Name: s.v.NodeName(t.Node), Why: s.placedBecause}
 	for _, e := range s.v.TasksIn(state.SlotKey(t.Key(), t.Slot)) {
 		if e.Value.Desired == state.DesiredStop {
 			continue
@@ -71,8 +72,11 @@ func simulate(v *state.View, now Now, late []string) *forecast.DryRun {
 		places: map[string][]Placement{},
 		gone:   map[string]bool{},
 		specs:  map[string]*manifest.Service{},
+		looks:  map[string]state.HostLook{},
 		late:   late,
 	}
 	d.decideStacks(v.Stacks.All())
-	return &forecast.DryRun{Steps: d.plan.Steps, Places: d.dry.places, Gone: d.dry.gone, HomeOf: d.homeOfTask}
+	return &forecast.DryRun{
+		Steps: d.plan.Steps, Places: d.dry.places, Gone: d.dry.gone, Looks: d.dry.looks, HomeOf: d.homeOfTask,
+	}
 }

@@ -95,14 +95,15 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 	return state.Keys(set)
 }
 
-// stacksWithChangedHolds returns the stacks whose holds, update gates, pending images or standby covers
-// changed after an index.
+// stacksWithChangedHolds returns the stacks whose holds, update gates, pending images, standby covers or
+// findings on their hosts changed after an index.
 func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 	keys, _ := v.Since(after, "records")
 	for _, key := range keys {
 		kind, name, _ := strings.Cut(key, "/")
 		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) ||
-			kind == string(StandbyCovers) || kind == string(state.Undos) || volumes.IsSnapshotRecord(kind) {
+			kind == string(StandbyCovers) || kind == string(state.Undos) || kind == string(state.HostLooks) ||
+			kind == string(state.Residences) || kind == string(state.EmptyMounts) || volumes.IsSnapshotRecord(kind) {
 			stacks = append(stacks, lookup.StackName(name))
 		}
 	}

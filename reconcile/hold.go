@@ -80,7 +80,7 @@ func (s *stackRun) lockedVolume(target *manifest.Service, slot int) state.Reason
 	for _, hold := range state.Holds.All(s.v) {
 		for _, key := range hold.Value.Volumes {
 			e, ok := s.v.Volumes.Get(key)
-			if ok && !data.IsOfOtherSlot(e.Value, target.Name, slot) && data.UsesVolume(s.name, target, e.Value) {
+			if ok && !data.IsOfOtherSlot(e.Value, target.Name, slot) && data.UsesCopy(s.v, s.name, target, e.Value) {
 				return plan.Reasonf(ReasonNoPlace, "volume %s is locked", e.Value.Name).Advise("see `gitopsctl volume operations`")
 			}
 		}

@@ -58,7 +58,7 @@ func (d *decision) findHome(local data.Service, spec *manifest.Service, slot int
 // one. Unlike a rollout that waits for a node, this lets the current tasks restart meanwhile.
 func (s *serviceRun) checkUpdate(svc *state.Service, want string) state.Reason {
 	spec, ok := s.spec(want)
-	if !ok || s.v.Volumes.Len() == 0 || s.skipsHooks() {
+	if !ok || s.skipsHooks() {
 		return state.Reason{}
 	}
 	if spec.IsGlobal() {
@@ -71,8 +71,12 @@ func (s *serviceRun) checkUpdate(svc *state.Service, want string) state.Reason {
 		return state.Reason{}
 	}
 	for slot := 1; slot <= max(1, svc.Replicas(spec)); slot++ {
-		if why := s.localData().FindHome(spec, slot).Blocker; why.ID != "" {
-			return why
+		home := s.localData().FindHome(spec, slot)
+		if home.Blocker.ID == "" && s.changesHost(svc, spec) {
+			home.Blocker = s.chooseMachine(schedule.Ask{Service: s.key, Spec: spec}, slot, home, nil).Blocker
+		}
+		if home.Blocker.ID != "" {
+			return home.Blocker
 		}
 	}
 	return state.Reason{}
@@ -106,26 +110,37 @@ func (s *serviceRun) recordVolumes(node string, target *manifest.Service, slot i
 }
 
 // restrictToData limits a placement to the node of the slot's data or, if it has none yet, to a node that suits the
-// services that it will share data with. It returns why the slot cannot get a task, or the zero Reason.
+// services that it will share data with. In both cases, the node must have what the service uses of its host. It
+// returns why the slot cannot get a task, or the zero Reason.
 func (s *serviceRun) restrictToData(ask *schedule.Ask, slot int) state.Reason {
+	s.placedBecause = ""
 	local := s.localData()
 	if ask.Spec.IsGlobal() {
 		return local.CheckGlobalCopy(ask.Spec, ask.Node, len(s.slotNodes))
 	}
 	home := s.findHome(local, ask.Spec, slot)
 	ask.Home = home.Node()
-	if home.Volume != nil || home.Blocker.ID != "" || s.v.Nodes.Len() == 1 {
+	var linked []data.User
+	if home.Volume == nil && home.Blocker.ID == "" && s.v.Nodes.Len() > 1 {
+		ask.Home, home.Blocker = s.findExternal(ask.Spec)
+		if ask.Home == "" && home.Blocker.ID == "" {
+			linked = local.LinkedServices(ask.Spec)
+			ask.Home = local.HomeOfLinked(linked)
+		}
+	}
+	if home.Blocker.ID != "" || ask.Home == "" && ask.Spec.JoinedService() != "" { // see colocate
 		return home.Blocker
 	}
-	if node, blocker := s.findExternal(ask.Spec); node != "" || blocker.ID != "" {
-		ask.Home = node
-		return blocker
+	if ask.Home != "" {
+		linked = nil
 	}
-	linked := local.LinkedServices(ask.Spec)
-	if ask.Home = local.HomeOfLinked(linked); ask.Home == "" && len(linked) > 0 && ask.Spec.JoinedService() == "" {
+	choice := s.chooseMachine(*ask, slot, home, linked)
+	if len(choice.Nodes) > 0 {
+		ask.Home = s.pickNode(*ask, slot, choice, linked)
+	} else if len(linked) > 0 {
 		ask.Node = s.chooseForGroup(*ask, linked, slot)
 	}
-	return state.Reason{}
+	return choice.Blocker
 }
 
 // chooseForGroup returns a node that meets the constraints of all services and, if possible, has room for all of them.

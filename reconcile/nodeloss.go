@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -24,8 +25,8 @@ import (
 // instead once the original is healthy again. If the replacement fits nowhere, the old task is left
 // alone.
 //
-// Tasks with local data or a fixed address, and tasks on held nodes, wait for their node. An
-// exclusive task waits until its lease has expired. Tasks of global services never move.
+// Tasks with local data or a fixed address, those that stay with their machine, and tasks on held nodes wait for
+// their node. An exclusive task waits until its lease has expired. Tasks of global services never move.
 //
 // The unfinished tasks of a removed node are deleted.
 //
@@ -221,18 +222,23 @@ func (s *serviceRun) stopDuplicates() state.Item {
 	return item
 }
 
-// checkDataNode returns a reason if a slot's data is on a lost or stuck node. here is set if the
-// slot has a live task.
+// checkDataNode returns a reason if a slot's data, or what it uses of its host, is on a lost or stuck node.
+// here is set if the slot has a live task.
 func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service) state.Reason {
 	vol := s.homeVolume(target, slot)
+	node := data.Home{Volume: vol}.Node()
 	if vol == nil {
+		node = s.hostUser(target).Pin()
+	}
+	absent := s.isNodeAbsent(node)
+	runsElsewhere := absent && here
+	nodeWorks := !absent && !nodes.IsStuck(s.v, node)
+	if node == "" || runsElsewhere || nodeWorks {
 		return state.Reason{}
 	}
-	absent := s.isNodeAbsent(vol.Node)
-	runsElsewhere := absent && here
-	nodeWorks := !absent && !nodes.IsStuck(s.v, vol.Node)
-	if runsElsewhere || nodeWorks {
-		return state.Reason{}
+	if vol == nil {
+		return s.hostUser(target).ExplainPin(rollout.ReasonAway, nodes.DescribeAbsent(s.v, node)+". It resumes when the node returns").
+			Advise("To run it elsewhere, give it a constraint for another node, or run `gitopsctl node rm %s`", s.v.NodeName(node))
 	}
 	if vol.Kind == volumes.WrittenKind {
 		return explainWrittenHome(vol, nodes.DescribeAbsent(s.v, vol.Node))

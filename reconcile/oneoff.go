@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/operate"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -63,6 +64,12 @@ type OneOffVersion struct {
 	Digest string // of the image; empty for the one that is pinned for Spec
 }
 
+// LookError says that the nodes must look at their disks before a one-off task can be placed. Store the findings in
+// the view as the stack's record in [state.HostLooks], and try again.
+type LookError struct{ Look state.HostLook }
+
+func (*LookError) Error() string { return "the nodes have not been asked for the service's host paths" }
+
 // DigestIn returns the digest that a stack has pinned for the version's image, or "".
 func (o OneOffVersion) DigestIn(v *state.View, stack string) string {
 	spec := v.FindSpec(o.Spec)
@@ -110,6 +117,9 @@ func BeginOneOffAt(v *state.View, stack, service, request string, version OneOff
 		t.Images = map[string]string{service: digest}
 	}
 	why := s.placeOneOff(&t, target, spec, s.ix.platforms(version.Spec))
+	if why.ID == machine.ReasonLooking {
+		return nil, &LookError{Look: s.hostLooker().Needed()}
+	}
 	if why.ID == "" {
 		t.Addrs, why = s.addresses(t.Node, spec, rollout.Move{Slot: t.Slot})
 	}

@@ -28,6 +28,9 @@ type serviceResults struct {
 
 // collectResults inspects the services as they will be after this plan.
 func (s *stackRun) collectResults() (r serviceResults) {
+	if s.awaitsLook {
+		return serviceResults{pending: true}
+	}
 	for _, name := range s.names { // these come first, because the rollouts of their dependents stay pending
 		if why := s.dataBlockers[name]; why.ID != "" && !s.isFailureHook(name) {
 			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: plan.OfService(name, why)}}

@@ -168,6 +168,11 @@ func (s *serviceRun) inactiveHome(ask schedule.Ask, slot int) state.Reason {
 		return plan.PassOn(ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
 			explainWrittenHome(home, s.v.NodeName(ask.Home)+", which is "+status))
 	}
+	if user := s.hostUser(ask.Spec); s.homeVolume(ask.Spec, slot) == nil && user.IsAny() {
+		return plan.PassOn(ReasonNoPlace, state.SlotKey(s.key, slot)+" cannot run: ",
+			user.ExplainPin(ReasonNoPlace, s.v.NodeName(ask.Home)+", which is "+status).
+				Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home)))
+	}
 	why := plan.Reasonf(ReasonNoPlace, "%s cannot run: its volume is on %s, which is %s",
 		state.SlotKey(s.key, slot), s.v.NodeName(ask.Home), status).
 		Advise("run `gitopsctl node resume %s`", s.v.NodeName(ask.Home))

@@ -159,7 +159,7 @@ func (d *decision) preemptionCandidates() []evictionCandidate {
 		rv := candidateOf(e, spec)
 		if !rv.Leaving {
 			rank, named := d.rankOf(e.Value.Stack, e.Value.Service)
-			if !named || spec.IsGlobal() || d.homeOfTask(e.Value, spec) != nil {
+			if !named || spec.IsGlobal() || d.homeOfTask(e.Value, spec) != nil || d.staysWithMachine(&e.Value, spec) {
 				continue
 			}
 			rv.Priority, rv.Serves = rank, r.Value.Ready() && e.Value.Desired == state.DesiredRun

@@ -138,6 +138,9 @@ func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slo
 		if s.board().Place(ask).Node == "" {
 			continue // no room at the moment
 		}
+		if !s.mayLeaveFor(target, slot.Number, to) {
+			continue
+		}
 		why := plan.Reasonf(ReasonRebalanced, "replaces %s: moving to %s from %s spreads the tasks more evenly",
 			t.ID, s.v.NodeName(to), s.v.NodeName(t.Node))
 		if item, none := s.assignTask(svc, target, rollout.Move{

@@ -70,6 +70,9 @@ func TestReconcile(t *testing.T) {
 			if format < state.AnswersFormat && strings.Contains(path, "answers/") {
 				continue
 			}
+			if format < state.MachinesFormat && strings.Contains(path, "machines/") {
+				continue
+			}
 			if format < state.TriggersFormat && strings.Contains(path, "triggers/") {
 				continue
 			}
@@ -101,6 +104,7 @@ func TestReconcile(t *testing.T) {
 const needsTies = "# Needs log format 9."
 
 type world struct {
+	disks  state.HostLook // what each node has
 	t      *testing.T
 	state  *state.State
 	now    time.Time
@@ -389,6 +393,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 			t.Fatal(err)
 		}
 		w.now = w.now.Add(by)
+	case "disk", "survey", "drain-impact", "release":
+		w.runMachineCommand(d, arg)
 	case "preview":
 		w.preview(d)
 	case "status":
@@ -770,6 +776,9 @@ func line(s reconcile.Step) string {
 		if p.From != "" {
 			out += ", from " + p.From
 		}
+		if p.Why != "" {
+			out += ", because " + p.Why
+		}
 	}
 	for _, why := range s.Warnings {
 		out += "\n           warning: " + why.String()
@@ -798,7 +807,7 @@ func (w *world) settleFor(span time.Duration, show bool) {
 		}
 		w.propose(p)
 		wake, hasChecked := w.checkSites()
-		if w.nodes() || !p.Empty() || hasChecked {
+		if hasLooked := w.answerLooks(); w.nodes() || !p.Empty() || hasChecked || hasLooked {
 			continue
 		}
 		for _, at := range p.Wakes {
@@ -887,6 +896,7 @@ func (w *world) preview(d *datadriven.TestData) {
 	w.t.Helper()
 	in := w.intake(d)
 	before := w.view().Hash()
+	in.LookAtHosts = w.lookAtHosts
 	p, err := reconcile.Preview(w.view(), in, w.time())
 	if err != nil {
 		w.t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -28,12 +29,14 @@ type decision struct {
 	taken  map[string][]address.Subnet // subnets of the nodes that this plan changes
 	nets   map[string]*state.Network   // networks that this plan changes; nil = removes
 
-	changedVolumes map[string]bool   // keys of the volume records that this plan writes
-	located        *data.Locator     // set on first use
-	homeRecords    *bool             // whether any volume has one, set on first use
-	retired        int               // highest task generation of any deleted service
-	ports          map[uint16]bool   // host ports that this plan chooses
-	taskPorts      map[nodePort]bool // dynamic ports in use, built on first use
+	changedVolumes map[string]bool           // keys of the volume records that this plan writes
+	located        *data.Locator             // set on first use
+	homeRecords    *bool                     // whether any volume has one, set on first use
+	settled        map[string]string         // node of each service with host use that gets a task in this plan
+	residents      map[string]map[string]int // services with host use by source and node, built on first use
+	retired        int                       // highest task generation of any deleted service
+	ports          map[uint16]bool           // host ports that this plan chooses
+	taskPorts      map[nodePort]bool         // dynamic ports in use, built on first use
 
 	ranks       map[string]map[string]int // by stack and service, built on first use
 	candidates  []evictionCandidate       // built on first use
@@ -78,6 +81,7 @@ func (ix *Index) decision(now Now) *decision {
 		taken:          map[string][]address.Subnet{},
 		nets:           map[string]*state.Network{},
 		changedVolumes: map[string]bool{},
+		settled:        map[string]string{},
 		ports:          map[uint16]bool{},
 		ranks:          map[string]map[string]int{},
 		preempted:      map[string]bool{},
@@ -108,6 +112,9 @@ type stackRun struct {
 
 	// dataBlockers says why services keep their current spec; see checkUpdate.
 	dataBlockers map[string]state.Reason
+
+	looker     *machine.Looker // set on first use
+	awaitsLook bool            // an update waits for the nodes to look at their disks
 
 	gangs map[string]*gangPlan // built on first use
 	// workCopyNodes has, by source, the node of the first task that this plan creates with a writable repository path.

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
+	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -49,6 +50,7 @@ type serviceRun struct {
 	donors     map[*manifest.Service][]string // the latest result of portDonors
 	imageWaits []state.Change                 // see trackImageWait
 
+	placedBecause   string   // explains the node of the next task
 	recordedVolumes []string // keys of the volume records in the service's item
 }
 
@@ -93,7 +95,7 @@ func (s *serviceRun) decideService() {
 	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), target)
 	s.trackFormer(&svc, target)
 	s.vips.Assign(s.v, &s.next, &svc, target)
-	pins := s.trackCopies(&svc, target)
+	pins := append(s.trackCopies(&svc, target), s.trackResidence(known, target)...)
 	s.admitTasks(&svc)
 	lastGen := svc.Gen
 	s.resetFindings(&svc)
@@ -165,10 +167,14 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		}
 		deployment.BeginRollout(svc, s.now.Log)
 	case svc.Target != want && svc.Bad != want:
-		if why := s.checkUpdate(svc, want); why.ID != "" {
-			s.blockUpdate(why)
-		} else {
+		switch why := s.checkUpdate(svc, want); why.ID {
+		case "":
 			s.beginUpdate(svc, want)
+		case machine.ReasonLooking:
+			s.awaitsLook = true
+			s.blockUpdate(why)
+		default:
+			s.blockUpdate(why)
 		}
 	case svc.Bad != "" && svc.Bad != want: // Git was reverted, so the failed spec may be tried again
 		rollout.Retry(svc)
@@ -327,13 +333,17 @@ func (s *serviceRun) stepRollout(
 		Away:           s.loss.why,
 		HasStaleMember: s.hasStaleMember(svc, target, slots),
 		Unplaced:       isPausedForPlacement(svc) && s.dry == nil,
-		CanRollBack:    deployment.CanRollBack(s.v, svc) && !target.Job(),
+		CanRollBack:    deployment.CanRollBack(s.v, svc) && !target.Job() && !s.hasMovedAway(svc, target),
 		Exclusion:      s.exclusion,
 		Migrated:       migrated,
 		Migrating:      func() string { return migration.MigratingData(s.v, svc, slots) },
 		Now:            s.now.Log,
 	}
 	in.Target.Replicas = deployment.WantedReplicas(s.v, svc, target)
+	if s.holdsHostPorts(target) {
+		in.Target.Update.StartFirst = false
+		in.Target.Rollback.StartFirst = false
+	}
 	in.SkipOverlappingSteps()
 	if s.dry != nil { // a dry run replaces everything at once
 		in.Target.Update.Parallelism, in.Target.Rollback.Parallelism, in.Hold = 0, 0, deployment.PolicyDenial(&s.next)

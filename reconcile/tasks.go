@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -147,7 +148,9 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		Claimed:   s.claimedNodes(target),
 		Donors:    s.portDonors(target),
 	}
-	if why := s.restrictToData(&ask, m.Slot); why.ID != "" {
+	if why := s.restrictToData(&ask, m.Slot); why.ID == machine.ReasonLooking {
+		return nil
+	} else if why.ID != "" {
 		s.recordUnplaced(svc, m.Slot, why)
 		return nil
 	}
@@ -292,6 +295,7 @@ func (s *serviceRun) assignTask(
 	}
 	s.board().Take(node, s.key, target)
 	s.noteCreated(t, target)
+	s.noteSettled(t, target)
 	s.noteWorkCopies(target, node)
 	item := append(append(s.recordVolumes(node, target, m.Slot), kept...), state.PutRef(t.ID, 0, t))
 	st := plan.TaskStep(ActCreate, causeOf(m.Why), t, m.Why)

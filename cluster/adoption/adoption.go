@@ -276,7 +276,7 @@ func adoptionChanges(s control.State, op api.Operation, volumes []state.Volume) 
 	if listed != "" && listed != v.NodeName(op.Node) {
 		return nil, api.Conflictf("stack %s is listed for node %s; run adopt there", op.Stack, listed)
 	}
-	changes := reconcile.ResetRollouts(v, op.Stack, s.Now().Log)
+	changes := append(reconcile.ResetRollouts(v, op.Stack, s.Now().Log), reconcile.SettleOnMachine(v, op.Stack, op.Node)...)
 	for _, e := range v.Volumes.Below(op.Node + "/") {
 		if e.Value.Kind.IsWorkCopy() && e.Value.Stack == op.Stack { // an undo has moved its files away
 			changes = append(changes, volumeid.Clear(v, e.Value)...)

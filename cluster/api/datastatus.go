@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -14,6 +15,9 @@ var (
 	// NodeMountChanges reports for each change whether it leaves no files behind.
 	NodeMountChanges = newEndpoint[MountChanges, []bool](
 		"POST /v1/node/mount-changes", roleNode, clusterScope, "Check whether changed mounts leave files behind")
+	// NodeHostPaths reports what a node has at host paths, and whether it has devices and IP addresses.
+	NodeHostPaths = newEndpoint[HostPaths, map[string]state.Finding](
+		"POST /v1/node/host-paths", roleNode, clusterScope, "Check which host paths have files")
 )
 
 // DataState says whether a piece of data could be restored.
@@ -48,4 +52,9 @@ type DataStatus struct {
 type MountChanges struct {
 	Source  string                  `json:"source"`
 	Changes []reconcile.MountChange `json:"changes"`
+}
+
+// HostPaths is the input of [NodeHostPaths].
+type HostPaths struct {
+	Names []string `json:"names"` // paths and IP addresses
 }

@@ -18,7 +18,7 @@ package state
 //	11 unreleased
 const Format = 11
 
-// MachinesFormat is the first log format with stacks that are listed for a node.
+// MachinesFormat is the first log format with stacks that are listed for a node, and whose nodes answer a [HostLook].
 const MachinesFormat = 11
 
 // The features that log format 7 added.

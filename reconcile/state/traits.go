@@ -145,14 +145,18 @@ var reasonTraits = map[string]Traits{
 	"network.full":       {FaultCluster, ByOperator, ClassUnplaced, ""},
 
 	// Data.
-	"volume.in-use":    {FaultCluster, ByOperator, ClassUnplaced, ""},
-	"volume.apart":     {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
-	"volume.split":     {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
-	"volume.not-found": {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
-	"volume.missing":   {FaultCluster, ByOperator, ClassRefusal, ""},
-	"volume.link":      {FaultCluster, ByOperator, ClassRefusal, ""},
-	"volume.private":   {FaultCluster, ByOperator, ClassRefusal, ""},
-	"job.undone":       {FaultCluster, ByOperator, ClassFails, ""},
+	"volume.in-use":            {FaultCluster, ByOperator, ClassUnplaced, ""},
+	"volume.apart":             {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
+	"volume.split":             {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
+	"volume.not-found":         {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
+	"placement.looking":        {NoFault, ByItself, ClassWaiting, ""},
+	"placement.ambiguous":      {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
+	"placement.files-missing":  {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
+	"placement.data-not-moved": {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
+	"volume.missing":           {FaultCluster, ByOperator, ClassRefusal, ""},
+	"volume.link":              {FaultCluster, ByOperator, ClassRefusal, ""},
+	"volume.private":           {FaultCluster, ByOperator, ClassRefusal, ""},
+	"job.undone":               {FaultCluster, ByOperator, ClassFails, ""},
 
 	// Images.
 	"image.pulling":    {NoFault, ByItself, ClassWaiting, ""},

@@ -136,14 +136,15 @@ func (t Text) Plan(p api.Preview) {
 // placesOf are a line for each node that gets tasks of a step's service, by what people call it, and one for those that have no place. In a cluster of one node, there is
 // nothing to tell.
 func placesOf(s reconcile.Step) []string {
-	type way struct{ to, from string }
+	type way struct{ to, from, why string }
 	slots := map[way][]int{}
 	for _, p := range s.Places {
-		w := way{cmp.Or(p.Name, p.Node), p.From}
+		w := way{cmp.Or(p.Name, p.Node), p.From, p.Why}
 		slots[w] = append(slots[w], p.Slot)
 	}
 	ways := slices.SortedFunc(maps.Keys(slots), func(a, b way) int {
-		return cmp.Or(cmp.Compare(none(a.to), none(b.to)), cmp.Compare(a.to, b.to), cmp.Compare(a.from, b.from))
+		return cmp.Or(cmp.Compare(none(a.to), none(b.to)), cmp.Compare(a.to, b.to), cmp.Compare(a.from, b.from),
+			cmp.Compare(a.why, b.why))
 	})
 	var out []string
 	for _, w := range ways {
@@ -153,6 +154,9 @@ func placesOf(s reconcile.Step) []string {
 			line = "unschedulable: " + numbered(slots[w])
 		case w.from != "":
 			line += ", from " + w.from
+		}
+		if w.why != "" {
+			line += ", because " + w.why
 		}
 		out = append(out, line)
 	}

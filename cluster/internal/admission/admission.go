@@ -26,6 +26,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -56,6 +57,8 @@ type Config struct {
 	AskNodes func(ctx context.Context, source string)
 	// LookAtDisks returns [reconcile.Intake.KeepsFiles] for a revision. It may be nil.
 	LookAtDisks func(context.Context, *manifest.Bundle, map[string]reconcile.Review) func(reconcile.MountChange) bool
+	// LookAtHosts returns [reconcile.Intake.LookAtHosts]. It may be nil.
+	LookAtHosts func(context.Context) func(state.HostLook) state.HostLook
 }
 
 // Reviewer evaluates policy and previews revisions. It is safe for concurrent use.

@@ -127,6 +127,9 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 		return api.Preview{}, err
 	}
 	input.Reviews = rv.reviewTeam(v, input, in)
+	if rv.cfg.LookAtHosts != nil {
+		input.LookAtHosts = rv.cfg.LookAtHosts(ctx)
+	}
 	plan, err := reconcile.Forecast(v, input, rv.Now())
 	if err != nil {
 		return api.Preview{}, fmt.Errorf("plan %s: %w", b.Revision, err)

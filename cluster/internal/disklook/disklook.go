@@ -1,4 +1,5 @@
-// Package disklook asks the nodes whether a revision that changes mounts would leave files behind.
+// Package disklook asks the nodes what is on their disks: whether a revision that changes mounts would leave files
+// behind, and which of them have the files of a service.
 package disklook
 
 import (
@@ -61,14 +62,26 @@ func Ask(
 	return func(change reconcile.MountChange) bool { return keeps[change] }
 }
 
-// byNode assigns each change to all nodes that have its data.
+// byNode assigns each change to the nodes that have its data. A host path on a machine that the service does not use
+// is other data.
 func byNode(v *state.View, changes []reconcile.MountChange) map[string][]reconcile.MountChange {
 	nodes := map[string][]reconcile.MountChange{}
 	for _, change := range changes {
-		for _, e := range v.Volumes.All() {
-			if e.Value.Kind == change.Kind && e.Value.Name == change.Volume {
-				nodes[e.Value.Node] = append(nodes[e.Value.Node], change)
+		var all, used []string
+		for key, e := range v.Volumes.All() {
+			if e.Value.Kind != change.Kind || e.Value.Name != change.Volume {
+				continue
 			}
+			all = append(all, e.Value.Node)
+			if users, _ := reconcile.VolumeUsers(v, key); slices.Contains(users, state.ServiceKey(change.Stack, change.Service)) {
+				used = append(used, e.Value.Node)
+			}
+		}
+		if change.Kind == manifest.MountBind && len(used) > 0 {
+			all = used
+		}
+		for _, node := range all {
+			nodes[node] = append(nodes[node], change)
 		}
 	}
 	return nodes

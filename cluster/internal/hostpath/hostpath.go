@@ -5,27 +5,15 @@ package hostpath
 import (
 	"slices"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile"
 )
 
 // Format is the first log format in which host paths are backed up, and their loss is recorded.
 const Format = 10
 
-var (
-	// systemTrees hold no data of applications at any depth.
-	systemTrees = strings.Fields(`/proc /sys /dev /run /var/run /var/lock /tmp /var/cache /var/log /boot /bin /sbin /lib
-		/lib64 /usr/bin /usr/sbin /usr/lib /usr/lib64 /usr/libexec /usr/src /usr/local/bin /usr/share/zoneinfo /usr/share/fonts
-		/usr/share/ca-certificates /etc/ssl/certs /etc/pki /etc/systemd /etc/ssh /var/lib/containerd /var/lib/kubelet
-		/var/lib/dbus /var/lib/docker/containers`)
-	// systemPaths belong to the system, but may contain data, as /etc does in /etc/pihole.
-	systemPaths = strings.Fields(`/ /etc /usr /usr/local /usr/share /var /var/lib /var/tmp /home /root /var/lib/docker
-		/var/lib/docker/volumes /etc/ssl /etc/localtime /etc/timezone /etc/TZ /etc/hosts /etc/hostname /etc/resolv.conf
-		/etc/passwd /etc/group /etc/shadow /etc/machine-id /etc/os-release /etc/fstab`)
-)
-
 // IsSystem reports whether a clean path belongs to the operating system, or may be deleted by it.
-func IsSystem(name string) bool {
-	return slices.Contains(systemPaths, name) || IsWithinAny(name, systemTrees)
-}
+func IsSystem(name string) bool { return reconcile.IsSystemPath(name) }
 
 // Inside returns the path of name relative to dir, if it is below dir. Both are clean.
 func Inside(name, dir string) (rel string, ok bool) {

@@ -156,7 +156,7 @@ func cancelVolumeRemovals(v *state.View) state.Item {
 const removedRetention = 90 * 24 * time.Hour
 
 // PredecessorSuffix is appended to the name of a lost node when a restored server takes that name.
-const PredecessorSuffix = "-old"
+const PredecessorSuffix = state.PredecessorSuffix
 
 // RenamePredecessor returns the changes that keep node names unique when a restored server
 // registers for the first time.

@@ -113,27 +113,10 @@ func (c *coverage) writersOf(vol state.Volume) []member {
 // usesCopy reports whether a service that mounts a host path means the one on the volume's node. Unrelated services
 // may have the same path on other nodes.
 func (c *coverage) usesCopy(m member, vol state.Volume) bool {
-	if vol.Kind != manifest.MountBind {
-		return true
-	}
-	if isGlobal(m.spec) {
+	if vol.Kind == manifest.MountBind && isGlobal(m.spec) {
 		return reconcile.CheckConstraints(c.v, m.spec, vol.Node) == ""
 	}
-	isElsewhere := false
-	for slot := 1; slot <= max(1, m.spec.Replicas); slot++ {
-		pin, _ := state.SlotPins.Get(c.v, state.SlotKey(m.key(), slot)+state.VolumeKey("", vol.Kind, vol.Name))
-		if pin.Value == Key(vol) {
-			return true
-		}
-		isElsewhere = isElsewhere || c.v.Volumes.Has(pin.Value)
-	}
-	for _, e := range c.v.TasksOf(m.key()) {
-		if e.Value.Node == vol.Node {
-			return true
-		}
-		isElsewhere = isElsewhere || c.v.Volumes.Has(state.VolumeKey(e.Value.Node, vol.Kind, vol.Name))
-	}
-	return !isElsewhere
+	return vol.Kind != manifest.MountBind || reconcile.UsesCopy(c.v, m.stack.Name, m.spec, vol)
 }
 
 // selects reports whether the policy of a service asks for a volume, whatever its size.

@@ -214,7 +214,7 @@ func takeOver(v *state.View, op *Operation) (item state.Item, failure string) {
 	if why := checkDestination(v, move); why != "" {
 		return nil, why
 	}
-	item = reassignVolumes(v, move)
+	item = append(reassignVolumes(v, move), reconcile.ReleaseMachine(v, op.Lost[0].Node)...)
 	for _, vol := range op.Lost {
 		size, isMeasured := sizes.Get(v, Key(vol))
 		_, hadFiles := volumeid.Get(v, vol)

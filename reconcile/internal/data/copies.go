@@ -111,7 +111,7 @@ func (s Service) UpdateHomeRecord(key string, slot int, spec *manifest.Service) 
 	rejected := slices.DeleteFunc(slices.Clone(e.Value.Rejected), func(id string) bool {
 		return !slices.Contains(nodes, id)
 	})
-	vol, task := s.MountedCopy(key, slot), currentTask(s.v, state.SlotKey(s.Key, slot))
+	vol, task := s.MountedCopy(key, slot), CurrentTask(s.v, state.SlotKey(s.Key, slot))
 	if vol != nil && task.Desired != state.DesiredStop && !spec.Job() && slices.Contains(rejected, vol.Node) {
 		rejected = nil
 	}

@@ -107,7 +107,7 @@ func (s Service) LinkedServices(spec *manifest.Service) []User {
 		member := group[i]
 		for _, m := range LocalMounts(member.Declarations, member.Spec) {
 			for _, user := range s.usersOfMount(member.Stack, m) {
-				isPerNode := m.Kind == manifest.MountBind && (user.Spec.IsGlobal() || member.Spec.IsGlobal())
+				isPerNode := m.Kind == manifest.MountBind && !s.mayShareHost(user.Spec, member.Spec)
 				if !isPerNode && !seen[user.Key()] {
 					seen[user.Key()] = true
 					group = append(group, user)
@@ -116,6 +116,22 @@ func (s Service) LinkedServices(spec *manifest.Service) []User {
 		}
 	}
 	return group[1:]
+}
+
+// mayShareHost reports whether a host path can mean the same data to two services.
+func (l *Locator) mayShareHost(one, other *manifest.Service) bool {
+	if one.IsGlobal() || other.IsGlobal() {
+		return false
+	}
+	if !one.IsConstrained() || !other.IsConstrained() {
+		return true
+	}
+	for node := range l.v.Nodes.All() {
+		if l.nodes.MeetsConstraints(one, node) && l.nodes.MeetsConstraints(other, node) {
+			return true
+		}
+	}
+	return false
 }
 
 // HomeOfLinked returns the node where one of the services already has data, or "".

@@ -42,8 +42,9 @@ func (s Service) SlotKeys(spec *manifest.Service, slot int) (keys []string) {
 
 // Home is where a slot's data is.
 type Home struct {
-	Volume  *state.Volume // ties the slot to its node; nil if the slot has no data yet
-	Blocker state.Reason  // why the slot cannot get a task
+	Volume  *state.Volume   // ties the slot to its node; nil if the slot has no data yet
+	Blocker state.Reason    // why the slot cannot get a task
+	All     []*state.Volume // every volume that binds the slot, if Volume does
 }
 
 // Node returns the node that holds the slot's data, or "".
@@ -64,8 +65,10 @@ func (s Service) FindHome(spec *manifest.Service, slot int) (home Home) {
 		return home
 	}
 	current := ""
-	if t := currentTask(s.v, state.SlotKey(s.Key, slot)); t != nil {
+	if t := CurrentTask(s.v, state.SlotKey(s.Key, slot)); t != nil {
 		current = t.Node
+	} else if e, isKnown := state.Residences.Get(s.v, s.Key); isKnown && slot == 1 {
+		current = e.Value.Node
 	}
 	var found []*state.Volume
 	var followed *state.Volume
@@ -78,6 +81,7 @@ func (s Service) FindHome(spec *manifest.Service, slot int) (home Home) {
 			node = s.locateVolume(key, slot)
 		}
 		switch {
+		case node == "" && !isBinding:
 		case node == "":
 			home.Blocker = cmp.Or(home.Blocker, ExplainSplit(s.v, key, s.copiesOf(key)))
 		case isBinding:
@@ -90,6 +94,7 @@ func (s Service) FindHome(spec *manifest.Service, slot int) (home Home) {
 		home.Volume = followed
 		return home
 	}
+	home.All = found
 	home.Volume = found[max(0, slices.IndexFunc(found, func(vol *state.Volume) bool { return vol.Node == current }))]
 	if at := slices.IndexFunc(found, func(vol *state.Volume) bool { return vol.Node != home.Volume.Node }); at >= 0 {
 		home.Blocker = cmp.Or(home.Blocker, explainApart(s.v, s.Key, home.Volume, found[at]))
@@ -109,8 +114,9 @@ func (s Service) locateVolume(key string, slot int) string {
 	return ""
 }
 
-// locateHostPath is locateVolume for a writable host path. Every node has paths such as /var/log, so a path that the
-// slot has not used binds it only if its own stack has that path on just one node. current is the node of its task.
+// locateHostPath is locateVolume for a writable host path. The same path on another machine is other data, so only
+// the copies of the slot and of its own stack count. If there are none, package machine has the nodes look for files.
+// current is the node of the slot's task.
 func (s Service) locateHostPath(
 	spec *manifest.Service, key string, slot int, current string,
 ) (node string, isBinding bool) {
@@ -118,27 +124,29 @@ func (s Service) locateHostPath(
 	if last := s.lastCopy(key, slot); slices.Contains(nodes, last) {
 		return last, true
 	}
-	own := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return s.plannedCopy(id, key).Stack != s.Stack })
-	if len(nodes) == 1 {
-		return nodes[0], len(own) == 1
+	own := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return !s.isCopyOfStack(spec, id, key) })
+	if len(own) == 1 && (len(nodes) == 1 || current == "") {
+		return own[0], true
 	}
-	if near := cmp.Or(s.lastCopy(key, 1), current); slices.Contains(nodes, near) {
+	near := cmp.Or(s.lastCopy(key, 1), current)
+	if slices.Contains(nodes, near) && s.nodes.MeetsConstraints(spec, near) {
 		return near, false
 	}
-	if len(own) > 0 {
-		nodes = own
-	}
-	allowed := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool {
-		return !s.nodes.MeetsConstraints(spec, id)
-	})
-	if len(allowed) == 0 {
-		return nodes[0], false
-	}
+	allowed := slices.DeleteFunc(own, func(id string) bool { return !s.nodes.MeetsConstraints(spec, id) })
 	// An earlier release stopped the slot without recording its node.
-	if svc := s.v.Services.Ref(s.Key); len(allowed) > 1 && current == "" && svc != nil && svc.Value.Hold != "" {
-		return "", true
+	svc := s.v.Services.Ref(s.Key)
+	return "", len(allowed) > 1 && current == "" && svc != nil && svc.Value.Hold != ""
+}
+
+// isCopyOfStack reports whether a node's copy of a host path is the stack's data for a service. It is not if the
+// service cannot run there, and the copy is that of another service which can.
+func (s Service) isCopyOfStack(spec *manifest.Service, node, key string) bool {
+	vol := s.plannedCopy(node, key)
+	if vol.Stack != s.Stack || s.nodes.MeetsConstraints(spec, node) {
+		return vol.Stack == s.Stack
 	}
-	return allowed[0], false
+	users := s.usersOfMount(s.Stack, manifest.Mount{Kind: vol.Kind, Source: vol.Name})
+	return !slices.ContainsFunc(users, func(u User) bool { return u.Key() != s.Key && s.nodes.MeetsConstraints(u.Spec, node) })
 }
 
 // lastCopy returns the node whose copy of the data a slot uses or last used, or "" if that is unknown.
@@ -153,7 +161,7 @@ func (s Service) lastCopy(key string, slot int) string {
 
 // MountedCopy returns the copy of the data that the slot's current task mounts, or nil.
 func (s Service) MountedCopy(key string, slot int) *state.Volume {
-	t := currentTask(s.v, state.SlotKey(s.Key, slot))
+	t := CurrentTask(s.v, state.SlotKey(s.Key, slot))
 	if t == nil {
 		return nil
 	}
@@ -169,8 +177,8 @@ func (s Service) MountedCopy(key string, slot int) *state.Volume {
 	return vol
 }
 
-// currentTask returns the task of a slot that is most likely to have written its data, or nil.
-func currentTask(v *state.View, slot string) (best *state.Task) {
+// CurrentTask returns the task of a slot that is most likely to have written its data, or nil.
+func CurrentTask(v *state.View, slot string) (best *state.Task) {
 	rank := func(t *state.Task) int {
 		return slices.Index([]state.Desired{state.DesiredStop, state.DesiredReady, state.DesiredRun}, t.Desired)
 	}

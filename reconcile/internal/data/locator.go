@@ -71,6 +71,9 @@ func (l *Locator) copiesOf(key string) (nodes []string) {
 	return slices.Compact(nodes)
 }
 
+// NodesWith returns the sorted nodes that have a record of the data with a home key, or get one in this plan.
+func (l *Locator) NodesWith(key string) []string { return l.copiesOf(key) }
+
 // plannedCopy is [CopyOn], including the records that this plan adds.
 func (l *Locator) plannedCopy(node, key string) *state.Volume {
 	return cmp.Or(CopyOn(l.v, node, key), l.planned[node+"/"+key])

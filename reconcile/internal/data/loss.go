@@ -135,7 +135,7 @@ func (l *Locator) writtenMounts(user User, c *manifest.Container) (out []written
 		if m.ReadOnly || m.Shared && !m.Checkout || !user.Declarations.KindOfMount(m).Has(manifest.GuardApproval) {
 			continue
 		}
-		if vol := l.writtenCopy(Key(m.VolumeKind(), VolumeName(user.Stack, c.Name, 1, m))); vol != nil {
+		if vol := l.copyOfUser(user, Key(m.VolumeKind(), VolumeName(user.Stack, c.Name, 1, m))); vol != nil {
 			out = append(out, writtenMount{m, *vol})
 		}
 	}
@@ -161,6 +161,24 @@ func (l *Locator) writtenMounts(user User, c *manifest.Container) (out []written
 	return out
 }
 
+// copyOfUser is writtenCopy without the host paths of machines on which a service has not run.
+func (l *Locator) copyOfUser(user User, key string) *state.Volume {
+	node := ""
+	if t := CurrentTask(l.v, state.SlotKey(user.Key(), 1)); t != nil && !user.Spec.IsGlobal() {
+		node = t.Node
+	} else if e, isKnown := state.Residences.Get(l.v, user.Key()); isKnown {
+		node = e.Value.Node
+	}
+	if !IsHostPath(key) || node == "" {
+		return l.writtenCopy(key)
+	}
+	vol := l.plannedCopy(node, key)
+	if other := l.writtenCopy(key); vol == nil && other != nil && other.Stack == user.Stack { // it has moved
+		return other
+	}
+	return vol
+}
+
 // emptiedPaths returns the paths at or below an old mount where the next container finds neither that data nor other
 // data that is known to exist. isDeclared is set if the image expects its data at that path.
 func (l *Locator) emptiedPaths(
@@ -184,7 +202,7 @@ func (l *Locator) emptiedPaths(
 		servesElsewhere := slices.ContainsFunc(was.Mounts, func(other manifest.Mount) bool { // as when two are swapped
 			return other.Target != o.Target && !other.ReadOnly && MountKey(old.Stack, other) == key
 		})
-		return isPersistent && key != MountKey(old.Stack, m) && !hasNewRoot && !servesElsewhere && l.writtenCopy(key) != nil
+		return isPersistent && key != MountKey(old.Stack, m) && !hasNewRoot && !servesElsewhere && l.copyOfUser(old, key) != nil
 	}
 	replacement := MountAt(now, m.Target)
 	if replacement == nil && isDeclared {

@@ -66,12 +66,52 @@ func StackServicesUsing(v *state.View, st *state.Stack, vol state.Volume) []stri
 	for _, name := range state.Keys(specs) {
 		if slices.ContainsFunc(slices.Compact(specs[name]), func(hash string) bool {
 			spec := v.Specs.Ref(hash)
-			return spec != nil && UsesVolume(st.Name, &spec.Value.Service, vol) && !IsRejectedCopy(v, vol)
+			return spec != nil && UsesCopy(v, st.Name, &spec.Value.Service, vol) && !IsRejectedCopy(v, vol)
 		}) {
 			services = append(services, state.ServiceKey(st.Name, name))
 		}
 	}
 	return services
+}
+
+// UsesCopy is [UsesVolume] for the copy on one node. A host path is a machine and a path, so a service that has it on
+// another machine does not use this one.
+func UsesCopy(v *state.View, stack string, spec *manifest.Service, vol state.Volume) bool {
+	if !UsesVolume(stack, spec, vol) {
+		return false
+	}
+	if vol.Kind != manifest.MountBind {
+		return true
+	}
+	if spec.IsGlobal() {
+		return spec.MayRunOn(v.NodeName(vol.Node))
+	}
+	key := state.ServiceKey(stack, spec.Name)
+	var nodes []string
+	for slot := 1; slot <= max(1, spec.Replicas); slot++ {
+		if pin, _ := state.SlotPins.Get(v, PinName(key, slot, HomeKey(vol))); v.Volumes.Has(pin.Value) {
+			nodes = append(nodes, ParseCopyKey(pin.Value).Node)
+		}
+	}
+	// A service whose record has left a node follows it, as after a move or a restore. A reader has no record.
+	isWriter := lookup.HasMount(spec, func(m manifest.Mount) bool { return m.Source == vol.Name && m.Local() })
+	add := func(node string) {
+		other := v.Nodes.Ref(node)
+		isReadThere := !isWriter && other != nil && other.Value.Gone == nil
+		if node == vol.Node || isReadThere || v.Volumes.Has(state.VolumeKey(node, vol.Kind, vol.Name)) {
+			nodes = append(nodes, node)
+		}
+	}
+	for _, e := range v.TasksOf(key) {
+		add(e.Value.Node)
+	}
+	if e, isKnown := state.Residences.Get(v, key); isKnown && len(nodes) == 0 {
+		add(e.Value.Node)
+	}
+	if len(nodes) == 0 {
+		return spec.MayRunOn(v.NodeName(vol.Node)) || vol.Stack == stack
+	}
+	return slices.Contains(nodes, vol.Node)
 }
 
 // UsesVolume reports whether a service mounts a volume, or owns it as an anonymous volume.

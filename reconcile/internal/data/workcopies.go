@@ -77,7 +77,7 @@ func (s Service) workCopyKeys(spec *manifest.Service, slot int) (keys []string) 
 
 // runsOnOwnFiles reports whether a slot was placed before the first write, and on another node than those that have it.
 func (s Service) runsOnOwnFiles(slot int, key string, nodes []string) bool {
-	t := currentTask(s.v, state.SlotKey(s.Key, slot))
+	t := CurrentTask(s.v, state.SlotKey(s.Key, slot))
 	if t == nil || t.Desired == state.DesiredStop || slices.Contains(nodes, t.Node) {
 		return false
 	}

@@ -5,6 +5,9 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -26,6 +29,7 @@ func DrainImpact(v *state.View, node string, now plan.Now, simulate Simulator) [
 		return nil
 	}
 	d := simulate(fork.View(), now, nil)
+	cache := nodes.NewCache(v)
 	var out []string
 	add := func(format string, args ...any) {
 		if sentence := fmt.Sprintf(format, args...); !slices.Contains(out, sentence) {
@@ -45,6 +49,7 @@ func DrainImpact(v *state.View, node string, now plan.Now, simulate Simulator) [
 		if spec.Disruption != (manifest.Disruption{}) {
 			fate += " as far as its disruption budget allows"
 		}
+		user := machine.NewService(v, cache, data.User{Stack: t.Stack, Declarations: data.StackOfTask(v, &t), Spec: spec})
 		switch {
 		case spec.IsGlobal():
 			add("%s is global, and its task on %s will be stopped.", t.Key(), v.NodeName(node))
@@ -60,8 +65,12 @@ func DrainImpact(v *state.View, node string, now plan.Now, simulate Simulator) [
 			if hint := volumes.RelocationHint(v, t.Stack, spec, node, t.Slot); hint != "" {
 				add("To start %s on another node, %s.", t.Key(), hint)
 			}
+		case user.Pin() == node:
+			add("%s uses %s on this node and %s.", t.Key(), user.What(), fate)
 		case slices.Contains(d.Places[t.Key()], plan.Placement{Slot: t.Slot}):
 			add("%s fits on no other node and %s.", t.Key(), fate)
+		case len(user.Paths) > 0:
+			add("%s moves only to a node that has the files of %s, and otherwise %s.", t.Key(), state.ListSome(user.PathNames()), fate)
 		}
 		if ports := nodeLocalPorts(v, t.Key(), spec); ports != "" {
 			add("%s will stop serving %s of %s.", v.NodeName(node), ports, t.Key())

@@ -55,6 +55,10 @@ func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) 
 	}
 	out.Steps = append(out.Steps, standingRefusals(after, in, first)...)
 	out.Steps = append(out.Steps, nodeWaits(after, in)...)
+	after, err := withFindings(after, in.LookAtHosts, now, simulate)
+	if err != nil {
+		return out, err
+	}
 	out.Steps = addPlacements(out.Steps, v, after, now, simulate)
 	for i := range out.Steps {
 		if s := &out.Steps[i]; s.Node != "" {

@@ -2,6 +2,7 @@ package forecast
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -19,6 +20,8 @@ type DryRun struct {
 	Steps  []plan.Step
 	Places map[string][]plan.Placement // of the new tasks, by service
 	Gone   map[string]bool             // IDs of the tasks that stop
+	// Looks has the findings on the nodes that each stack needs. A missing one is assumed to be no obstacle.
+	Looks map[string]state.HostLook
 	// HomeOf returns a volume that ties a task to its node, or nil.
 	HomeOf func(t state.Task, spec *manifest.Service) *state.Volume
 }
@@ -38,6 +41,28 @@ func (d *DryRun) placements(key string) []plan.Placement {
 	out := d.Places[key]
 	slices.SortFunc(out, func(a, b plan.Placement) int { return cmp.Compare(a.Slot, b.Slot) })
 	return out
+}
+
+// withFindings returns a view that has what the nodes find at the host paths on which a dry run depends.
+func withFindings(v *state.View, ask func(state.HostLook) state.HostLook, now plan.Now, simulate Simulator) (*state.View, error) {
+	const maxRounds = 3 // an answer can raise a further question
+	fork := state.Fork(v)
+	for round := 0; ask != nil && v.Nodes.Len() > 1 && round < maxRounds; round++ {
+		looks := simulate(fork.View(), now, nil).Looks
+		maps.DeleteFunc(looks, func(_ string, look state.HostLook) bool { return look.IsComplete() })
+		if len(looks) == 0 {
+			break
+		}
+		var item state.Item
+		answered := state.AnswerLooks(looks, ask)
+		for _, stack := range state.Keys(answered) {
+			item = append(item, state.HostLooks.Set(stack, answered[stack]))
+		}
+		if err := plan.ApplyToFork(fork, now, item); err != nil {
+			return nil, err
+		}
+	}
+	return fork.View(), nil
 }
 
 // addPlacements adds the chosen nodes to the steps, and appends steps for unplaced and preempted

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -98,6 +99,7 @@ func Collect(v *state.View) plan.Plan {
 		return e.Value.Removing != nil && !v.Nodes.Has(e.Value.Node)
 	})
 	collectCopyRecords(&p, v)
+	p.Items = append(p.Items, machine.Collect(v)...)
 	p.Items = append(p.Items, data.NewLocator(v, nodes.NewCache(v), nil).CollectPruned()...)
 	deleteUnused(&p, v.Releases, func(key string) bool { return !releases[key] })
 	deleteUnused(&p, v.Specs, func(key string) bool { return !specs[key] })

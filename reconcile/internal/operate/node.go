@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -91,6 +92,9 @@ func RemoveNode(v *state.View, id string, force bool, now plan.Now) (item state.
 	message = fmt.Sprintf("%s is removed", name)
 	if runs > 0 {
 		message += fmt.Sprintf("; %s will be rescheduled", state.Count(runs, "task"))
+	}
+	if staying := machine.Staying(v, id); len(staying) > 0 {
+		message += fmt.Sprintf("; %s used that machine, and will start only where the same host paths have files", state.ListSome(staying))
 	}
 	if len(data) > 0 {
 		message += fmt.Sprintf("; it still holds %s: tasks that need the data wait until it fails over to a standby "+

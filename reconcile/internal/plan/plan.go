@@ -84,6 +84,7 @@ type Placement struct {
 	Node string `json:"node,omitempty"` // ID; empty if no node fits
 	Name string `json:"name,omitempty"` // of the node
 	From string `json:"from,omitempty"` // name of the previous node, if it differs
+	Why  string `json:"why,omitempty"`  // the reason for this node, if the service uses its host
 }
 
 // Plan is what has to change, and why.

@@ -1,0 +1,195 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file connects the decision loop to package machine, which finds the nodes that have what a service uses of
+// its host.
+
+// hostUser returns a version of the service for package machine.
+func (s *serviceRun) hostUser(spec *manifest.Service) *machine.Service {
+	return machine.NewService(s.v, s.ix.nodes, data.User{Stack: s.name, Declarations: s.stackDeclarations(), Spec: spec})
+}
+
+// staysWithMachine reports whether a task could not start on another node.
+func (d *decision) staysWithMachine(t *state.Task, spec *manifest.Service) bool {
+	user := data.User{Stack: t.Stack, Declarations: data.StackOfTask(d.v, t), Spec: spec}
+	return machine.NewService(d.v, d.ix.nodes, user).Stays()
+}
+
+func (s *stackRun) hostLooker() *machine.Looker {
+	if s.looker == nil {
+		s.looker = &machine.Looker{View: s.v, Stack: s.name}
+	}
+	return s.looker
+}
+
+// storeLook asks for the findings that the stack's placements need, and drops the others.
+func (s *stackRun) storeLook() {
+	if s.dry != nil {
+		s.dry.looks[s.name] = s.hostLooker().Needed()
+	} else if item := s.hostLooker().Change(); len(item) > 0 {
+		s.plan.Items = append(s.plan.Items, item)
+	}
+}
+
+// trackResidence returns the change that records the node of a service that uses its host. It belongs in the service's
+// item, so that no task is deleted before that.
+func (s *serviceRun) trackResidence(isKnown bool, target *manifest.Service) state.Item {
+	if use := machine.UseOf(s.declarations, target); !use.IsAny() || s.v.Format < state.RecordsFormat || s.dry != nil {
+		return nil
+	}
+	stored, exists := state.Residences.Get(s.v, s.key)
+	if !isKnown && exists { // it is that of a removed service
+		return state.Item{state.Residences.Delete(s.key, stored.Version)}
+	}
+	user := s.hostUser(target)
+	current := user.Residence(1)
+	if current.Node == "" || state.Residences.Has(s.v, s.key, current) {
+		return nil
+	}
+	if t := data.CurrentTask(s.v, state.SlotKey(s.key, 1)); !exists && !t.Done.IsZero() {
+		s.reportNewPin(user)
+	}
+	return state.Item{state.Residences.Put(s.key, stored.Version, current)}
+}
+
+// reportNewPin names a service that an earlier release would have failed over.
+func (s *serviceRun) reportNewPin(user *machine.Service) {
+	node := user.Pin()
+	if node == "" || len(user.Eligible()) < 2 || s.homeVolume(user.Spec, 1) != nil {
+		return
+	}
+	why := plan.Reasonf(machine.ReasonPinned, "%s stays on %s and no longer fails over, because it uses %s",
+		s.key, s.v.NodeName(node), user.Tie)
+	s.addStep(Step{Action: ActUpdate, Cause: CauseHeal, Service: s.service, Node: node, Reason: why})
+}
+
+// noteSettled lets the later placements of this plan see a new task of a service that uses its host.
+func (s *serviceRun) noteSettled(t *state.Task, spec *manifest.Service) {
+	if use := machine.UseOf(s.declarations, spec); use.IsAny() && s.settled[s.key] == "" {
+		s.settled[s.key] = t.Node
+		if s.residents != nil && s.residents[s.next.Source] != nil {
+			s.residents[s.next.Source][t.Node]++
+		}
+	}
+}
+
+// changesHost reports whether an update changes the eligible nodes of the service, or the host paths that it needs.
+func (s *serviceRun) changesHost(svc *state.Service, next *manifest.Service) bool {
+	old := s.v.ServiceSpec(svc.Target)
+	return !hasSameNodes(old, next) || !slices.Equal(s.hostUser(old).Paths, s.hostUser(next).Paths)
+}
+
+func hasSameNodes(a, b *manifest.Service) bool {
+	return a.Node == b.Node && slices.Equal(a.Placement.Constraints, b.Placement.Constraints)
+}
+
+// hasMovedAway reports whether the data of the service is on a node that its stable spec excludes.
+func (s *serviceRun) hasMovedAway(svc *state.Service, target *manifest.Service) bool {
+	stable := s.v.ServiceSpec(svc.Stable)
+	if hasSameNodes(stable, target) {
+		return false
+	}
+	home := s.homeNode(target, 1)
+	return home != "" && !s.ix.nodes.MeetsConstraints(stable, home)
+}
+
+// holdsHostPorts reports whether a start-first update would have used another node, where the ports of the host
+// network are free, if the service did not stay on its own.
+func (s *serviceRun) holdsHostPorts(target *manifest.Service) bool {
+	if target.NetworkMode != "host" || !target.Update.StartFirst {
+		return false
+	}
+	user := s.hostUser(target)
+	return user.Stays() && len(user.Eligible()) > 1
+}
+
+// chooseMachine returns the nodes that have what a slot's new task uses of its host.
+func (s *serviceRun) chooseMachine(ask schedule.Ask, slot int, home data.Home, linked []data.User) machine.Choice {
+	user := s.hostUser(ask.Spec)
+	return user.Choose(s.machineRequest(user, ask, slot, home, linked))
+}
+
+func (s *serviceRun) machineRequest(
+	user *machine.Service, ask schedule.Ask, slot int, home data.Home, linked []data.User,
+) machine.Request {
+	r := machine.Request{
+		Slot:      slot,
+		Looker:    s.hostLooker(),
+		Home:      cmp.Or(home.Node(), ask.Home),
+		Linked:    linked,
+		Inherited: s.inheritedResidence(user),
+		Neighbors: func() []machine.Neighbor { return s.neighbors(user, slot) },
+		Recorded:  s.locator().NodesWith,
+		Fits:      func(node string) bool { return s.fitsOn(ask, slot, node) },
+		Assumes:   s.dry != nil,
+	}
+	for _, vol := range home.All {
+		r.Homes = append(r.Homes, *vol)
+	}
+	return r
+}
+
+// mayLeaveFor reports whether a slot that runs well could also run on another node.
+func (s *serviceRun) mayLeaveFor(spec *manifest.Service, slot int, node string) bool {
+	user := s.hostUser(spec)
+	r := s.machineRequest(user, schedule.Ask{}, slot, data.Home{}, nil)
+	r.Fits = func(string) bool { return false }
+	choice := user.Choose(r)
+	return choice.Blocker.ID == "" && (len(choice.Nodes) == 0 || slices.Contains(choice.Nodes, node))
+}
+
+// fitsOn reports whether a node could run a task once the tasks that it replaces have stopped.
+func (s *serviceRun) fitsOn(ask schedule.Ask, slot int, node string) bool {
+	ask.Home = node
+	ask.Instead = s.slotOccupants(s.key, slot)
+	ask.ReusesRoom = true
+	ask.Stays = slices.ContainsFunc(ask.Instead, func(h schedule.Held) bool { return h.Node == node && !h.Leaving })
+	return s.placeWithoutOutgoing(ask).Node != ""
+}
+
+// pickNode returns the best node of a choice. If none fits, it returns one whose refusal explains that.
+func (s *serviceRun) pickNode(ask schedule.Ask, slot int, choice machine.Choice, linked []data.User) string {
+	s.placedBecause = choice.Why
+	if len(choice.Nodes) == 1 {
+		return choice.Nodes[0]
+	}
+	for _, neighbor := range choice.Preferred {
+		if slices.Contains(choice.Nodes, neighbor.Node) && (neighbor.Decides || s.fitsOn(ask, slot, neighbor.Node)) {
+			s.placedBecause = neighbor.Why
+			return neighbor.Node
+		}
+	}
+	limited := *ask.Spec
+	among := "node.id in " + strings.Join(choice.Nodes, "|")
+	limited.Placement.Constraints = append(slices.Clone(limited.Placement.Constraints), among)
+	ask.Spec = &limited
+	ask.Home = ""
+	return cmp.Or(s.chooseForGroup(ask, linked, slot), choice.Nodes[0])
+}
+
+// inheritedResidence returns the residence of an outgoing service that used the host in the same way, as before a
+// rename.
+func (s *serviceRun) inheritedResidence(user *machine.Service) state.Residence {
+	if !user.IsAny() || s.isKept {
+		return state.Residence{}
+	}
+	for _, old := range s.outgoingTasks() {
+		use := machine.UseOf(data.StackOfTask(s.v, &old.task), old.Spec)
+		if use.What() == user.What() {
+			return state.Residence{Node: old.task.Node, Paths: use.PathNames()}
+		}
+	}
+	return state.Residence{}
+}
