@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -105,6 +106,7 @@ func (s *serviceRun) recordVolumes(node string, target *manifest.Service, slot i
 		}
 		s.recordedVolumes = append(s.recordedVolumes, id)
 		item = append(item, state.Set(id, *v))
+		item = append(item, machine.ClearSuperseded(s.v, node, s.declarations.HostPathOf(v.Kind, v.Name))...)
 	}
 	return item
 }

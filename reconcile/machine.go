@@ -95,6 +95,40 @@ func hasSameNodes(a, b *manifest.Service) bool {
 	return a.Node == b.Node && slices.Equal(a.Placement.Constraints, b.Placement.Constraints)
 }
 
+// awaitsMove reports whether the stack is listed for another node, and some of its services cannot go there yet. All
+// of them then keep their old version, because they could not reach each other across the two machines.
+func (s *stackRun) awaitsMove() bool {
+	if s.isMoveBlocked == nil {
+		s.isMoveBlocked = new(s.release.Stack.Node != "" && s.blockMovingServices())
+	}
+	return *s.isMoveBlocked
+}
+
+func (s *stackRun) blockMovingServices() (isBlocked bool) {
+	for _, name := range s.names {
+		run := s.newServiceRun(name)
+		e := s.v.Services.Ref(run.key)
+		if e == nil || s.v.ServiceSpec(e.Value.Target).Node == s.release.Stack.Node {
+			continue
+		}
+		why := run.checkUpdate(&e.Value, s.release.Services[name])
+		// One command moves all the data, so it is reported once.
+		if why.ID != "" && (!isBlocked || why.ID != machine.ReasonDataNotMoved) {
+			run.blockUpdate(why)
+			isBlocked = true
+		}
+	}
+	return isBlocked
+}
+
+// followsMovedData reports whether the data of the service has moved, and only its turn keeps the update from
+// following. Its old version has no node meanwhile.
+func (s *serviceRun) followsMovedData(target *manifest.Service, why state.Reason) bool {
+	next := s.ix.spec(s.release.Services[s.service])
+	isAboutMove := why.ID == machine.ReasonDataNotMoved || why.ID == machine.ReasonSuperseded
+	return isAboutMove && next != nil && !hasSameNodes(target, next) && (len(s.dataBlockers) == 0 || s.awaitsLook)
+}
+
 // hasMovedAway reports whether the data of the service is on a node that its stable spec excludes.
 func (s *serviceRun) hasMovedAway(svc *state.Service, target *manifest.Service) bool {
 	stable := s.v.ServiceSpec(svc.Stable)

@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -60,7 +61,7 @@ func (s *serviceRun) nodesOfStack() (deciding, others []machine.Neighbor) {
 
 // nodesOfProxies returns the nodes of the proxies that would serve the service.
 func (s *serviceRun) nodesOfProxies(user *machine.Service) (all []machine.Neighbor) {
-	for _, proxy := range proxiesOf(s.v, user) {
+	for _, proxy := range sites.ProxiesOf(s.v, s.next.Source, user.Spec) {
 		node := s.settled[proxy]
 		if t := data.CurrentTask(s.v, state.SlotKey(proxy, 1)); t != nil {
 			node = t.Node
@@ -71,8 +72,6 @@ func (s *serviceRun) nodesOfProxies(user *machine.Service) (all []machine.Neighb
 	}
 	return all
 }
-
-func proxiesOf(*state.View, *machine.Service) []string { return nil }
 
 // mainNodeOfSource returns the node on which most services of the stack's source use their host, or "".
 func (s *serviceRun) mainNodeOfSource() (best string) {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -96,7 +97,8 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 	if svc.Step == state.StepRollback {
 		policy = target.Rollback
 	}
-	if end := svc.Started.Add(policy.Deadline.Std()); s.now.Log.Before(end) {
+	needsOperator := svc.Stable == "" && machine.NeedsOperator(svc.Reason)
+	if end := svc.Started.Add(policy.Deadline.Std()); s.now.Log.Before(end) && !needsOperator {
 		s.plan.WakeAt(s.name, end)
 		return false
 	}

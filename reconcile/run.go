@@ -113,8 +113,9 @@ type stackRun struct {
 	// dataBlockers says why services keep their current spec; see checkUpdate.
 	dataBlockers map[string]state.Reason
 
-	looker     *machine.Looker // set on first use
-	awaitsLook bool            // an update waits for the nodes to look at their disks
+	looker        *machine.Looker // set on first use
+	isMoveBlocked *bool           // see awaitsMove; set on first use
+	awaitsLook    bool            // an update waits for the nodes to look at their disks
 
 	gangs map[string]*gangPlan // built on first use
 	// workCopyNodes has, by source, the node of the first task that this plan creates with a writable repository path.

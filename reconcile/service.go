@@ -143,6 +143,9 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		revision = svc.Revision
 		held = false
 	}
+	if isChanged := svc.Target != want && svc.Bad != want; isChanged && !s.isKept && s.awaitsMove() {
+		return known && !returning
+	}
 	switch {
 	case (!known || returning) && held:
 		return false
@@ -167,14 +170,10 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		}
 		deployment.BeginRollout(svc, s.now.Log)
 	case svc.Target != want && svc.Bad != want:
-		switch why := s.checkUpdate(svc, want); why.ID {
-		case "":
+		if why := s.checkUpdate(svc, want); why.ID != "" {
+			s.blockUpdate(why)
+		} else {
 			s.beginUpdate(svc, want)
-		case machine.ReasonLooking:
-			s.awaitsLook = true
-			s.blockUpdate(why)
-		default:
-			s.blockUpdate(why)
 		}
 	case svc.Bad != "" && svc.Bad != want: // Git was reverted, so the failed spec may be tried again
 		rollout.Retry(svc)
@@ -191,6 +190,7 @@ func (s *serviceRun) blockUpdate(why state.Reason) {
 	if s.dataBlockers == nil {
 		s.dataBlockers = map[string]state.Reason{}
 	}
+	s.awaitsLook = s.awaitsLook || why.ID == machine.ReasonLooking
 	s.dataBlockers[s.service] = plan.Reasonf(why.ID, "the update waits: ").Quote(why)
 	if s.dry != nil {
 		s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: s.next.Applied.Revision, Reason: why})

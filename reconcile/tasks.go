@@ -148,7 +148,7 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		Claimed:   s.claimedNodes(target),
 		Donors:    s.portDonors(target),
 	}
-	if why := s.restrictToData(&ask, m.Slot); why.ID == machine.ReasonLooking {
+	if why := s.restrictToData(&ask, m.Slot); why.ID == machine.ReasonLooking || s.followsMovedData(target, why) {
 		return nil
 	} else if why.ID != "" {
 		s.recordUnplaced(svc, m.Slot, why)

@@ -111,7 +111,7 @@ func CheckVolume(v *state.View, op Operation) error {
 	forget := "`gitopsctl volume forget " + op.Volume + "`"
 	_, here := v.Nodes.Get(vol.Node)
 	switch {
-	case vol.Kind == manifest.MountBind:
+	case vol.Kind == manifest.MountBind, vol.Kind == manifest.VolumeSuperseded:
 		return Conflictf("%s is a host path, which gitopsd never deletes: delete it on %s yourself, then run %s",
 			vol.Name, on, forget)
 	case !vol.Own:

@@ -73,7 +73,7 @@ func Dir(root, own string, vol state.Volume) string {
 	switch vol.Kind {
 	case manifest.VolumeWorkCopy, manifest.VolumeWorkCopyFile:
 		return filepath.Join(root, workCopiesDir, WorkCopyPath(vol))
-	case manifest.MountBind:
+	case manifest.MountBind, manifest.VolumeSuperseded:
 		return vol.Name
 	case manifest.MountVolume:
 		return filepath.Join(root, volumesDir, vol.Name)

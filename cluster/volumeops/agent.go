@@ -1,6 +1,7 @@
 package volumeops
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -156,7 +157,7 @@ func (j *job) perform(ctx context.Context) (err error) {
 	if err := j.checkUndo(ctx); err != nil {
 		return err
 	}
-	if err := j.checkDisks(); err != nil {
+	if err := cmp.Or(j.checkDisks(), j.checkNeeds(ctx)); err != nil {
 		return err
 	}
 	for i, part := range j.op.Parts {

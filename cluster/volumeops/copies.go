@@ -177,13 +177,14 @@ func (j *job) stageCopy(ctx context.Context, part workflow.Part) (workflow.Snaps
 // listOldData makes a copy of the data that a successful restore or move has replaced. What a lost node had is not
 // listed: it may have the only record of acknowledged writes, and stays until it is discarded.
 func (j *job) listOldData(ctx context.Context, part workflow.Part) error {
-	if j.View().Format < state.CopiesFormat || j.op.Error != "" || len(j.op.Lost) > 0 || j.op.To == j.ID {
+	keepsOldData := (j.op.To == j.ID) == (part.Destinations != nil) // a host path replaces its outdated original
+	if j.View().Format < state.CopiesFormat || j.op.Error != "" || len(j.op.Lost) > 0 || !keepsOldData {
 		return nil
 	}
 	j.keeper.lockOf(j.op.Stack).Lock()
 	defer j.keeper.lockOf(j.op.Stack).Unlock()
 	err := j.eachPlace(part, func(p *place) error {
-		c := j.keeper.newCopy(state.CopyReplaced, p.vol)
+		c := j.keeper.newCopy(state.CopyReplaced, j.localVolume(p))
 		c.ID = j.op.ID
 		c.Stack = j.op.Stack
 		c.Service = part.Service
@@ -195,7 +196,7 @@ func (j *job) listOldData(ctx context.Context, part workflow.Part) error {
 		if j.op.Kind == workflow.Move {
 			c.Kind = state.CopyMoved
 		}
-		if _, isListed := j.keeper.store.Get(c.ID, p.vol); !isListed && exists(c.Path) {
+		if _, isListed := j.keeper.store.Get(c.ID, c.Volume); !isListed && exists(c.Path) {
 			c.Bytes = sizeOf(ctx, c.Path)
 			if err := j.keeper.store.Put(copies.Entry{Copy: c}); err != nil {
 				return err
@@ -211,7 +212,15 @@ func (j *job) discardOldData(p *place) error {
 	if err := p.discard(); err != nil {
 		return err
 	}
-	return j.keeper.store.Remove(&state.Copy{ID: j.op.ID, Volume: p.vol})
+	return j.keeper.store.Remove(&state.Copy{ID: j.op.ID, Volume: j.localVolume(p)})
+}
+
+// localVolume returns the record that the data of a place has on this node.
+func (j *job) localVolume(p *place) state.Volume {
+	if j.op.To == j.ID && p.view != "" {
+		return j.op.Arrived(p.vol)
+	}
+	return p.vol
 }
 
 // markRestored keeps a later rollback from restoring a copy again. After a failed update, its data is of no further use.

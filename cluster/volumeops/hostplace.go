@@ -27,7 +27,11 @@ const viewsDir = "host"
 
 // locateIn returns the place of one of a part's volumes. It refuses a host path that the service may not write.
 func (s *service) locateIn(op *workflow.Operation, part workflow.Part, vol state.Volume) (p *place, err error) {
-	if host := part.HostPaths[vol.Name]; host == "" {
+	host := part.HostPaths[vol.Name]
+	if host != "" && op.To == s.ID {
+		host = part.Destinations[vol.Name]
+	}
+	if host == "" {
 		p, err = locate(s.cfg.DataRoot, part.DataRoot, op.ID, vol)
 	} else {
 		var real string

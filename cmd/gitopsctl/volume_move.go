@@ -19,6 +19,9 @@ func (c *cli) volumeMoveCmd() *cobra.Command {
 on the new node. Volumes that the same tasks use move together. If a step fails, the services
 continue on the old node. The old data is kept for seven days; see volume copies.
 
+After Git has sent a stack to another node, this moves all its volumes and its own writable host
+paths. Their originals stay, and no service starts on them.
+
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl volume move shop_data n2",
 		Args:              cobra.ExactArgs(2),

@@ -153,6 +153,7 @@ var reasonTraits = map[string]Traits{
 	"placement.ambiguous":      {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
 	"placement.files-missing":  {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
 	"placement.data-not-moved": {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
+	"placement.superseded":     {FaultCluster, ByOperator, ClassUnplaced | ClassData, ""},
 	"volume.missing":           {FaultCluster, ByOperator, ClassRefusal, ""},
 	"volume.link":              {FaultCluster, ByOperator, ClassRefusal, ""},
 	"volume.private":           {FaultCluster, ByOperator, ClassRefusal, ""},

@@ -47,7 +47,7 @@ var inventory = map[DataKind]map[Guard]string{
 		GuardMigration: guarded,
 		GuardNode:      guarded,
 		GuardBackup:    "Yes; a device only as a dump",
-		GuardMove:      "Only a missing host path is detected",
+		GuardMove:      "Moved after a commit; a missing one is detected",
 		GuardSize:      "Only as a volume's device",
 	},
 	DataShared: {
@@ -74,6 +74,9 @@ const (
 	VolumeWorkCopy     MountKind = "checkout"
 	VolumeWorkCopyFile MountKind = "checkout-file"
 )
+
+// VolumeSuperseded is the kind of the record that marks a host path as the outdated original of a move. Format 11.
+const VolumeSuperseded MountKind = "superseded"
 
 // IsWorkCopy reports whether a volume is a node's writable copy of a repository path.
 func (k MountKind) IsWorkCopy() bool { return k == VolumeWorkCopy || k == VolumeWorkCopyFile }
@@ -111,7 +114,7 @@ func (s *Stack) KindOfVolume(kind MountKind, name string) DataKind {
 		return DataWorkCopy
 	case kind == MountData || kind == MountContent:
 		return DataDirectory
-	case kind == MountBind:
+	case kind == MountBind || kind == VolumeSuperseded:
 		return DataHostPath
 	}
 	for _, v := range s.Volumes {

@@ -16,7 +16,7 @@ func OnNode(v *state.View, node string) (dirs []string) {
 	root := self.Value.DataRoot
 	for _, e := range v.Volumes.All() {
 		vol := e.Value
-		if vol.Node != node || vol.Kind == manifest.MountBind || root == "" {
+		if vol.Node != node || vol.Kind == manifest.MountBind || vol.Kind == manifest.VolumeSuperseded || root == "" {
 			continue
 		}
 		stackRoot := ""

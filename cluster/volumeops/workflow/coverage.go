@@ -333,10 +333,23 @@ func hostPathUsers(v *state.View, op *Operation, part Part, vol state.Volume) []
 			keys[key] = true
 		}
 	}
+	maps.DeleteFunc(keys, func(key string, _ bool) bool { return isOnOtherMachine(v, key, vol.Node) })
 	for _, e := range v.Tasks.All() {
 		if _, rel := applied(v, e.Value.Stack); e.Value.Node == vol.Node && isAffected(&rel.Stack, v.ServiceSpec(e.Value.Spec)) {
 			keys[e.Value.Key()] = true
 		}
 	}
 	return state.Keys(keys)
+}
+
+// isOnOtherMachine reports whether the host paths of a service are those of another node than the given one.
+func isOnOtherMachine(v *state.View, service, node string) bool {
+	svc, _ := v.Services.Get(service)
+	spec := v.ServiceSpec(svc.Value.Target)
+	if !reconcile.MeetsConstraints(v, spec, node) {
+		return isLeaving(v, service, node) || isGlobal(spec)
+	}
+	last, isKnown := state.Residences.Get(v, service)
+	hasOneNode := isKnown && spec.Replicas <= 1 && spec.Autoscale == nil
+	return hasOneNode && last.Value.Node != node && IsReachable(v, last.Value.Node) && !isLeaving(v, service, last.Value.Node)
 }

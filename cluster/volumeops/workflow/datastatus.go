@@ -41,7 +41,7 @@ func DataItems(v *state.View, matches func(stack string) bool) (items []DataItem
 			item = c.uncoveredItem(e.Value, matches)
 		}
 		isGone := e.Value.Kind == manifest.MountBind && (volumeid.IsMissing(v, e.Value) || !v.Nodes.Has(e.Value.Node))
-		if isGone && !reconcile.IsVolumeUsed(v, e.Value) { // as after a move
+		if e.Value.Kind == manifest.VolumeSuperseded || isGone && !reconcile.IsVolumeUsed(v, e.Value) { // as after a move
 			continue
 		}
 		if matches(item.Stack) && !e.Value.Unwritten {

@@ -306,13 +306,18 @@ func measureDowntime(v *state.View, op *Operation) (downtime time.Duration) {
 	return downtime
 }
 
-// specs returns the target specs of the services that use the operation's volumes, by service key.
+// specs returns the specs that will run on the operation's volumes afterward, by service key.
 func (op *Operation) specs(v *state.View) map[string]*manifest.Service {
 	specs := map[string]*manifest.Service{}
 	for _, vol := range op.volumes() {
 		for _, key := range usersOf(v, vol) {
 			svc, _ := v.Services.Get(key)
-			specs[key] = v.ServiceSpec(svc.Value.Target)
+			if op.takesAlong(vol, key) {
+				specs[key] = v.ServiceSpec(svc.Value.Target)
+			}
+			if next := appliedSpec(v, key); op.Release != "" && specs[key] != nil && next != nil {
+				specs[key] = next
+			}
 		}
 	}
 	return specs

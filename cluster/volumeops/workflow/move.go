@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Contains reports whether inner is the same data as outer or lies inside it, regardless of the node.
@@ -73,40 +74,57 @@ func PlanMove(v *state.View, now reconcile.Now, key, to string) (Operation, erro
 	if !ok {
 		return Operation{}, api.NotFoundf("volume", key, nil)
 	}
+	if stack := leavingStack(v, e.Value); stack != "" {
+		return planRelocation(v, now, stack, e.Value, to)
+	}
 	op := Operation{Kind: Move, Trigger: Manual, Stack: e.Value.Stack}
 	for _, vol := range groupOf(v, e.Value) {
 		_, rel := applied(v, vol.Stack)
 		if !reconcile.IsPortable(&rel.Stack, vol) || (vol.Orphan && !vol.Own) {
-			return op, api.Invalidf("volume %s cannot move: gitopsd does not manage %s; use named volumes instead of "+
-				"host paths and driver options", e.Value.Name, vol.Name)
+			return op, api.Invalidf("volume %s cannot move: gitopsd does not manage %s; to move a host path, first "+
+				"list its stack for the new node, or change its constraint", e.Value.Name, vol.Name)
 		}
+		op.addManaged(v, vol)
+	}
+	return completeMove(v, now, op, e.Value, to)
+}
+
+// addManaged adds a volume that is no host path to a move.
+func (op *Operation) addManaged(v *state.View, vol state.Volume) {
+	_, rel := applied(v, vol.Stack)
+	at := slices.IndexFunc(op.Parts, func(p Part) bool { return p.DataRoot == rel.Stack.DataRoot && p.Destinations == nil })
+	if at < 0 {
+		at = len(op.Parts)
+		op.Parts = append(op.Parts, Part{Node: vol.Node, BackupOrigin: state.BackupOrigin{DataRoot: rel.Stack.DataRoot}})
+	}
+	op.Parts[at].Volumes = append(op.Parts[at].Volumes, vol)
+}
+
+// completeMove checks the volumes of a move, and chooses its destination. first is the one that was asked for.
+func completeMove(v *state.View, now reconcile.Now, op Operation, first state.Volume, to string) (Operation, error) {
+	for _, vol := range op.volumes() {
 		if role := reconcile.RoleOf(v, vol); role == reconcile.CopySplit || role == reconcile.CopyRejected {
 			return op, api.Invalidf("volume %s cannot move: %s has several copies, and this is not the chosen one; "+
-				"see `gitopsctl volume choose`", e.Value.Name, vol.Name)
+				"see `gitopsctl volume choose`", first.Name, vol.Name)
 		}
-		at := slices.IndexFunc(op.Parts, func(p Part) bool { return p.DataRoot == rel.Stack.DataRoot })
-		if at < 0 {
-			at = len(op.Parts)
-			op.Parts = append(op.Parts,
-				Part{Node: vol.Node, BackupOrigin: state.BackupOrigin{DataRoot: rel.Stack.DataRoot}})
-		}
-		op.Parts[at].Volumes = append(op.Parts[at].Volumes, vol)
 	}
+	op.Needs = neededPaths(v, &op)
 	specs := op.specs(v)
 	for _, service := range state.Keys(specs) {
 		if isGlobal(specs[service]) {
-			return op, api.Invalidf("volume %s cannot move: %s is a global service", e.Value.Name, service)
+			return op, api.Invalidf("volume %s cannot move: %s is a global service", first.Name, service)
 		}
 	}
 	why := "there is no other node"
-	for _, op.To = range destinations(v, e.Value.Node, to) {
+	for _, op.To = range destinations(v, first.Node, to) {
+		op.noteReplaced(v)
 		if why = checkDestination(v, &op); why == "" {
 			if why = checkStop(v, &op, now); why == "" {
 				return op, nil
 			}
 		}
 	}
-	return op, api.Conflictf("volume %s cannot move: %s", e.Value.Name, why)
+	return op, api.Conflictf("volume %s cannot move: %s", first.Name, why)
 }
 
 func destinations(v *state.View, from, to string) (nodes []string) {
@@ -133,10 +151,13 @@ func checkDestination(v *state.View, op *Operation) string {
 		if vol.Node == op.To {
 			return vol.Name + " is on " + name + " already"
 		}
-		if IsTracked(v, op.To, vol) {
-			vol.Node = op.To
-			return name + " already has " + vol.Name + "; if you do not need that copy, run `gitopsctl volume rm " +
-				Key(vol) + "` first"
+		if arrived := op.Arrived(vol); IsTracked(v, op.To, arrived) {
+			verb := "rm"
+			if vol.Kind == manifest.MountBind {
+				verb = "forget"
+			}
+			return name + " already has " + arrived.Name + "; if you do not need that copy, run `gitopsctl volume " + verb +
+				" " + Key(arrived) + "` first"
 		}
 	}
 	if node, _ := v.Nodes.Get(op.To); !IsReachable(v, op.To) || node.Value.Availability != state.Active {
@@ -157,9 +178,10 @@ func checkDestination(v *state.View, op *Operation) string {
 func reassignVolumes(v *state.View, op *Operation) (item state.Item) {
 	for _, vol := range op.volumes() {
 		e, _ := v.Volumes.Get(Key(vol))
-		e.Value.Node = op.To
-		item = append(item, state.Delete[state.Volume](Key(vol), e.Version), state.Put(Key(e.Value), 0, e.Value))
+		arrived := op.Arrived(e.Value)
+		item = append(item, state.Delete[state.Volume](Key(vol), e.Version), state.Put(Key(arrived), 0, arrived))
 	}
+	item = append(item, markSuperseded(v, op)...)
 	return append(item, reconcile.AdmitCopies(v, op.volumes(), op.To)...)
 }
 
@@ -169,18 +191,29 @@ func commitMove(v *state.View, op *Operation) (state.Item, string) {
 	isLeftBehind := func(vol state.Volume) bool {
 		return !slices.ContainsFunc(moved, func(m state.Volume) bool { return Key(m) == Key(vol) })
 	}
-	if len(runningTasks(v, op)) > 0 || slices.ContainsFunc(groupOf(v, moved[0]), isLeftBehind) {
+	group := groupOf(v, moved[0])
+	hasChanged := false
+	if op.Release != "" {
+		stack, _ := applied(v, op.Stack)
+		group = leavingVolumes(v, op.Stack, moved[0].Node)
+		hasChanged = stack.Applied == nil || stack.Applied.Release != op.Release
+	}
+	if len(runningTasks(v, op)) > 0 || hasChanged || slices.ContainsFunc(group, isLeftBehind) {
 		return nil, "the services that use the volume changed during the move; try again"
 	}
 	if why := checkDestination(v, op); why != "" {
 		return nil, why
 	}
-	item, seen := Group(moved).Reassign(v, op.To), map[string]bool{}
+	var arrived Group
+	for _, vol := range moved {
+		arrived = append(arrived, op.Arrived(vol))
+	}
+	item, seen := append(reassignVolumes(v, op), expectData(v, arrived)...), map[string]bool{}
 	for _, vol := range moved {
 		_, tasks := reconcile.VolumeUsers(v, Key(vol))
 		for _, id := range tasks {
 			// A new restart policy would start a completed task again, on the old node.
-			if e, _ := v.Tasks.Get(id); !seen[id] && !v.ServiceSpec(e.Value.Spec).Job() {
+			if e, _ := v.Tasks.Get(id); !seen[id] && op.takesAlong(vol, e.Value.Key()) && !v.ServiceSpec(e.Value.Spec).Job() {
 				e.Value.Desired = state.DesiredStop
 				e.Value.StopWhy = state.Reason{ID: ReasonHeld, Message: "its volume moved to " + nodeName(v, op.To)}
 				item, seen[id] = append(item, state.Put(id, e.Version, e.Value)), true

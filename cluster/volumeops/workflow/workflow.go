@@ -112,6 +112,8 @@ type Part struct {
 	FormerPath string `json:"formerPath,omitempty"`
 	// HostPaths has the location of each volume that is a host path, by its name. It is empty with InPlace.
 	HostPaths map[string]string `json:"hostPaths,omitempty"`
+	// Destinations has the location of each host path on the new node of a move, by the name of its volume.
+	Destinations map[string]string `json:"destinations,omitempty"`
 	// LeftOut has the relative paths that are neither saved nor restored, by the name of their volume.
 	LeftOut map[string][]string `json:"leftOut,omitempty"`
 
@@ -150,6 +152,11 @@ type Operation struct {
 	Rollback *state.Applied    `json:"rollback,omitempty"`
 	Gate     *state.UpdateGate `json:"gate,omitempty"`   // opens after the backup
 	Images   map[string]string `json:"images,omitempty"` // of the stack before the update, by service
+	// Release is set for a move that follows Git to another node. It is the applied release of the stack.
+	Release string `json:"release,omitempty"`
+	// Needs maps the host paths that the services of a move need on its destination, and that it does not copy, to
+	// their paths on the old node.
+	Needs map[string]string `json:"needs,omitempty"`
 	// Undoes is the key of the service whose [state.Undo] a restore carries out.
 	Undoes string `json:"undoes,omitempty"`
 	// Rehearse makes a verification restore the snapshots and check an isolated task on them.

@@ -121,11 +121,11 @@ func (s Service) locateHostPath(
 	spec *manifest.Service, key string, slot int, current string,
 ) (node string, isBinding bool) {
 	nodes := s.copiesOf(key)
-	if last := s.lastCopy(key, slot); slices.Contains(nodes, last) {
+	if last := s.lastCopy(key, slot); slices.Contains(nodes, last) && !s.leavesBehind(spec, last, key) {
 		return last, true
 	}
 	own := slices.DeleteFunc(slices.Clone(nodes), func(id string) bool { return !s.isCopyOfStack(spec, id, key) })
-	if len(own) == 1 && (len(nodes) == 1 || current == "") {
+	if len(own) == 1 && (len(nodes) == 1 || !slices.Contains(nodes, current)) {
 		return own[0], true
 	}
 	near := cmp.Or(s.lastCopy(key, 1), current)
@@ -138,12 +138,21 @@ func (s Service) locateHostPath(
 	return "", len(allowed) > 1 && current == "" && svc != nil && svc.Value.Hold != ""
 }
 
+// leavesBehind reports whether a service has to leave a node, and does not take a host path along.
+func (s Service) leavesBehind(spec *manifest.Service, node, key string) bool {
+	isExcluded := spec.IsConstrained() && !s.nodes.MeetsConstraints(spec, node)
+	return isExcluded && StaysBehind(s.v, s.Stack, *s.plannedCopy(node, key))
+}
+
 // isCopyOfStack reports whether a node's copy of a host path is the stack's data for a service. It is not if the
 // service cannot run there, and the copy is that of another service which can.
 func (s Service) isCopyOfStack(spec *manifest.Service, node, key string) bool {
 	vol := s.plannedCopy(node, key)
 	if vol.Stack != s.Stack || s.nodes.MeetsConstraints(spec, node) {
 		return vol.Stack == s.Stack
+	}
+	if s.leavesBehind(spec, node, key) {
+		return false
 	}
 	users := s.usersOfMount(s.Stack, manifest.Mount{Kind: vol.Kind, Source: vol.Name})
 	return !slices.ContainsFunc(users, func(u User) bool { return u.Key() != s.Key && s.nodes.MeetsConstraints(u.Spec, node) })

@@ -29,7 +29,7 @@ func NewIndex(v *state.View) *Index {
 
 // Count adds a volume to the index, or removes it if by is -1.
 func (x *Index) Count(key string, v state.Volume, by int) {
-	if v.Node == "" { // no such volume
+	if v.Node == "" || v.Kind == manifest.VolumeSuperseded { // no data
 		return
 	}
 	_, name, _ := strings.Cut(key, "/")

@@ -79,6 +79,9 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 			continue
 		}
 		for _, m := range l.writtenMounts(old, was) {
+			if l.followsToOtherNode(old, next, now, m) {
+				continue
+			}
 			isDeclared := m.Kind == manifest.MountAnonymous || slices.Contains(imageVolumes[was.Name], m.Target)
 			paths := l.emptiedPaths(old, next, was, now, m.Mount, isDeclared)
 			postgres, rabbit := movedPostgresData(old, next, was, now, m.Mount), l.movedRabbitData(old, next, m.Mount)
@@ -103,6 +106,20 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 		}
 	}
 	return out
+}
+
+// followsToOtherNode reports whether a service has to leave the node of a host path, and has a host path at the same
+// target on its next one. It does not start there before its files have arrived.
+func (l *Locator) followsToOtherNode(old, next User, now *manifest.Container, m writtenMount) bool {
+	replacement := MountAt(now, m.Target)
+	if replacement == nil || old.Key() != next.Key() || old.Spec.IsGlobal() || next.Spec.IsGlobal() {
+		return false
+	}
+	isHostPath := old.Declarations.HostPathOf(m.Kind, m.Source) != "" &&
+		next.Declarations.HostPathOf(replacement.Kind, replacement.Source) != ""
+	isSameRecord := m.Kind == manifest.MountBind || m.Source == replacement.Source
+	isExcluded := l.v.Nodes.Has(m.data.Node) && !l.nodes.MeetsConstraints(next.Spec, m.data.Node)
+	return isHostPath && m.Kind == replacement.Kind && isSameRecord && replacement.Local() && isExcluded
 }
 
 // leavesCopies reports whether a global service would start on a node without the data, because it was replicated

@@ -94,7 +94,7 @@ func UsesCopy(v *state.View, stack string, spec *manifest.Service, vol state.Vol
 		}
 	}
 	// A service whose record has left a node follows it, as after a move or a restore. A reader has no record.
-	isWriter := lookup.HasMount(spec, func(m manifest.Mount) bool { return m.Source == vol.Name && m.Local() })
+	isWriter := writesTo(spec, vol)
 	add := func(node string) {
 		other := v.Nodes.Ref(node)
 		isReadThere := !isWriter && other != nil && other.Value.Gone == nil

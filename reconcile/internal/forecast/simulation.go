@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -90,6 +92,10 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 		if after.Nodes.Len() > 1 && s.Action != plan.ActRemove {
 			s.Places, s.Warnings = d.placements(key), d.portWarnings(after, key)
 		}
+		if s.Action == plan.ActUpdate && d.awaitsData(s.Stack) && leavesNodes(before, after, key) {
+			s.Action = plan.ActReplace
+			s.Reason = plan.Reasonf(plan.ReasonDisplaced, "moves to another node once the data has been copied")
+		}
 		if moved := countMoves(s); moved > 0 && s.Action == plan.ActUpdate {
 			s.Action, s.Reason = plan.ActReplace, plan.Reasonf(plan.ReasonDisplaced,
 				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
@@ -104,6 +110,24 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 		}
 	}
 	return steps
+}
+
+// awaitsData reports whether an update of a stack waits for data to be moved or provided.
+func (d *DryRun) awaitsData(stack string) bool {
+	return slices.ContainsFunc(d.Steps, func(s plan.Step) bool { return s.Stack == stack && plan.AwaitsData(s.Reason) })
+}
+
+// leavesNodes reports whether the next version of a service excludes the node of one of its tasks.
+func leavesNodes(before, after *state.View, key string) bool {
+	stack, name, _ := strings.Cut(key, "/")
+	next := after.ServiceSpec(lookup.Applied(after, stack).Services[name])
+	cache := nodes.NewCache(after)
+	for _, e := range before.TasksOf(key) {
+		if e.Value.Desired != state.DesiredStop && !cache.MeetsConstraints(next, e.Value.Node) {
+			return true
+		}
+	}
+	return false
 }
 
 // countMoves counts the tasks that the step of a dry run takes to another node.

@@ -63,7 +63,7 @@ type chooser struct {
 func (s *Service) Choose(r Request) Choice {
 	c := &chooser{Service: s, Request: r}
 	misses := r.Looker.misses
-	choice := c.choose()
+	choice := c.withoutSuperseded(c.choose())
 	if r.Looker.misses > misses && !r.Assumes {
 		return Choice{Blocker: lookingReason}
 	}
@@ -95,7 +95,7 @@ func (c *chooser) choose() Choice {
 	case pin != "":
 		return Choice{Nodes: []string{pin}, Why: "it uses " + c.Tie + " there"}
 	case last.Node != "" && !isFree && !c.addsPaths(last):
-		return c.leave(last.Node)
+		return c.leave(last)
 	}
 	return c.placeFirst()
 }
@@ -134,23 +134,26 @@ func (c *chooser) followHome(last state.Residence) Choice {
 	if last.Node == "" || last.Node == c.Home {
 		return Choice{}
 	}
+	former := c.formerUse()
 	for _, p := range c.Paths {
-		if p.Key == "" && slices.Contains(last.Paths, p.Name) && len(c.mayTake([]string{c.Home}, last.Node, p)) == 0 {
+		old, had := former.counterpart(p)
+		staysThere := old.Key == "" || c.recordOn(last.Node, old) != nil && c.recordOn(c.Home, p) == nil
+		if had && staysThere && len(c.mayTake([]string{c.Home}, last.Node, old, p)) == 0 {
 			return Choice{Blocker: c.explainMissing(p.Name, last.Node, []string{c.Home})}
 		}
 	}
 	return Choice{}
 }
 
-// mayTake returns those of the nodes that lack nothing of what a service had at a path on another one.
-func (c *chooser) mayTake(among []string, from string, p Path) []string {
-	there := c.Looker.at(from, p.Name)
-	lacksNothing := func(node string) bool {
+// mayTake returns those of the nodes that have at a path whatever the service had at the old one on another node.
+func (c *chooser) mayTake(among []string, from string, old, p Path) []string {
+	there := c.Looker.at(from, old.Name)
+	lacksFiles := func(node string) bool {
 		found := c.Looker.at(node, p.Name)
-		return found == state.FoundFiles || found == state.NotAsked
+		return found != state.FoundFiles && found != state.NotAsked
 	}
-	able := slices.DeleteFunc(slices.Clone(among), func(node string) bool { return !lacksNothing(node) })
-	if there == state.FoundNothing || there == state.NoAnswer && c.wasEmpty(from, p.Name) {
+	able := slices.DeleteFunc(slices.Clone(among), lacksFiles)
+	if there == state.FoundNothing || there == state.NoAnswer && c.wasEmpty(from, old.Name) {
 		return among
 	}
 	return able
@@ -172,12 +175,13 @@ func (c *chooser) leaveHome() Choice {
 	if slices.ContainsFunc(c.Homes, isManaged) {
 		return Choice{Blocker: c.explainUnmoved(c.Home, c.Homes)}
 	}
-	return c.leave(c.Home)
+	return c.leave(state.Residence{Node: c.Home})
 }
 
 // leave returns the nodes that can take over from the one on which the service last ran. That one stays the first
 // choice if it is still eligible.
-func (c *chooser) leave(from string) Choice {
+func (c *chooser) leave(last state.Residence) Choice {
+	from := last.Node
 	mayStay := slices.Contains(c.eligible, from) && !nodes.IsAbsent(c.View, from)
 	if mayStay && c.Fits(from) {
 		return Choice{Nodes: []string{from}}
@@ -187,16 +191,19 @@ func (c *chooser) leave(from string) Choice {
 	var unmoved []state.Volume
 	var optional []string
 	lacking := ""
+	former := c.formerUse()
 	for _, p := range c.Paths {
-		record := c.recordOn(from, p)
-		if p.Key != "" && record == nil { // it is new, or an operator has given it up
+		old, had := former.counterpart(p)
+		record := c.recordOn(from, old)
+		isNew := !had && !slices.Contains(last.Paths, p.Name)
+		if record == nil && (isNew || old.Key != "") { // an operator may have given it up
 			optional = append(optional, p.Name)
 			continue
 		}
-		if record != nil && !c.hasLeft(from, p) {
+		if record != nil && !data.StaysBehind(c.View, c.Stack, *record) && !c.hasLeft(from, old) {
 			unmoved = append(unmoved, *record)
 		}
-		able = intersect(able, c.mayTake(others, from, p))
+		able = intersect(able, c.mayTake(others, from, old, p))
 		if len(able) == 0 {
 			lacking = cmp.Or(lacking, p.Name)
 		}
@@ -238,7 +245,11 @@ func (c *chooser) placeFirst() Choice {
 	case found == "" && len(silent) > 0 && decider < 0:
 		return Choice{Blocker: c.explainSilence(use.Paths[0].Name, silent)}
 	case found == "":
-		return Choice{Nodes: c.favor(able, use.Hardware), Preferred: neighbors}
+		choice := Choice{Nodes: c.favor(able, use.Hardware), Preferred: neighbors}
+		if len(choice.Nodes) < len(able) {
+			choice.Why = "that node has " + state.ListSome(use.Hardware)
+		}
+		return choice
 	case len(able) == 0:
 		return Choice{Blocker: c.explainAmbiguity("its host paths have their files on different nodes", holders)}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Reasons that concern the machine of a service.
@@ -18,11 +19,17 @@ const (
 	ReasonAmbiguous    = "placement.ambiguous"
 	ReasonFilesMissing = "placement.files-missing"
 	ReasonDataNotMoved = "placement.data-not-moved"
+	ReasonSuperseded   = "placement.superseded"
 	ReasonPinned       = "placement.pinned"
 	ReasonEmpty        = "placement.empty-directory"
 )
 
 var lookingReason = state.Reason{ID: ReasonLooking, Message: "the nodes are being asked for its host paths"}
+
+// NeedsOperator reports whether a reason is one of this package that waiting does not resolve.
+func NeedsOperator(why state.Reason) bool {
+	return slices.Contains([]string{ReasonAmbiguous, ReasonFilesMissing, ReasonDataNotMoved, ReasonSuperseded}, why.ID)
+}
 
 func listNodes(v *state.View, ids []string) string {
 	var names []string
@@ -83,25 +90,56 @@ func (c *chooser) explainMissing(name, from string, others []string) state.Reaso
 // explainUnmoved names the data that is still on a node which the service has to leave, and the commands that move it.
 func (c *chooser) explainUnmoved(from string, left []state.Volume) state.Reason {
 	var names, forget []string
-	isPortable := true
+	canCopy := true
 	for _, vol := range left {
 		names = append(names, vol.Name)
 		forget = append(forget, "`gitopsctl volume forget "+data.CopyKey(vol)+" --force`")
-		isPortable = isPortable && volumes.IsPortable(c.Declarations, vol)
+		canCopy = canCopy && (volumes.IsPortable(c.Declarations, vol) || c.Declarations.HostPathOf(vol.Kind, vol.Name) != "")
 	}
 	origin := c.View.NodeName(from)
 	target := c.View.NodeName(c.firstByName(c.eligible))
-	why := plan.Reasonf(ReasonDataNotMoved, "%s may no longer run on %s, which has its data (%s)",
-		c.Key(), origin, state.ListSome(names))
+	why := plan.Reasonf(ReasonDataNotMoved, "%s has to leave %s, which has its data (%s)", c.Key(), origin, state.ListSome(names))
 	useTarget := "To use what " + target + " has instead, even nothing, run " + strings.Join(forget, " and ")
 	switch {
 	case nodes.IsAbsent(c.View, from):
 		return why.Advise("bring back %s", origin).Advise("%s", useTarget)
-	case isPortable:
-		return why.Advise("run `gitopsctl volume move %s %s`", left[0].Name, target)
+	case c.Inherited.Node == from && c.Residence(c.Slot).Node == "": // a move could not restart its predecessor
+		return why.Advise("restore its old name, and rename it after the move").Advise("%s", useTarget)
+	case !canCopy:
+		return why.Advise("revert the change").Advise("%s", useTarget)
+	case c.hasFilesOnTarget(left):
+		why = why.Restate("%s, and %s has other files there", why.Message, target)
+		return why.Advise("move those away, and run `gitopsctl volume move %s %s`", c.refer(left[0]), target).Advise("%s", useTarget)
 	}
-	return why.Advise("run `gitopsctl stop %s`, move the files to %s, and run `gitopsctl start %[1]s`", c.Key(), target).
-		Advise("%s", useTarget)
+	return why.Advise("run `gitopsctl volume move %s %s`", c.refer(left[0]), target)
+}
+
+// hasFilesOnTarget reports whether a move would refuse to replace what its destination has at one of the host paths.
+func (c *chooser) hasFilesOnTarget(left []state.Volume) bool {
+	target := c.firstByName(c.eligible)
+	former := c.formerUse()
+	return slices.ContainsFunc(c.Paths, func(p Path) bool {
+		old, _ := former.counterpart(p)
+		isLeft := slices.ContainsFunc(left, func(vol state.Volume) bool { return vol.Name == old.Name })
+		isSuperseded := c.View.Volumes.Has(state.VolumeKey(target, manifest.VolumeSuperseded, p.Name))
+		return isLeft && !isSuperseded && c.Looker.at(target, p.Name) == state.FoundFiles
+	})
+}
+
+// refer returns the name of a volume for a command, or its key if others have that name.
+func (c *chooser) refer(vol state.Volume) string {
+	for key, e := range c.View.Volumes.All() {
+		if e.Value.Name == vol.Name && key != data.CopyKey(vol) {
+			return data.CopyKey(vol)
+		}
+	}
+	return vol.Name
+}
+
+func (c *chooser) explainSuperseded(vol state.Volume) state.Reason {
+	return plan.Reasonf(ReasonSuperseded, "%s on %s is outdated, because its data was moved to another node",
+		vol.Name, c.View.NodeName(vol.Node)).
+		Advise("delete that directory, or run `gitopsctl volume forget %s` to use it as it is", data.CopyKey(vol))
 }
 
 // ExplainPin says why the service waits for its node, which where describes.

@@ -71,19 +71,13 @@ func (s *Service) Pin() string {
 
 // isForgotten reports whether an operator has given up data that the service had on its node.
 func (s *Service) isForgotten(last state.Residence) bool {
-	return slices.ContainsFunc(s.Paths, func(p Path) bool {
-		return p.Key != "" && slices.Contains(last.Paths, p.Name) && s.recordOn(last.Node, p) == nil && s.hasWritten(p)
-	})
-}
-
-// hasWritten reports whether a path was writable in the version that last ran, which has therefore recorded it.
-func (s *Service) hasWritten(p Path) bool {
-	svc, _ := s.View.Services.Get(s.Key())
-	hash := svc.Value.Stable
-	if t := data.CurrentTask(s.View, state.SlotKey(s.Key(), 1)); t != nil {
-		hash = t.Spec
+	if !slices.ContainsFunc(s.Paths, func(p Path) bool { return p.Key != "" && s.recordOn(last.Node, p) == nil }) {
+		return false
 	}
-	return slices.Contains(UseOf(s.Declarations, s.View.ServiceSpec(hash)).Paths, p)
+	former := s.formerUse()
+	return slices.ContainsFunc(former.Paths, func(p Path) bool {
+		return p.Key != "" && slices.Contains(last.Paths, p.Name) && s.recordOn(last.Node, p) == nil
+	})
 }
 
 // recordOn returns the volume record of a path on a node, or nil.
@@ -151,13 +145,18 @@ func Staying(v *state.View, node string) (keys []string) {
 
 // Deployed returns the target of the service with a key, or nil.
 func Deployed(v *state.View, cache *nodes.Cache, key string) *Service {
-	stack, name, _ := strings.Cut(key, "/")
 	svc, _ := v.Services.Get(key)
+	return versionOf(v, cache, key, svc.Value.Target)
+}
+
+// versionOf returns the version of a service with a spec hash, or nil.
+func versionOf(v *state.View, cache *nodes.Cache, key, hash string) *Service {
+	stack, name, _ := strings.Cut(key, "/")
 	st := v.Stacks.Ref(stack)
-	spec := v.FindSpec(svc.Value.Target)
+	spec := v.FindSpec(hash)
 	if spec == nil || st == nil || st.Value.Applied == nil {
 		return nil
 	}
-	release := v.ReleaseOf(&st.Value, name, svc.Value.Target)
+	release := v.ReleaseOf(&st.Value, name, hash)
 	return NewService(v, cache, data.User{Stack: stack, Declarations: &release.Stack, Spec: spec})
 }

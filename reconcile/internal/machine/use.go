@@ -25,6 +25,8 @@ type Path struct {
 	Name string
 	// Key is the home key of its volume record. It is empty for a read-only bind mount and for shared storage.
 	Key string
+	// container and target say where it is mounted.
+	container, target string
 }
 
 // IsAny reports whether the choice of a node matters to the service.
@@ -54,10 +56,10 @@ func UseOf(stack *manifest.Stack, spec *manifest.Service) (u Use) {
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
 		for k := range c.Mounts {
-			u.addMount(stack, &c.Mounts[k])
+			u.addMount(stack, c.Name, &c.Mounts[k])
 		}
 		for _, device := range c.Devices {
-			if !isInAny(device.Source, commonTrees) {
+			if !data.IsOnEveryMachine(device.Source) {
 				u.Tie = cmp.Or(u.Tie, device.Source)
 				u.Hardware = append(u.Hardware, device.Source)
 			}
@@ -75,18 +77,18 @@ func UseOf(stack *manifest.Stack, spec *manifest.Service) (u Use) {
 	return u
 }
 
-func (u *Use) addMount(stack *manifest.Stack, m *manifest.Mount) {
+func (u *Use) addMount(stack *manifest.Stack, container string, m *manifest.Mount) {
 	name := hostPathOf(stack, m)
-	if name == "" || isInAny(name, commonTrees) {
+	if name == "" || data.IsOnEveryMachine(name) {
 		return
 	}
 	if !m.Shared {
 		u.Tie = cmp.Or(u.Tie, name)
 	}
-	if IsSystem(name) || m.IsDockerSocket() {
+	if data.IsSystem(name) || m.IsDockerSocket() {
 		return
 	}
-	p := Path{Name: name}
+	p := Path{Name: name, container: container, target: m.Target}
 	if m.Local() {
 		p.Key = data.Key(m.Kind, data.VolumeName(stack.Name, "", 0, *m))
 	}
