@@ -81,8 +81,8 @@ func PlanMove(v *state.View, now reconcile.Now, key, to string) (Operation, erro
 	for _, vol := range groupOf(v, e.Value) {
 		_, rel := applied(v, vol.Stack)
 		if !reconcile.IsPortable(&rel.Stack, vol) || (vol.Orphan && !vol.Own) {
-			return op, api.Invalidf("volume %s cannot move: gitopsd does not manage %s; to move a host path, first "+
-				"list its stack for the new node, or change its constraint", e.Value.Name, vol.Name)
+			return op, api.Invalidf("volume %s cannot move: gitopsd does not manage %s; host paths move once "+
+				"their stack is listed or constrained for the new node, and driver options never do", e.Value.Name, vol.Name)
 		}
 		op.addManaged(v, vol)
 	}

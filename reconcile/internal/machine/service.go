@@ -111,7 +111,7 @@ func Release(v *state.View, node string) (item state.Item) {
 	for key, e := range state.Residences.All(v) {
 		if e.Value.Node == node && !e.Value.IsReleased {
 			e.Value.IsReleased = true
-			item = append(item, state.Residences.Set(key, e.Value))
+			item = append(item, state.Residences.Put(key, e.Version, e.Value))
 		}
 	}
 	return item
