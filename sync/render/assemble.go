@@ -43,6 +43,7 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 			l.addStack(b, r)
 		}
 	}
+	problems = append(problems, checkSharedProjects(b)...)
 	l.linkPods(b, kept)
 	problems = append(problems, checkClaimsOfOtherStacks(b)...)
 	problems = append(problems, checkSharedPorts(b)...)

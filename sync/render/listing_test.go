@@ -134,6 +134,14 @@ func TestListing(t *testing.T) {
 			},
 			want: "a! b! c@nas", problems: "a/compose.yaml:5 node-conflict a; b/compose.yaml:4 node-conflict b",
 		},
+		"one machine cannot have a project twice": {
+			settings: "nodes: {nas: {stacks: [hosts/nas/*, {path: hosts/vps/dns, name: vps-dns}]}}",
+			stacks:   two, want: "dns@nas vps-dns!", problems: "gitops.yaml:1 stack-name-twice vps-dns",
+		},
+		"unless the second is declared": {
+			settings: "stacks: [{path: hosts/vps/dns, name: vps-dns}]\nnodes: {nas: {stacks: [hosts]}}",
+			stacks:   two, want: "dns@nas vps-dns@nas",
+		},
 		"one machine still cannot repeat a port": {
 			settings: "nodes: {nas: {stacks: [a, b]}}",
 			stacks:   []string{"a", "services: {web: {image: web, ports: ['80:80']}}", "b", "services: {web: {image: web, ports: ['80:80']}}"},

@@ -90,3 +90,26 @@ func (l *Loader) repeatedName(r, other *Rendering, secondName string) manifest.P
 func SecondName(name, node string, isTaken map[string]bool) string {
 	return settings.UnusedName(cmp.Or(strings.TrimRight(settings.NormalizeName(node+"-"+name), "-"), "stack"), isTaken)
 }
+
+// checkSharedProjects removes the stacks whose second name hides that their node already has their Compose project.
+// Both would use the same volumes and container names.
+func checkSharedProjects(b *manifest.Bundle) (problems []manifest.Problem) {
+	members := map[[2]string][]string{} // by node and project
+	for i := range b.Stacks {
+		if s := &b.Stacks[i]; s.Machine() != "" {
+			key := [2]string{s.Node, s.ProjectName()}
+			members[key] = append(members[key], s.Name)
+		}
+	}
+	b.Stacks = slices.DeleteFunc(b.Stacks, func(s manifest.Stack) bool {
+		same := members[[2]string{s.Node, s.Project}]
+		other := slices.IndexFunc(same, func(name string) bool { return name != s.Name })
+		if other >= 0 {
+			problems = append(problems, problemAt(manifest.Error, "stack-name-twice", s.Name, s.Origin("node"),
+				"stack %s is also the Compose project %s on node %s, so both would use the same volumes; to run this one "+
+					"beside it, declare it with its name and path under stacks:", same[other], s.Project, s.Node))
+		}
+		return other >= 0
+	})
+	return problems
+}

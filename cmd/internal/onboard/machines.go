@@ -199,61 +199,100 @@ func (m *machines) assignHostFiles() {
 	}
 }
 
+// isAssigned reports whether a node runs an entry: with files of its own, or as it is.
+func (m *machines) isAssigned(entry int, hasFiles bool) bool {
+	return slices.ContainsFunc(m.assignments, func(a assignment) bool { return a.entry == entry && (a.files != nil) == hasFiles })
+}
+
+// isKept reports whether an entry stays under stacks:.
+func (m *machines) isKept(entry int) bool {
+	return m.isAssigned(entry, false) || !m.isAssigned(entry, true)
+}
+
+// isRenamed reports whether a discovered stack has lost its name to another one.
+func isRenamed(e compose.ProposedStack) bool { return e.UniqueName != e.Project && len(e.Files) == 0 }
+
+// block collects the items of nodes:.
+type block struct {
+	*machines
+	items    map[string][]string // by node
+	isTaken  map[string]bool     // the names of stacks
+	isListed map[int]bool        // by entry
+	added    []compose.ProposedStack
+}
+
 // text returns the block. It moves the second names and the files of machines from the entries to the block.
 func (m *machines) text() string {
 	if len(m.assignments) == 0 {
 		return ""
 	}
-	isTaken, isKept := map[string]bool{}, map[int]bool{}
+	b := block{machines: m, items: map[string][]string{}, isTaken: map[string]bool{}, isListed: map[int]bool{}}
 	for i, e := range m.entries {
-		isKept[i] = !slices.ContainsFunc(m.assignments, func(a assignment) bool { return a.entry == i && a.files != nil }) ||
-			slices.ContainsFunc(m.assignments, func(a assignment) bool { return a.entry == i && a.files == nil })
-		isRenamed := e.UniqueName != e.Project && len(e.Files) == 0 &&
-			slices.ContainsFunc(m.assignments, func(a assignment) bool { return a.entry == i })
-		isTaken[e.UniqueName] = isKept[i] && !isRenamed
+		getsSecondName := isRenamed(e) && m.isAssigned(i, false)
+		b.isTaken[e.UniqueName] = m.isKept(i) && !getsSecondName
 	}
-	items, isListed := map[string][]string{}, map[int]bool{}
-	var settings []compose.ProposedStack
 	for _, a := range m.assignments {
-		e := &m.entries[a.entry]
-		if a.pattern != "" && !slices.Contains(items[a.node], yamlList(a.pattern)) {
-			items[a.node] = append(items[a.node], yamlList(a.pattern))
+		if a.pattern != "" && !slices.Contains(b.items[a.node], yamlList(a.pattern)) {
+			b.items[a.node] = append(b.items[a.node], yamlList(a.pattern))
 		}
-		item := ""
-		switch isRepeat := isListed[a.entry] || e.UniqueName != e.Project && len(e.Files) == 0; {
-		case a.files != nil || isRepeat && len(e.Files) > 0:
-			files := a.files
-			if files == nil {
-				files = e.Files
-			}
-			name := render.SecondName(strings.TrimPrefix(path.Base(e.Path), "."), a.node, isTaken)
-			item = fmt.Sprintf("{path: %s, name: %s, files: [%s]}", yamlList(e.Path), yamlList(name), yamlList(files...))
-			if len(e.EnvFiles)+len(e.Seeds) > 0 {
-				settings = append(settings, compose.ProposedStack{Name: name, EnvFiles: e.EnvFiles, Seeds: e.Seeds})
-			}
-		case isRepeat:
-			if e.UniqueName != e.Project {
-				e.Name = ""
-			}
-			item = fmt.Sprintf("{path: %s, name: %s}", yamlList(e.Path), yamlList(render.SecondName(e.Project, a.node, isTaken)))
-		case a.pattern != "":
-		case len(e.Files) > 0:
-			item = fmt.Sprintf("{name: %s}", yamlList(e.UniqueName))
-		default:
-			item = yamlList(globPattern.ReplaceAllString(e.Path, `\$0`))
-		}
-		isListed[a.entry] = isListed[a.entry] || a.files == nil
-		if item != "" {
-			items[a.node] = append(items[a.node], item)
+		if item := b.itemOf(a); item != "" {
+			b.items[a.node] = append(b.items[a.node], item)
 		}
 	}
+	var kept []compose.ProposedStack
 	for i, e := range m.entries {
-		if isKept[i] {
-			settings = append(settings, e)
+		if m.isKept(i) {
+			kept = append(kept, e)
 		}
 	}
-	m.entries = settings
-	return nodesText(items)
+	m.entries = append(kept, b.added...)
+	return nodesText(b.items)
+}
+
+// itemOf returns the item for an assignment, or "" if its pattern is enough.
+func (b *block) itemOf(a assignment) string {
+	if a.files != nil {
+		return b.itemWithFiles(a, a.files)
+	}
+	e := &b.entries[a.entry]
+	wasListed := b.isListed[a.entry]
+	b.isListed[a.entry] = true
+	switch {
+	case wasListed && len(e.Files) > 0:
+		return b.itemWithFiles(a, e.Files)
+	case wasListed || isRenamed(*e):
+		if isRenamed(*e) {
+			e.Name = ""
+		}
+		return fmt.Sprintf("{path: %s, name: %s}", yamlList(e.Path), yamlList(render.SecondName(e.Project, a.node, b.isTaken)))
+	case a.pattern != "":
+		return ""
+	case len(e.Files) > 0:
+		return fmt.Sprintf("{name: %s}", yamlList(e.UniqueName))
+	}
+	return yamlList(globPattern.ReplaceAllString(e.Path, `\$0`))
+}
+
+// itemWithFiles keeps the directory's project, unless the node has another stack there. Each then needs its own.
+func (b *block) itemWithFiles(a assignment, files []string) string {
+	e := b.entries[a.entry]
+	hasNeighbor := slices.ContainsFunc(b.assignments, func(o assignment) bool {
+		isReplacedBase := o.pattern != "" && len(b.entries[o.entry].Files) == 0
+		return o.entry != a.entry && o.node == a.node && b.entries[o.entry].Path == e.Path && !isReplacedBase
+	})
+	own := compose.ProposedStack{EnvFiles: e.EnvFiles, Seeds: e.Seeds}
+	if hasNeighbor {
+		own.Name = render.SecondName(e.Project, a.node, b.isTaken)
+		own.Path = e.Path
+		own.Files = files
+		b.added = append(b.added, own)
+		return fmt.Sprintf("{name: %s}", yamlList(own.Name))
+	}
+	own.Name = render.SecondName(strings.TrimPrefix(path.Base(e.Path), "."), a.node, b.isTaken)
+	if len(e.EnvFiles)+len(e.Seeds) > 0 {
+		b.added = append(b.added, own)
+	}
+	return fmt.Sprintf("{path: %s, name: %s, files: [%s]}", yamlList(e.Path), yamlList(own.Name), yamlList(files...))
 }
 
 func nodesText(items map[string][]string) string {

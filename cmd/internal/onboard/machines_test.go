@@ -77,6 +77,14 @@ config = {server = "vps", run_directory = "other"}
 			want:    "agent@nas:agent_data db@nas:db_data vps-agent@vps:agent_data vps-web@vps:web_data",
 			warning: `stack "elsewhere" of node "vps" matches no Compose file`,
 		},
+		"one directory with the files of several stacks": {
+			files: map[string]string{
+				"apps/a.yaml": "", "apps/b.yaml": strings.Replace(web, "{web:", "{other:", 1),
+				".doco-cd.nas.yml": "{name: a, compose_files: [apps/a.yaml]}\n---\n{name: b, compose_files: [apps/b.yaml]}\n",
+				".doco-cd.vps.yml": "{name: a, compose_files: [apps/a.yaml]}\n---\n{name: b, compose_files: [apps/b.yaml]}\n",
+			},
+			want: "a@nas:a_data b@nas:b_data vps-a@vps:vps-a_data vps-b@vps:vps-b_data",
+		},
 		"doco-cd": {
 			files: map[string]string{
 				"a/compose.yaml": "", "b/compose.yaml": "", ".doco-cd.pi.yml": "name: [",
