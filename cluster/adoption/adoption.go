@@ -92,17 +92,11 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 	return out, nil
 }
 
-// locateStacks describes each stack by its wanted release, or else by its applied one.
+// locateStacks describes each stack as Git has it. One that lacks the values of its Docker host has no release yet.
 func locateStacks(v *state.View) (out []api.StackLocation) {
 	for name, e := range v.Stacks.All() {
-		release := v.AppliedRelease(&e.Value)
-		if wanted := v.Releases.Ref(e.Value.Wanted.Release); wanted != nil {
-			release = &wanted.Value
-		}
-		if release != nil {
-			s := &release.Stack
-			out = append(out, api.StackLocation{Name: name, Dir: e.Value.Dir, Node: s.Node, Project: s.Project})
-		}
+		wanted, _ := v.Releases.Get(e.Value.Wanted.Release)
+		out = append(out, api.StackLocation{Name: name, Dir: e.Value.Dir, Node: e.Value.Node, Project: wanted.Value.Stack.Project})
 	}
 	return out
 }

@@ -42,7 +42,7 @@ type Layout struct {
 	Boot     string `json:"boot"` // the kernel's boot ID, which identifies the machine
 	DataRoot string `json:"dataRoot"`
 	NodeName string `json:"nodeName,omitempty"`
-	// Stacks has all stacks that have a release, if the query names none.
+	// Stacks has all stacks, if the query names none.
 	Stacks []StackLocation `json:"stacks,omitempty"`
 	// HostPaths are the paths that other stacks mount on this node.
 	HostPaths []string `json:"hostPaths,omitempty"`

@@ -29,15 +29,12 @@ func (v *View) OverlayNetworks() map[string]bool {
 }
 
 // ListedNode returns the name of the node for which a stack is listed, or "". That is the node of its applied release,
-// or of the wanted one until a release is applied.
+// or the one in Git until a release is applied.
 func (v *View) ListedNode(s *Stack) string {
 	if applied := v.AppliedRelease(s); applied != nil {
 		return applied.Stack.Node
 	}
-	if wanted := v.Releases.Ref(s.Wanted.Release); wanted != nil {
-		return wanted.Value.Stack.Node
-	}
-	return ""
+	return s.Node
 }
 
 // HasReachableNode reports whether a node of this name has joined, and is not gone.

@@ -89,9 +89,11 @@ type Applied struct {
 
 // Stack is a Compose project of the cluster, by name.
 type Stack struct {
-	Name      string    `json:"name"`
-	Source    string    `json:"source"`
-	Dir       string    `json:"dir,omitempty"`
+	Name   string `json:"name"`
+	Source string `json:"source"`
+	Dir    string `json:"dir,omitempty"`
+	// Node is the node for which Git lists the stack, even if it has no release. See [View.ListedNode].
+	Node      string    `json:"node,omitempty" since:"11"`
 	Wanted    Wanted    `json:"wanted"`
 	Applied   *Applied  `json:"applied,omitempty"`   // the desired release
 	Stable    *Applied  `json:"stable,omitempty"`    // the newest one that became Ready

@@ -14,6 +14,8 @@ func TestProjectsGetTheStacksOfTheirMachine(t *testing.T) {
 		{Name: "vps-agent", Dir: "common/agent", Node: "vps", Project: "agent"},
 		{Name: "blog", Dir: "hosts/vps/blog", Node: "vps"},
 		{Name: "media", Dir: "hosts/nas/media", Node: "nas"},
+		{Name: "vps-mail", Dir: "hosts/vps/mail", Node: "vps"}, // it has not rendered, so its project is unknown
+		{Name: "mail", Dir: "hosts/nas/mail", Node: "nas"},
 		{Name: "wiki", Dir: "a/wiki"},
 		{Name: "b-wiki", Dir: "b/wiki"},
 	}}
@@ -24,6 +26,7 @@ func TestProjectsGetTheStacksOfTheirMachine(t *testing.T) {
 		{project: "dns", dir: "/opt/repo/hosts/vps/dns", want: "vps-dns"},
 		{project: "dns", dir: "/opt/stacks/dns", want: "vps-dns"},
 		{project: "agent", dir: "/opt/repo/common/agent", want: "vps-agent"},
+		{project: "mail", dir: "/opt/repo/hosts/vps/mail", want: "vps-mail"},
 		{project: "copy", dir: "/opt/repo/common/agent", want: "copy"},
 		{project: "renamed", dir: "/opt/repo/hosts/vps/blog", want: "blog"},
 		{project: "media", dir: "/opt/repo/hosts/nas/media", want: "media", isRefused: true},

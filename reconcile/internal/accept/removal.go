@@ -249,7 +249,7 @@ func withUnreadableStacks(v *state.View, in Intake) *manifest.Bundle {
 				continue
 			}
 			p.Stack, p.Severity = name, manifest.Error
-			out.Found = append(slices.Clip(out.Found), manifest.FoundStack{Name: name, Dir: s.Dir})
+			out.Found = append(slices.Clip(out.Found), manifest.FoundStack{Name: name, Dir: s.Dir, Node: s.Node})
 			out.Problems = append(slices.Clip(out.Problems), p)
 		}
 	}

@@ -22,7 +22,7 @@ func RollbackHolds(
 			spec, _ = v.Rendered(e.Value.Applied.Release)
 			in.Unchanged[name] = true
 		}
-		in.Bundle.Found = append(in.Bundle.Found, manifest.FoundStack{Name: name, Dir: e.Value.Dir})
+		in.Bundle.Found = append(in.Bundle.Found, manifest.FoundStack{Name: name, Dir: e.Value.Dir, Node: e.Value.Node})
 		in.Bundle.Stacks = append(in.Bundle.Stacks, spec)
 	}
 	a := newAcceptance(v, in, src.Value)

@@ -56,7 +56,7 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	isUpToDate := deployment.IsUpToDate(*old, next.Wanted)
 	isWaiting := frozen != nil || isGated && a.v.Releases.Has(next.Wanted.Release)
 	wasListed := isKnown && !old.Removing && !old.Unlisted
-	isUnchanged := wasListed && old.Dir == next.Dir && sameWanted(old.Wanted, next.Wanted)
+	isUnchanged := wasListed && old.Dir == next.Dir && old.Node == next.Node && sameWanted(old.Wanted, next.Wanted)
 	if isUnchanged && (isWaiting || isUpToDate) {
 		if next.AsRendered != old.AsRendered {
 			old.AsRendered = true
@@ -117,6 +117,9 @@ func (a *acceptance) listedStack(s state.Stack, f manifest.FoundStack) state.Sta
 	s.Name = f.Name
 	s.Source = a.in.Source
 	s.Dir = f.Dir
+	if a.in.Format == 0 || a.in.Format >= state.MachinesFormat {
+		s.Node = f.Node
+	}
 	s.Removing = false
 	s.WithVolumes = false
 	if change.IsKept(&s) {

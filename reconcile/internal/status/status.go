@@ -274,8 +274,8 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 // absentNode returns [StackStatus.AbsentNode].
 func absentNode(v *state.View, s *state.Stack) string {
 	node := v.ListedNode(s)
-	if wanted := v.Releases.Ref(s.Wanted.Release); wanted != nil && s.Waits != nil && s.Waits.ID == state.ReasonNodeAbsent {
-		node = wanted.Value.Stack.Node
+	if s.Waits != nil && s.Waits.ID == state.ReasonNodeAbsent {
+		node = s.Node
 	}
 	if node == "" || s.Removing || v.HasReachableNode(node) {
 		return ""
