@@ -35,9 +35,9 @@ const (
 // place identifies a network on one node, or on all nodes if node is empty.
 type place struct{ node, network string }
 
-// scope returns where addresses must be unique. An ipam subnet spans all nodes.
+// scope returns where addresses must be unique. An ipam subnet spans all nodes, unless it is separate.
 func scope(node, network string, n state.Network) place {
-	if n.Subnet != "" {
+	if n.Subnet != "" && !n.IsSeparateOn(node) {
 		node = ""
 	}
 	return place{node, network}
@@ -54,7 +54,11 @@ func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Mo
 	var chosen []address.Subnet
 	for _, at := range target.Networks {
 		where := place{node, at.Network}
-		n := s.network(at.Network)
+		whole, why := s.networkFor(where, target, at.IPv4)
+		if why.ID != "" {
+			return nil, why
+		}
+		n := whole.On(node)
 		prefix, why := s.subnet(where, &n, chosen)
 		addr := at.IPv4
 		switch {
@@ -64,10 +68,16 @@ func (s *stackRun) addresses(node string, target *manifest.Service, m rollout.Mo
 		default:
 			why = s.checkFixedAddress(where, n, prefix, key, addr)
 		}
+		whole.Subnets = n.Subnets
+		whole.Cursor = n.Cursor
+		whole.Released = n.Released
+		if why.ID == "" {
+			why = s.checkRoutesStayReachable(where, whole, target)
+		}
 		if why.ID != "" {
 			return nil, why
 		}
-		nets, chosen = append(nets, n), append(chosen, address.Subnet{Prefix: prefix, Network: at.Network})
+		nets, chosen = append(nets, whole), append(chosen, address.Subnet{Prefix: prefix, Network: at.Network})
 		out[at.Network] = addr
 	}
 	for i, at := range target.Networks {
@@ -124,7 +134,7 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 		return plan.Reasonf(ReasonNoAddress, "fixed address %s on network %s is in use by %s",
 			addr, where.network, holder).
 			Advise("restart that service or choose another address")
-	case !address.Contains(prefix, addr) && lacksOwner(s.v, where.network):
+	case !address.Contains(prefix, addr) && lacksOwner(s.v, where.network, s.release.Stack.Machine()):
 		return plan.Reasonf(ReasonNoAddress, "fixed address %s needs a subnet, and no stack declares one for network %s",
 			addr, where.network).
 			Advise("%s", manifest.SubnetAdvice(s.name, where.network, addr))
@@ -136,11 +146,13 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 	return state.Reason{}
 }
 
-// lacksOwner reports whether all stacks that use a network declare it as external.
-func lacksOwner(v *state.View, network string) bool {
+// lacksOwner reports whether all stacks that use a network, and that a machine can see, declare it as external.
+func lacksOwner(v *state.View, network, machine string) bool {
 	declares := func(n manifest.Network) bool { return n.Name == network && !n.External }
 	for _, e := range v.Stacks.All() {
-		if release := v.AppliedRelease(&e.Value); release != nil && slices.ContainsFunc(release.Stack.Networks, declares) {
+		release := v.AppliedRelease(&e.Value)
+		isSeen := release != nil && manifest.CanSee(machine, release.Stack.Machine(), false)
+		if isSeen && slices.ContainsFunc(release.Stack.Networks, declares) {
 			return false
 		}
 	}
@@ -190,9 +202,8 @@ func (d *decision) recorded(name string) (state.Network, bool) {
 	return e.Value, known
 }
 
-// network returns the network that the next task joins. An unused one follows its declaration.
-func (s *stackRun) network(name string) state.Network {
-	n, known := s.recorded(name)
+// network returns a recorded network as the next task joins it. An unused one follows its declaration.
+func (s *stackRun) network(name string, n state.Network, known bool) state.Network {
 	at := slices.IndexFunc(s.release.Stack.Networks, func(n manifest.Network) bool { return n.Name == name })
 	switch {
 	case !known && (at < 0 || s.release.Stack.Networks[at].External):
@@ -201,15 +212,18 @@ func (s *stackRun) network(name string) state.Network {
 		return n
 	}
 	declared := asDeclared(s.name, s.release.Stack.Networks[at])
-	unchanged := n.Subnet == declared.Subnet && n.Gateway == declared.Gateway && n.Internal == declared.Internal
-	unchanged = unchanged && n.Macvlan.Equal(declared.Macvlan)
 	if n.Subnet == declared.Subnet { // it applies to the next addresses, even while tasks have others
 		n.Pool = declared.Pool
 	}
-	if known && (unchanged || s.ix.addresses().busy[name] > 0) {
+	if known && (hasSameLayout(n, declared) || s.ix.addresses().busy[name] > 0) {
 		return n
 	}
 	return declared
+}
+
+// hasSameLayout compares the settings that cannot change while tasks are attached.
+func hasSameLayout(a, b state.Network) bool {
+	return a.Subnet == b.Subnet && a.Gateway == b.Gateway && a.Internal == b.Internal && a.Macvlan.Equal(b.Macvlan)
 }
 
 // asDeclared returns the initial state of a declared network.

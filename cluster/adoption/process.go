@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -51,7 +52,8 @@ func networkLayouts(v *state.View, stack *manifest.Stack) map[string]manifest.Ne
 	out := map[string]manifest.Network{}
 	for _, n := range stack.Networks {
 		e, _ := v.Networks.Get(n.Name)
-		if len(nodesUsing(v, n.Name, stack.Name)) > 0 {
+		if node := findSeenUser(v, n.Name, stack); node != "" {
+			e.Value = e.Value.On(node)
 			n.External, n.Subnet, n.Gateway, n.Macvlan = false, e.Value.Subnet, e.Value.Gateway, e.Value.Macvlan
 			n.Subnet6 = cmp.Or(n.Subnet6, subnet6Of(v, e.Value.Stack, n.Name))
 		}
@@ -59,6 +61,18 @@ func networkLayouts(v *state.View, stack *manifest.Stack) map[string]manifest.Ne
 		out[n.Name] = n
 	}
 	return out
+}
+
+// findSeenUser returns the node of another stack's task that a stack can see on a network, or "".
+func findSeenUser(v *state.View, network string, stack *manifest.Stack) string {
+	isOverlay := v.OverlayNetworks()[network]
+	for _, t := range v.Tasks.All() {
+		isOtherUser := t.Value.Addrs[network] != "" && t.Value.Stack != stack.Name
+		if isOtherUser && manifest.CanSee(stack.Machine(), endpoints.MachineOf(v, &t.Value), isOverlay) {
+			return t.Value.Node
+		}
+	}
+	return ""
 }
 
 // subnet6Of returns the IPv6 subnet that a deployed stack declares for a network.

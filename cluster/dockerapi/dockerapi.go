@@ -2,7 +2,7 @@
 // unless policy grants a stack control over the running containers of its source.
 //
 // Each task that mounts docker.sock gets its own socket, which identifies the caller and shows the
-// stacks of its source. Root gets a socket on the host that shows all stacks. Responses are built
+// stacks of its source that it can see. Root gets a socket on the host that shows all stacks. Responses are built
 // field by field from a snapshot, so environment values and command arguments never reach them.
 // Events are the differences between snapshots.
 package dockerapi
@@ -43,7 +43,7 @@ type server struct {
 	refusalMu sync.Mutex // orders the updates of this node's record
 
 	mu        sync.Mutex
-	snapshots map[string]*snapshot // by source
+	snapshots map[scope]*snapshot
 }
 
 func newServer(host feature.Host, cfg Config) *server {
@@ -52,7 +52,7 @@ func newServer(host feature.Host, cfg Config) *server {
 		cfg:       cfg,
 		stats:     func(ctx context.Context, q api.StatsQuery) api.Stats { return monitor.Stats(ctx, host, q) },
 		requests:  make(chan socketRequest),
-		snapshots: map[string]*snapshot{},
+		snapshots: map[scope]*snapshot{},
 	}
 }
 

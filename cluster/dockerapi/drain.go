@@ -37,7 +37,10 @@ func possibleProxies(v *state.View, id string) (proxies []*state.Task) {
 		isLabeled = isLabeled || hasTraefikLabels(spec.Value.Service.Containers[i].Labels)
 	}
 	for other, e := range v.Tasks.All() {
-		if other == id || !isRunningClient(v, &e.Value) || sourceOfTask(v, other) != sourceOfTask(v, id) {
+		if other == id || !isRunningClient(v, &e.Value) {
+			continue
+		}
+		if proxy := scopeOf(v, other); proxy.source != sourceOfTask(v, id) || !proxy.canSee(v, &target.Value) {
 			continue
 		}
 		sharesNetwork := slices.ContainsFunc(state.Keys(e.Value.Addrs), func(network string) bool {

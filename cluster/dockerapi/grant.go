@@ -56,7 +56,9 @@ func authorize(v *state.View, call api.DockerCall, target string) error {
 		return err
 	}
 	stack, _ := v.Stacks.Get(stackOf(target))
-	if source := sourceOfTask(v, call.Caller); source == "" || source != stack.Value.Source {
+	task, _ := v.Tasks.Get(target) // a stopped one has no record, and the caller's node has checked it
+	caller := scopeOf(v, call.Caller)
+	if caller.source == "" || caller.source != stack.Value.Source || !caller.canSee(v, &task.Value) {
 		return &api.Error{Kind: api.NotFound, Message: "No such container"}
 	}
 	if call.Verb == verbStart {

@@ -43,19 +43,53 @@ func (s *snapshot) addNetworks() {
 	for _, name := range state.Keys(names) {
 		e, _ := s.view.Networks.Get(name)
 		n := &overlay{networkIdentity(name), e.Value, map[string]string{}, s.wall(e.At)}
-		if stack, _ := s.view.Stacks.Get(n.Stack); stacks[n.Stack] && stack.Value.Applied != nil {
-			release, _ := s.view.Releases.Get(stack.Value.Applied.Release)
-			n.addLabels(release.Value.Stack.Networks)
+		if s.scope.machine != "" {
+			s.limitToMachine(n, stacks)
+		}
+		if declared := s.declaredStack(n.Stack); stacks[n.Stack] && declared != nil {
+			n.addLabels(declared.Networks, s.scope.projectOf(n.Stack, declared.Project))
 		}
 		s.networks = append(s.networks, n)
 	}
 }
 
-func (n *overlay) addLabels(declared []manifest.Network) {
+// declaredStack returns the applied settings of a stack, or nil.
+func (s *snapshot) declaredStack(name string) *manifest.Stack {
+	stack, _ := s.view.Stacks.Get(name)
+	if release := s.view.AppliedRelease(&stack.Value); release != nil {
+		return &release.Stack
+	}
+	return nil
+}
+
+// limitToMachine gives a network the settings of the caller's node, the subnets of the visible tasks, and an owner among
+// the visible stacks.
+func (s *snapshot) limitToMachine(n *overlay, stacks map[string]bool) {
+	subnets := map[string]string{}
+	for _, t := range s.tasks {
+		if t.Addrs[n.name] == "" {
+			continue
+		}
+		subnets[t.Node] = n.Subnets[t.Node]
+		if s.view.NodeName(t.Node) == s.scope.machine {
+			n.Network = n.On(t.Node)
+		}
+	}
+	n.Subnets = subnets
+	isDeclaration := func(d manifest.Network) bool { return d.Name == n.name && !d.External }
+	for _, name := range state.Keys(stacks) {
+		declared := s.declaredStack(name)
+		if !stacks[n.Stack] && declared != nil && slices.ContainsFunc(declared.Networks, isDeclaration) {
+			n.Stack = name
+		}
+	}
+}
+
+func (n *overlay) addLabels(declared []manifest.Network, project string) {
 	for _, d := range declared {
 		if d.Name == n.name {
 			n.labels = merge(d.Labels, map[string]string{
-				labelNamespace: n.Stack, labelProject: n.Stack, "com.docker.compose.network": d.Key,
+				labelNamespace: project, labelProject: project, "com.docker.compose.network": d.Key,
 			})
 		}
 	}

@@ -51,7 +51,7 @@ func (s *snapshot) describeService(svc *service) swarm.Service {
 		Meta: s.meta(entry.Version, entry.At),
 		Spec: swarm.ServiceSpec{
 			Annotations:  swarm.Annotations{Name: svc.name, Labels: svc.labels},
-			TaskTemplate: taskTemplate(svc.stack, svc.spec),
+			TaskTemplate: taskTemplate(svc.project, svc.spec),
 			EndpointSpec: &endpoint.Spec,
 		},
 		Endpoint:     endpoint,
@@ -156,7 +156,7 @@ func (s *snapshot) describeTask(t *task) swarm.Task {
 		ID:           t.id,
 		Meta:         s.meta(entry.Version, entry.At),
 		Annotations:  swarm.Annotations{Labels: map[string]string{}},
-		Spec:         taskTemplate(t.Stack, t.spec),
+		Spec:         taskTemplate(t.service.project, t.spec),
 		ServiceID:    t.service.id,
 		Slot:         t.Slot,
 		NodeID:       nodeID(t.Node),

@@ -25,8 +25,34 @@ const (
 	labelProject   = "com.docker.compose.project"
 )
 
-// snapshot is what one source may see of a view. It is immutable.
+// scope selects what a caller sees.
+type scope struct {
+	source  string
+	machine string // of a listed caller
+}
+
+// canSee reports whether the caller sees a task.
+func (s scope) canSee(v *state.View, t *state.Task) bool {
+	return manifest.CanSee(s.machine, endpoints.MachineOf(v, t), false)
+}
+
+// scopeOf returns the scope of a task's socket. Its source is empty if the task was removed.
+func scopeOf(v *state.View, id string) scope {
+	t, _ := v.Tasks.Get(id)
+	return scope{source: sourceOfTask(v, id), machine: endpoints.MachineOf(v, &t.Value)}
+}
+
+// projectOf returns the name under which the caller sees a stack. Only on one machine is the original project unique.
+func (s scope) projectOf(stack, original string) string {
+	if s.machine == "" {
+		return stack
+	}
+	return cmp.Or(original, stack)
+}
+
+// snapshot is what one scope shows of a view. It is immutable.
 type snapshot struct {
+	scope      scope
 	view       *state.View
 	wall       func(logTime time.Time) time.Time
 	services   []*service
@@ -38,9 +64,10 @@ type snapshot struct {
 type service struct {
 	identity
 	endpoints.Service
-	stack  string
-	spec   *manifest.Service
-	labels map[string]string
+	stack   string
+	project string
+	spec    *manifest.Service
+	labels  map[string]string
 }
 
 type task struct {
@@ -78,34 +105,36 @@ func sourceOfTask(v *state.View, id string) string {
 // current returns the latest snapshot for the caller.
 func (c *client) current() (*snapshot, error) {
 	if c.task == "" {
-		return c.snapshotOf(allSources), nil
+		return c.snapshotOf(scope{source: allSources}), nil
 	}
-	source := sourceOfTask(c.View(), c.task)
-	if source == "" {
+	own := scopeOf(c.View(), c.task)
+	if own.source == "" {
 		return nil, api.Deniedf("", "task %s was removed", c.task)
 	}
-	return c.snapshotOf(source), nil
+	return c.snapshotOf(own), nil
 }
 
-func (s *server) snapshotOf(source string) *snapshot {
+func (s *server) snapshotOf(of scope) *snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	view := s.View()
-	maps.DeleteFunc(s.snapshots, func(_ string, old *snapshot) bool { return old.view.Index != view.Index })
-	if s.snapshots[source] == nil {
-		s.snapshots[source] = buildSnapshot(view, source)
+	maps.DeleteFunc(s.snapshots, func(_ scope, old *snapshot) bool { return old.view.Index != view.Index })
+	if s.snapshots[of] == nil {
+		s.snapshots[of] = buildSnapshot(view, of)
 	}
-	return s.snapshots[source]
+	return s.snapshots[of]
 }
 
-func buildSnapshot(v *state.View, source string) *snapshot {
-	s := &snapshot{view: v, wall: api.WallClock(v)}
+func buildSnapshot(v *state.View, of scope) *snapshot {
+	s := &snapshot{scope: of, view: v, wall: api.WallClock(v)}
 	for name, stack := range v.Stacks.All() {
-		if source != allSources && stack.Value.Source != source {
+		if of.source != allSources && stack.Value.Source != of.source {
 			continue
 		}
 		for key := range v.Services.Below(name + "/") {
-			if found := endpoints.Find(v, endpoints.Observer{}, key); found.Manifest != nil {
+			found := endpoints.Find(v, endpoints.Observer{}, key)
+			if found.Manifest != nil && found.IsSeenFrom(of.machine, false) {
+				found.Tasks = endpoints.Filter(found.Tasks, func(t endpoints.Task) bool { return of.canSee(v, t.Task) })
 				s.addService(name, found)
 			}
 		}
@@ -117,13 +146,15 @@ func buildSnapshot(v *state.View, source string) *snapshot {
 }
 
 func (s *snapshot) addService(stack string, found endpoints.Service) {
+	project := s.scope.projectOf(stack, found.Manifest.Project)
 	svc := &service{
-		identity: identity{objectID("service", found.Key)[:swarmIDLength], stack + "_" + found.Manifest.Name},
+		project:  project,
+		identity: identity{objectID("service", found.Key)[:swarmIDLength], project + "_" + found.Manifest.Name},
 		Service:  found,
 		stack:    stack,
 		spec:     found.Manifest,
 	}
-	svc.labels = merge(svc.spec.Labels, map[string]string{labelNamespace: stack})
+	svc.labels = merge(svc.spec.Labels, map[string]string{labelNamespace: project})
 	s.services = append(s.services, svc)
 	isReady := map[string]bool{}
 	for _, t := range endpoints.Ready(found.Tasks) {
@@ -176,15 +207,15 @@ func (t *task) started() time.Time {
 func newInstance(t *task, spec *manifest.Container) *instance {
 	slot := strconv.Itoa(t.Slot)
 	return &instance{
-		identity: identity{t.containerID(spec.Name), cmp.Or(spec.ContainerName, t.Stack+"-"+spec.Name+"-"+slot)},
+		identity: identity{t.containerID(spec.Name), cmp.Or(spec.ContainerName, t.service.project+"-"+spec.Name+"-"+slot)},
 		task:     t,
 		spec:     spec,
 		labels: merge(spec.Labels, map[string]string{
-			labelProject:                          t.Stack,
+			labelProject:                          t.service.project,
 			"com.docker.compose.service":          spec.Name,
 			"com.docker.compose.container-number": slot,
 			"com.docker.compose.oneoff":           "False",
-			labelNamespace:                        t.Stack,
+			labelNamespace:                        t.service.project,
 			"com.docker.swarm.service.id":         t.service.id,
 			"com.docker.swarm.service.name":       t.service.name,
 			"com.docker.swarm.task.id":            t.id,

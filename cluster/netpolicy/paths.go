@@ -42,7 +42,11 @@ func findPaths(v *state.View, from, to end, port manifest.PortRange) (paths []pa
 	if to.entry != nil {
 		port.First, port.Last = to.entry.port.Target, to.entry.port.Target
 	}
-	isShared := func(network string) bool { return slices.Contains(to.networks, network) }
+	hasSameName := func(network string) bool { return slices.Contains(to.networks, network) }
+	isShared := func(network string) bool {
+		canSee := func(isOverlay bool) bool { return manifest.CanSee(from.task.Machine, to.task.Machine, isOverlay) }
+		return hasSameName(network) && (canSee(false) || canSee(v.OverlayNetworks()[network]))
+	}
 	if i := slices.IndexFunc(from.networks, isShared); i >= 0 && to.entry == nil {
 		network := from.networks[i]
 		from.Party, to.Party = from.task.Party(network), to.task.Party(network)
@@ -50,10 +54,14 @@ func findPaths(v *state.View, from, to end, port manifest.PortRange) (paths []pa
 		paths[0].isShared = true
 	}
 	unreachable := fmt.Sprintf("they share no network, and %s does not publish %s", to.name, port)
+	if i := slices.IndexFunc(from.networks, hasSameName); i >= 0 && !isShared(from.networks[i]) {
+		unreachable = fmt.Sprintf("they are listed for different nodes, %s is not an overlay network, and %s does not "+
+			"publish %s", from.networks[i], to.name, port)
+	}
 	hasRoute, isReachable := from.useOuterAddress(v), to.useOuterAddress(v)
 	isOnLAN := func(network string) bool {
 		n, _ := v.Networks.Get(network)
-		return n.Value.Macvlan != nil
+		return n.Value.On(to.task.Node).Macvlan != nil
 	}
 	switch lan := slices.IndexFunc(to.networks, isOnLAN); {
 	case !hasRoute:

@@ -32,7 +32,8 @@ type nodePort struct {
 // isOnMesh reports whether a published port answers on every node.
 func (e *end) isOnMesh(p manifest.Port) bool {
 	addr, err := netip.ParseAddr(p.HostIP)
-	return e.balanced && p.Mode != manifest.PortModeHost && (err != nil || addr.IsUnspecified())
+	isListed := e.task.Manifest.Machine() != ""
+	return e.balanced && !isListed && p.Mode != manifest.PortModeHost && (err != nil || addr.IsUnspecified())
 }
 
 // behindNodePort replaces the address of a node by the tasks that its published port leads to, if there are any.
@@ -114,6 +115,7 @@ func match(s endpoints.Service, ref string) (out []end) {
 	tasks := endpoints.Filter(s.Tasks, func(t endpoints.Task) bool { return t.Ended.IsZero() })
 	if len(tasks) == 0 { // evaluate the task that it would start
 		tasks = []endpoints.Task{{Task: &state.Task{ID: s.Key, Stack: stack, Service: name}, Manifest: s.Manifest}}
+		tasks[0].Machine = s.Manifest.Machine()
 	}
 	for _, t := range tasks {
 		e := end{Party: t.Party(""), name: s.Key, task: t, balanced: s.Service != nil && s.Balanced}
@@ -152,7 +154,7 @@ func (e *end) useOuterAddress(v *state.View) bool {
 		return true
 	}
 	for _, network := range e.networks {
-		if n, _ := v.Networks.Get(network); !n.Value.Internal {
+		if n, _ := v.Networks.Get(network); !n.Value.On(e.task.Node).Internal {
 			e.Party = e.task.Party(network)
 			return true
 		}

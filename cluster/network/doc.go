@@ -45,7 +45,7 @@
 // [Manager.SetBalancing] adds virtual IPs (vip.go) and the routing mesh (mesh.go). The mesh is the one exception to the
 // isolation above: a node may reach the published ports of tasks on other nodes. [Manager.ProbePeers] checks that the
 // overlay works and follows the path MTU (probe.go). [Manager.SetPolicy] filters connections (policy.go) and source
-// addresses (guard.go).
+// addresses (guard.go), and keeps the tasks of different machines apart (machines.go).
 //
 // [Manager.SetIPv6] gives tasks IPv6 addresses (ipv6.go). The keeper's proxy serves published ports on the host's IPv6
 // addresses.

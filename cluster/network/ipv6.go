@@ -25,6 +25,7 @@ type IPv6 struct {
 	// Names maps the IPv4 addresses of tasks and virtual IPs to those that DNS returns for AAAA queries.
 	Names      map[netip.Addr]netip.Addr
 	VirtualIPs []VirtualIP // only with Network, Addr and Backends
+	Separation Separation
 }
 
 // IPv6Interface is the IPv6 address of a local task on one network.

@@ -65,6 +65,7 @@ func (m *Manager) ipv6Spec(local []IPv6Interface) tableSpec {
 		{name: pairSet, set: nftables.Set{KeyType: nftables.MustConcatSetType(link, link)}},
 		{name: uplinkSet, set: ifnameSet()},
 	}}
+	m.ipv6.Separation.addTo(&spec, ip, netSrc6, netDst6) // also if empty, because a rewrite deletes no chain
 	for _, id := range sortedKeys(m.networks) {
 		spec.add(pairSet, nftables.SetElement{Key: slices.Repeat(ifname(m.networks[id].link), 2)})
 	}

@@ -29,6 +29,8 @@ type Policy struct {
 	Groups map[string][]netip.Addr
 	// Guarded lists the local interfaces that may send only from their own address.
 	Guarded []Endpoint
+	// Separation applies before the filters, whatever they allow.
+	Separation Separation
 }
 
 // Filter drops the packets of some addresses unless a rule matches.
@@ -96,6 +98,9 @@ func (m *Manager) specPolicy(spec *tableSpec) {
 	spec.sets = append(spec.sets, setSpec{name: ingressMap, set: byAddress}, setSpec{name: egressMap, set: byAddress})
 	if !m.policy.isSet && m.have != nil && m.have.chains[policyInput] != nil {
 		spec.chains = append(spec.chains, m.policyHooks()...)
+	}
+	if !m.policy.Separation.isEmpty() {
+		m.policy.Separation.addTo(spec, nftables.TypeIPAddr, netSrc, netDst)
 	}
 	if len(m.policy.Ingress)+len(m.policy.Egress) == 0 {
 		return

@@ -33,14 +33,15 @@ const (
 
 // describer builds the status of routes from one view.
 type describer struct {
-	view     *state.View
-	now      time.Time
-	settings routes.IngressSettings
-	proxies  map[string]proxyStatus          // by node name
-	faults   map[string]map[string]portFault // by node ID and portKey
-	notices  []api.Notice
-	names    map[string]string                  // of certificates, by host
-	origins  map[string]map[string]manifest.Pos // by stack, loaded on first use
+	lacksNode bool // no node serves public routes
+	view      *state.View
+	now       time.Time
+	settings  routes.IngressSettings
+	proxies   map[string]proxyStatus          // by node name
+	faults    map[string]map[string]portFault // by node ID and portKey
+	notices   []api.Notice
+	names     map[string]string                  // of certificates, by host
+	origins   map[string]map[string]manifest.Pos // by stack, loaded on first use
 }
 
 // describeRoutes returns the routes and their problems.
@@ -52,6 +53,7 @@ func (r *router) describeRoutes(v *state.View) ([]api.RouteInfo, []api.Notice) {
 	d := describer{view: v, now: r.Now().Wall, settings: routes.SettingsOf(v).Value}
 	d.proxies, d.origins = map[string]proxyStatus{}, map[string]map[string]manifest.Pos{}
 	d.faults = map[string]map[string]portFault{}
+	d.lacksNode = lacksServingNode(v)
 	for id, node := range v.Nodes.All() {
 		faults, _ := portFaults.OnNode(id).Get(v, singleton)
 		d.faults[id] = faults.Value
@@ -157,6 +159,11 @@ func (d *describer) checkTasks(info *api.RouteInfo, r routes.Route, ready []endp
 	if len(ready) == 0 && needsTasks { // the service has a concern of its own, unless it is starting or was stopped
 		d.addReason(info, "", reasonf(ReasonNoTasks, "no task is ready").Advise("see `gitopsctl status %s`", r.Stack))
 	}
+	if slices.ContainsFunc(ready, func(t endpoints.Task) bool { return routes.HasRepeatedAddress(d.view, t) }) {
+		d.addReason(info, api.SeverityError, reasonf(routes.ReasonConflict,
+			"only the task's own node can reach it, because another node repeats the addresses of its network").
+			Advise("give the network its own name and subnet, or publish a port instead"))
+	}
 	d.checkPorts(info, ready, func(t endpoints.Task) uint16 { return r.On(t).Port }, "the route's port")
 }
 
@@ -189,7 +196,22 @@ func (d *describer) checkPorts(
 	}
 }
 
+// lacksServingNode reports whether listed stacks hold the ports of the ingress on all nodes that could serve routes.
+func lacksServingNode(v *state.View) bool {
+	skipped := routes.SkippedNodes(v)
+	for _, n := range v.Nodes.All() {
+		if n.Value.Gone == nil && !n.Value.Restricted && skipped[n.Value.Name] == "" {
+			return false
+		}
+	}
+	return len(skipped) > 0
+}
+
 func (d *describer) checkProxies(info *api.RouteInfo, r routes.Route) {
+	if d.lacksNode && !r.Internal {
+		d.addReason(info, api.SeverityCritical, reasonf(routes.ReasonPort, "listed stacks publish its ports on every live node").
+			Advise("bring back a node without them, or move the ingress with `gitopsctl ingress set`"))
+	}
 	for _, node := range state.Keys(d.proxies) {
 		status := d.proxies[node]
 		if status.Error != "" {

@@ -48,7 +48,8 @@ func newLayout(v *state.View, node string, o endpoints.Observer, services []stri
 	l.table.Lost = lostTasks(v, node)
 	self, _ := v.Nodes.Get(node)
 	all := routes.List(v, o, services)
-	if l.isPublic = !self.Value.Restricted; l.isPublic {
+	isSkipped := routes.SkippedNodes(v)[self.Value.Name] != ""
+	if l.isPublic = !self.Value.Restricted && !isSkipped; l.isPublic {
 		l.certificateNames = certificateNames(v, httpsHosts(all, &l.settings), &l.settings)
 	}
 	for _, r := range withPassThrough(all) {

@@ -20,18 +20,19 @@ func (w *Worker) makeReachable(ctx context.Context, view *state.View, assigned [
 	peers := w.peersOf(view)
 	services := endpoints.Services(view,
 		endpoints.Observer{Node: w.cfg.Node, Reports: w.lastReports, Avoid: w.reach.avoid})
-	records, vips := w.discovery(view, services, peers)
+	visible := w.visibilityIn(view)
+	records, vips := w.discovery(view, services, peers, visible)
 	ports := endpoints.Publish(view, services, w.cfg.Node)
 	published, exposed := publications(view, ports)
 	routed, routedRemote := w.routedServices(view)
 	exposed = w.reach.exposures.update(append(exposed, routed...), assigned, time.Now())
-	w.redirectToProxy(services, vips)
+	w.redirectToProxy(services, vips, visible)
 	w.addMeshHosts(view, append(routedRemote, published...), peers)
 	self, _ := view.Nodes.Get(w.cfg.Node)
 	block, _ := netip.ParsePrefix(self.Value.Block) // invalid until the node has registered
 
-	w.applyPolicy(ctx, view, services, peers)
-	ipv6 := w.planIPv6(view, services, peers, vips)
+	w.applyPolicy(ctx, view, services, peers, visible)
+	ipv6 := w.planIPv6(view, services, peers, vips, visible)
 	w.applyPeers(ctx, peers)
 	w.applyIPv6(ctx, ipv6)
 	w.applyBalancing(ctx, network.Balancing{

@@ -26,7 +26,9 @@ func (w *Worker) usableClusterIPs(view *state.View) []state.ClusterIP {
 }
 
 // clusterVIP returns the virtual IP that leads to the backends of a usable cluster IP.
-func (w *Worker) clusterVIP(ip state.ClusterIP, backends, all []endpoints.Service) network.VirtualIP {
+func (w *Worker) clusterVIP(
+	ip state.ClusterIP, backends, all []endpoints.Service, visible visibility,
+) network.VirtualIP {
 	vip := network.VirtualIP{Network: ip.Network, Addr: netip.MustParseAddr(ip.Addr)}
 	for _, s := range backends {
 		vip.Backends = append(vip.Backends, endpoints.Addrs(s.Tasks, ip.Network)...)
@@ -41,7 +43,7 @@ func (w *Worker) clusterVIP(ip state.ClusterIP, backends, all []endpoints.Servic
 	owner, ports := endpoints.RoutedPorts(ip, backends)
 	for _, destination := range w.reach.proxy.Destinations {
 		if target := ports[destination.Port()]; target != 0 && destination.Addr() == vip.Addr {
-			clients := w.permittedClients(all, owner, ip.Network, target)
+			clients := w.permittedClients(all, owner, ip.Network, target, visible)
 			vip.Proxied = append(vip.Proxied, network.ProxiedPort{Port: destination.Port(), Clients: clients})
 		}
 	}

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -58,17 +59,18 @@ type subnet6 struct {
 
 // subnets6 returns the subnets of the local networks that may have IPv6. Network policy filters only IPv4, so a
 // network that it guards has none.
-func (w *Worker) subnets6(view *state.View) map[string]subnet6 {
+func (w *Worker) subnets6(view *state.View, visible visibility) map[string]subnet6 {
 	out := map[string]subnet6{}
+	listed := visible.declaringStacks(view)
 	for id := range w.networks {
 		n, _ := view.Networks.Get(id)
-		if n.Value.Macvlan != nil {
+		if n.Value.On(w.cfg.Node).Macvlan != nil {
 			continue
 		}
 		sum := sha256.Sum256([]byte(w.cfg.Cluster + " " + id))
 		sum[0] = 0xfd
 		s := subnet6{Prefix: netip.PrefixFrom(netip.AddrFrom16([16]byte(sum[:16])), 64).Masked()}
-		for _, declared := range declaredNetworks(view, n.Value.Stack) {
+		for _, declared := range declaredNetworks(view, cmp.Or(listed[id], n.Value.Stack)) {
 			if declared.Name == id && declared.IPv6 {
 				s.declared = true
 				if p, err := netip.ParsePrefix(declared.Subnet6); err == nil {
@@ -103,9 +105,9 @@ func (s subnet6) derive(addr netip.Addr) netip.Addr {
 
 // planIPv6 returns the configuration of this node, and adds the addresses of remote tasks to peers.
 func (w *Worker) planIPv6(
-	view *state.View, services []endpoints.Service, peers []network.Peer, vips []network.VirtualIP,
+	view *state.View, services []endpoints.Service, peers []network.Peer, vips []network.VirtualIP, visible visibility,
 ) network.IPv6 {
-	subnets, config := w.subnets6(view), network.IPv6{Names: map[netip.Addr]netip.Addr{}}
+	subnets, config := w.subnets6(view, visible), network.IPv6{Names: map[netip.Addr]netip.Addr{}}
 	cluster, _ := view.Clusters.Get("cluster")
 	crossesNodes := !strings.HasPrefix(cluster.Value.Overlay, string(network.Routes))
 	all := slices.DeleteFunc(routableAttachments(view, w.cfg.Node, services, peers), func(a attachment) bool {
@@ -113,7 +115,14 @@ func (w *Worker) planIPv6(
 		isReachable := a.task.Node == w.cfg.Node || s.declared && crossesNodes
 		return !ok || !isReachable || !wantsIPv6(a.task.Manifest, s.declared)
 	})
+	all = w.withoutUnseen(visible, all)
 	owners, hasDefault := assignIPv6(all, subnets), map[string]bool{}
+	config.Separation = w.separation(visible, all, func(a attachment) netip.Addr {
+		if addr := address6(a, subnets[a.Network]); owners[addr] == a.task.ID {
+			return addr
+		}
+		return netip.Addr{}
+	})
 	for _, a := range all { // the interfaces of a task are in order of priority
 		s := subnets[a.Network]
 		addr := address6(a, s)

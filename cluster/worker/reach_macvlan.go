@@ -10,6 +10,7 @@ import (
 
 // bridgeOf returns the bridge of a network, if the network has a subnet on this node.
 func (w *Worker) bridgeOf(id string, n state.Network) (network.Network, bool) {
+	n = n.On(w.cfg.Node)
 	bridge, placed := parseNetwork(id, n.Subnets[w.cfg.Node], n.Gateway, n.Internal)
 	if placed && n.Macvlan != nil {
 		bridge = network.MacvlanBridge(id)
@@ -17,24 +18,25 @@ func (w *Worker) bridgeOf(id string, n state.Network) (network.Network, bool) {
 	return bridge, placed
 }
 
-// lanOf returns the LAN behind a network, and whether it is a macvlan network.
-func lanOf(view *state.View, id string) (network.LAN, bool) {
-	e := view.Networks.Ref(id)
-	if e == nil || e.Value.Macvlan == nil {
+// lanOf returns the LAN behind a network on a node, and whether it is a macvlan network.
+func lanOf(view *state.View, id, node string) (network.LAN, bool) {
+	e, _ := view.Networks.Get(id)
+	own := e.Value.On(node)
+	if own.Macvlan == nil {
 		return network.LAN{}, false
 	}
-	n, _ := parseNetwork(id, e.Value.Subnet, e.Value.Gateway, e.Value.Internal)
+	n, _ := parseNetwork(id, own.Subnet, own.Gateway, own.Internal)
 	if n.Internal {
 		n.Gateway = netip.Addr{}
 	}
-	link := e.Value.Macvlan
+	link := own.Macvlan
 	return network.LAN{Parent: link.Parent, Mode: link.Mode, Subnet: n.Subnet, Router: n.Gateway}, true
 }
 
 // localLANs returns the macvlan networks on this node, or nil.
 func (w *Worker) localLANs(view *state.View) (out map[string]network.LAN) {
 	for id := range w.networks {
-		if lan, ok := lanOf(view, id); ok {
+		if lan, ok := lanOf(view, id, w.cfg.Node); ok {
 			if out == nil {
 				out = map[string]network.LAN{}
 			}
@@ -48,7 +50,7 @@ func (w *Worker) localLANs(view *state.View) (out map[string]network.LAN) {
 func (j *job) addLANs(interfaces []network.Interface) error {
 	view := j.cfg.Log.View()
 	for i, in := range interfaces {
-		lan, ok := lanOf(view, in.Network)
+		lan, ok := lanOf(view, in.Network, j.cfg.Node)
 		if !ok {
 			continue
 		}

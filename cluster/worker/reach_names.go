@@ -18,7 +18,7 @@ import (
 
 // discovery returns the records and virtual IPs for all services on this node's networks.
 func (w *Worker) discovery(
-	view *state.View, services []endpoints.Service, peers []network.Peer,
+	view *state.View, services []endpoints.Service, peers []network.Peer, visible visibility,
 ) (map[string][]names.Record, []network.VirtualIP) {
 	byNode := map[string]network.Peer{}
 	for _, p := range peers {
@@ -30,7 +30,7 @@ func (w *Worker) discovery(
 	reachable := map[string][]endpoints.Service{} // by network, each with its routable tasks
 	for _, s := range services {
 		for _, id := range w.localNetworksOf(s) {
-			_, isMacvlan := lanOf(view, id)
+			_, isMacvlan := lanOf(view, id, w.cfg.Node)
 			routable := endpoints.Filter(s.Tasks, func(t endpoints.Task) bool {
 				addr, peer := t.Addr(id), byNode[t.Node]
 				hasRoute := t.Node == w.cfg.Node || peer.Block.Contains(addr) || slices.Contains(peer.Hosts[id], addr)
@@ -41,8 +41,14 @@ func (w *Worker) discovery(
 				reached.Tasks = routable
 				reachable[id] = append(reachable[id], reached)
 			}
+			add := func(more []names.Record) {
+				if !s.IsSeenFrom(visible.machine, visible.overlays[id]) {
+					more = markElsewhere(more)
+				}
+				records[id] = append(records[id], more...)
+			}
 			if !s.Balanced {
-				records[id] = append(records[id], legacyRecords(routable, id)...)
+				add(legacyRecords(visible.preferSeen(routable, id), id))
 				continue
 			}
 			vip := network.VirtualIP{Network: id, Addr: w.virtualIP(s.VIPs[id], id)}
@@ -50,7 +56,7 @@ func (w *Worker) discovery(
 			if isMacvlan || isHandedOver { // macvlan traffic does not pass through the node
 				vip.Addr = netip.Addr{}
 			}
-			serving := endpoints.Resolve(routable)
+			serving := visible.preferSeen(endpoints.Resolve(routable), id)
 			if len(s.Manifest.Frontends) > 0 {
 				serving = endpoints.Ready(routable)
 			}
@@ -64,15 +70,17 @@ func (w *Worker) discovery(
 				}
 			}
 			// Task records come first so that a reverse lookup returns a name for that same address.
-			records[id] = append(records[id], slotRecords(view, routable, id)...)
-			records[id] = append(records[id], w.serviceRecords(s, vip)...)
-			records[id] = append(records[id], groupRecords(s, serving, id)...)
-			records[id] = append(records[id], frontendRecords(s, routable, vip)...)
+			seen, hidden := visible.split(routable, id)
+			add(slotRecords(view, seen, id))
+			add(markElsewhere(slotRecords(view, hidden, id)))
+			add(w.serviceRecords(s, vip))
+			add(groupRecords(s, serving, id))
+			add(frontendRecords(s, routable, vip))
 		}
 	}
 	for _, ip := range clusterIPs {
 		backends := endpoints.Behind(ip, reachable[ip.Network])
-		vip := w.clusterVIP(ip, backends, services)
+		vip := w.clusterVIP(ip, backends, services, visible)
 		vips = append(vips, vip)
 		records[ip.Network] = withClusterIP(records[ip.Network], ip.Name, vip)
 	}
@@ -125,6 +133,9 @@ func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []na
 		VIP:       vip.Addr,
 		Members:   endpoints.Addrs(local, vip.Network),
 		Ports:     servicePorts(s.Manifest),
+	}
+	if project := s.Manifest.Project; project != "" {
+		service.Derived = append(service.Derived, name+"."+project, project+"_"+name)
 	}
 	if s.IsReplaced { // its own stack must not prefer it to a successor with the same name
 		service.Stack = ""
@@ -192,6 +203,9 @@ func slotRecords(view *state.View, tasks []endpoints.Task, id string) []names.Re
 				parts := []string{t.Stack, t.Service, strconv.Itoa(slot)}
 				r.Derived = append(names.TaskNames(t.Stack, t.Service, slot),
 					strings.Join(parts, "-"), strings.Join(parts, "_"))
+				if parts[0] = t.Manifest.Project; parts[0] != "" {
+					r.Derived = append(r.Derived, strings.Join(parts, "-"), strings.Join(parts, "_"))
+				}
 			}
 			if countsFromOne && t.Manifest.Stateful {
 				r.Names = names.TaskNames(t.Stack, t.Service, slot)
@@ -253,7 +267,7 @@ func dnsClients(assigned []converge.Assignment) []names.Client {
 		}
 		c := names.Client{
 			Stack: a.Stack, Resolvers: a.Spec.DNS.Servers, Routing: routingOf(&a.Spec),
-			Domain: a.Spec.DNS.Domain, Aliases: a.Spec.DNS.Aliases,
+			Domain: a.Spec.DNS.Domain, Aliases: a.Spec.DNS.Aliases, Listed: a.Spec.Machine() != "",
 		}
 		for _, at := range a.Spec.Networks {
 			if addr, err := netip.ParseAddr(a.Addrs[at.Network]); err == nil {

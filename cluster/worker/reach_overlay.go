@@ -28,6 +28,9 @@ func (w *Worker) peersOf(view *state.View) []network.Peer {
 		p.PublicMesh = network.PublicMeshAddr(block)
 		for here := range w.networks {
 			n, _ := view.Networks.Get(here)
+			if n.Value.IsSeparateOn(id) || n.Value.IsSeparateOn(w.cfg.Node) {
+				continue
+			}
 			if subnet, err := netip.ParsePrefix(n.Value.Subnets[id]); err == nil && n.Value.Subnet == "" {
 				if p.Subnets == nil {
 					p.Subnets = map[string]netip.Prefix{}
@@ -77,10 +80,11 @@ func (w *Worker) addMeshHosts(view *state.View, published []network.Service, pee
 // which is the same on all nodes. Two tasks can have one fixed address for a while, as during a replacement. It then
 // routes to the task that should run, or else to the newer one.
 func (w *Worker) hostsOf(view *state.View, networks iter.Seq[string]) map[string]map[string][]netip.Addr {
-	var own []string
+	own := map[string]state.Network{}
 	for id := range networks {
-		if n, _ := view.Networks.Get(id); n.Value.Subnet != "" && n.Value.Macvlan == nil {
-			own = append(own, id)
+		n, _ := view.Networks.Get(id)
+		if n.Value.Subnet != "" && n.Value.Macvlan == nil && !n.Value.IsSeparateOn(w.cfg.Node) {
+			own[id] = n.Value
 		}
 	}
 	if len(own) == 0 {
@@ -89,7 +93,10 @@ func (w *Worker) hostsOf(view *state.View, networks iter.Seq[string]) map[string
 	type place struct{ network, addr string }
 	holders := map[place]state.Task{}
 	for _, t := range view.Tasks.All() {
-		for _, id := range own {
+		for id, n := range own {
+			if n.IsSeparateOn(t.Value.Node) {
+				continue
+			}
 			p := place{id, t.Value.Addrs[id]}
 			was, held := holders[p]
 			runs, ran := t.Value.Desired == state.DesiredRun, was.Desired == state.DesiredRun

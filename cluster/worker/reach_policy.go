@@ -25,7 +25,9 @@ type Firewall interface {
 var _ Firewall = (*network.Manager)(nil)
 
 // applyPolicy runs before the tasks of the same pass are created or made reachable.
-func (w *Worker) applyPolicy(ctx context.Context, view *state.View, all []endpoints.Service, peers []network.Peer) {
+func (w *Worker) applyPolicy(
+	ctx context.Context, view *state.View, all []endpoints.Service, peers []network.Peer, visible visibility,
+) {
 	firewall, ok := w.cfg.Network.(Firewall)
 	if !ok {
 		return
@@ -36,6 +38,10 @@ func (w *Worker) applyPolicy(ctx context.Context, view *state.View, all []endpoi
 		p = compilePolicy(w.cfg.Node, routableAttachments(view, w.cfg.Node, all, peers))
 	} else if w.reach.policy == nil && w.isBehind {
 		return // a replica that is still catching up must not lift the rules of the previous run
+	}
+	if slices.ContainsFunc(all, hasListedTask) {
+		holders := addressHolders(routableAttachments(view, w.cfg.Node, all, peers))
+		p.Separation = w.separation(visible, holders, func(a attachment) netip.Addr { return a.Address })
 	}
 	if w.reach.policyErr != "" || !reflect.DeepEqual(&p, w.reach.policy) {
 		w.reach.policy = &p
@@ -53,6 +59,7 @@ func withOneOffs(view *state.View, all []endpoints.Service) []endpoints.Service 
 	for id, e := range view.Tasks.All() {
 		if e.Value.Why.ID == converge.ReasonOneOff {
 			task := endpoints.Task{Task: &view.Tasks.Ref(id).Value, Manifest: view.ServiceSpec(e.Value.Spec)}
+			task.Machine = endpoints.MachineOf(view, task.Task)
 			all = append(all, endpoints.Service{Tasks: []endpoints.Task{task}})
 		}
 	}
@@ -97,7 +104,7 @@ func routableAttachments(view *state.View, self string, all []endpoints.Service,
 				addr, peer := t.Addr(at.Network), byNode[t.Node]
 				hasHostRoute := slices.Contains(peer.Hosts[at.Network], addr) || slices.Contains(peer.MeshHosts, addr)
 				hasRoute := t.Node == self || peer.Block.Contains(addr) || hasHostRoute
-				if _, isMacvlan := lanOf(view, at.Network); addr.Is4() && hasRoute && !isMacvlan {
+				if _, isMacvlan := lanOf(view, at.Network, t.Node); addr.Is4() && hasRoute && !isMacvlan {
 					name := t.Manifest.InterfaceName(i)
 					in := network.Interface{Name: name, Network: at.Network, Address: addr, MAC: at.MAC}
 					out = append(out, attachment{in, t})

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file connects the ingress proxies of all nodes to this node's tasks.
@@ -46,7 +47,7 @@ func (w *Worker) routedServices(view *state.View) (exposed, remote []network.Ser
 		addr := netip.AddrPortFrom(routes.TaskAddr(view, t, w.cfg.Node), port)
 		isUsable := addr.IsValid() && port != 0 && t.Manifest.NetworkMode == ""
 		if t.Node != w.cfg.Node {
-			isRemote[t.Key()] = true
+			isRemote[t.Key()] = isRemote[t.Key()] || !routes.HasRepeatedAddress(view, t)
 		} else if isUsable && !seen[addr] {
 			seen[addr] = true
 			ports := []network.Port{{Protocol: network.TCP, Target: port}}
@@ -67,13 +68,13 @@ func (w *Worker) routedServices(view *state.View) (exposed, remote []network.Ser
 		}
 	}
 	for _, key := range state.Keys(isRemote) {
-		remote = append(remote, network.Service{Key: key, Remote: true})
+		remote = append(remote, network.Service{Key: key, Remote: isRemote[key]})
 	}
 	return exposed, remote
 }
 
 // redirectToProxy marks the ports of virtual IPs that have an internal route.
-func (w *Worker) redirectToProxy(services []endpoints.Service, vips []network.VirtualIP) {
+func (w *Worker) redirectToProxy(services []endpoints.Service, vips []network.VirtualIP, visible visibility) {
 	for _, destination := range w.reach.proxy.Destinations {
 		i := slices.IndexFunc(vips, func(vip network.VirtualIP) bool { return vip.Addr == destination.Addr() })
 		if i < 0 {
@@ -82,7 +83,7 @@ func (w *Worker) redirectToProxy(services []endpoints.Service, vips []network.Vi
 		vip, text := &vips[i], destination.Addr().String()
 		for _, s := range services {
 			if slices.Contains(s.VirtualIPs(vip.Network), text) {
-				clients := w.permittedClients(services, s, vip.Network, destination.Port())
+				clients := w.permittedClients(services, s, vip.Network, destination.Port(), visible)
 				vip.Proxied = append(vip.Proxied, network.ProxiedPort{Port: destination.Port(), Clients: clients})
 			}
 		}
@@ -92,12 +93,15 @@ func (w *Worker) redirectToProxy(services []endpoints.Service, vips []network.Vi
 // permittedClients returns the local tasks that network policy lets reach every task of a service.
 // Other clients bypass the proxy, so the firewall decides about them.
 func (w *Worker) permittedClients(
-	services []endpoints.Service, target endpoints.Service, id string, port uint16,
+	services []endpoints.Service, target endpoints.Service, id string, port uint16, visible visibility,
 ) (clients []netip.Addr) {
 	backends := endpoints.Resolve(target.Tasks)
 	for _, s := range services {
 		for _, client := range s.Tasks {
-			isDenied := func(t endpoints.Task) bool { return !endpoints.Permits(client, t, id, "tcp", port) }
+			isDenied := func(t endpoints.Task) bool {
+				isSeen := manifest.CanSee(client.Machine, t.Machine, visible.overlays[id])
+				return !isSeen || !endpoints.Permits(client, t, id, "tcp", port)
+			}
 			isLocal := client.Node == w.cfg.Node && client.Addr(id).IsValid()
 			if isLocal && len(backends) > 0 && !slices.ContainsFunc(backends, isDenied) {
 				clients = append(clients, client.Addr(id))

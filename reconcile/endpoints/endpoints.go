@@ -41,6 +41,7 @@ const (
 type Task struct {
 	*state.Task
 	Manifest *manifest.Service
+	Machine  string // see [MachineOf]
 
 	fitness    fitness
 	avoided    bool
@@ -111,7 +112,7 @@ func Find(v *state.View, o Observer, key string) Service {
 			s.Manifest = spec
 		}
 		t := &v.Tasks.Ref(id).Value
-		task := Task{Task: t, Manifest: spec, avoided: slices.Contains(o.Avoid, t.Node)}
+		task := Task{Task: t, Manifest: spec, Machine: machineOf(v, t, spec), avoided: slices.Contains(o.Avoid, t.Node)}
 		if report, logged, isCandidate := o.reportOf(v, s.Service, t); isCandidate {
 			task.isCandidate = true
 			task.fitness = rate(s.Service, t, &report, logged.Ready())

@@ -78,8 +78,8 @@ func Publish(v *state.View, services []Service, node string) []Publication {
 				nodeLocal = append(nodeLocal, p)
 			}
 		}
-		tasks := Filter(s.Tasks, isBackend)
 		isHere := func(t Task) bool { return t.Node == node }
+		tasks := Filter(s.Tasks, func(t Task) bool { return isBackend(t) && (isHere(t) || !t.hasSeparateSubnet(v)) })
 		here := Filter(tasks, isHere)
 		local := answering(here)
 		if len(here) > 0 && len(nodeLocal) > 0 {
@@ -184,7 +184,7 @@ func backendAddrs(v *state.View, tasks []Task) []netip.Addr {
 	for _, t := range tasks {
 		for _, at := range t.Manifest.Networks {
 			n, addr := v.Networks.Ref(at.Network), t.Addr(at.Network)
-			canPublish := n != nil && !n.Value.Internal && n.Value.Macvlan == nil
+			canPublish := n != nil && !n.Value.On(t.Node).Internal && n.Value.On(t.Node).Macvlan == nil
 			if canPublish && addr.IsValid() {
 				out = append(out, addr)
 				break
@@ -206,7 +206,8 @@ func (s Service) isPublishing() bool {
 func (s Service) wantsMesh(p manifest.Port) bool {
 	addr, err := netip.ParseAddr(p.HostIP)
 	staysLocal := p.Mode == manifest.PortModeHost || (err == nil && !addr.IsUnspecified())
-	return s.Balanced && s.Manifest.NetworkMode == "" && !staysLocal
+	isListed := s.Manifest.Machine() != "" // its ports open only where its tasks run
+	return s.Balanced && s.Manifest.NetworkMode == "" && !staysLocal && !isListed
 }
 
 // isLeaving reports whether the service was removed from Git.

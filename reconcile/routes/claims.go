@@ -29,6 +29,9 @@ type Claims struct {
 	hosts     map[string][]claim
 	routed    map[uint16]string // a stack whose routes need the port
 	published map[uint16]string // a stack that publishes the port
+	unlisted  map[uint16]string // the same, without listed stacks
+	listed    map[machinePort]string
+	view      *state.View // set by NewClaims
 }
 
 // Successor returns the rendering that is about to replace a deployed stack, an empty stack if it
@@ -39,6 +42,7 @@ type Successor func(*state.Stack) *manifest.Stack
 // successor keeps only what the successor uses too, so that one commit can move a route.
 func NewClaims(v *state.View, successor Successor) *Claims {
 	c := newClaims(SettingsOf(v).Value)
+	c.view = v
 	for name := range v.Stacks.All() {
 		stack := &v.Stacks.Ref(name).Value
 		var kept *Claims
@@ -54,7 +58,10 @@ func NewClaims(v *state.View, successor Successor) *Claims {
 }
 
 func newClaims(settings IngressSettings) *Claims {
-	return &Claims{settings, map[string][]claim{}, map[uint16]string{}, map[uint16]string{}}
+	return &Claims{
+		settings: settings, hosts: map[string][]claim{}, routed: map[uint16]string{},
+		published: map[uint16]string{}, unlisted: map[uint16]string{}, listed: map[machinePort]string{},
+	}
 }
 
 func specsInUse(v *state.View, stack *state.Stack) (hashes []string) {
@@ -82,7 +89,11 @@ func (c *Claims) add(owner claim, s *manifest.Service, kept *Claims) {
 		if p.Proto() == "tcp" && (kept == nil || kept.published[p.Published] != "") {
 			c.published[p.Published] = owner.stack
 		}
+		if p.Proto() == "tcp" && s.Machine() == "" && (kept == nil || kept.unlisted[p.Published] != "") {
+			c.unlisted[p.Published] = owner.stack
+		}
 	}
+	c.addListedPorts(owner.stack, s.Machine(), s, kept)
 	for i := range s.Routes {
 		owner.route = &s.Routes[i]
 		if kept != nil {
@@ -127,6 +138,7 @@ func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
 	const portFix = "remove one of them, or move the ingress with `gitopsctl ingress set`"
 	own := newClaims(c.settings)
 	own.Add(source, stack)
+	lastHolder := c.lastHolder(own)
 	reject := func(id, field, next, format string, args ...any) *state.Reason {
 		why := state.Reason{ID: id, Message: Locate(stack.Origin(field), fmt.Sprintf(format, args...))}
 		return new(why.Advise("%s", next))
@@ -138,16 +150,27 @@ func (c *Claims) Check(source string, stack *manifest.Stack) *state.Reason {
 			if conflict, fix := c.conflict(claim{stack.Name, source, r}); conflict != "" {
 				return reject(ReasonConflict, field, fix, "route %s %s", r.URL(s.Name), conflict)
 			}
+			if !r.Internal && c.held(stack.Name, r) == nil && c.isOnRepeatedSubnet(s) {
+				return reject(ReasonConflict, field, "give the network its own name and subnet, or publish a port instead",
+					"route %s leads to network %s, whose addresses another node repeats", r.URL(s.Name), s.Networks[0].Network)
+			}
 			for _, port := range c.settings.Ports(r) {
 				if s.NetworkMode == "host" && r.Port == port {
 					const loop = "route %s leads to host port %d, which the ingress itself uses"
 					return reject(ReasonPort, field, "set the route's port", loop, r.URL(s.Name), port)
 				}
-				if by := cmp.Or(c.published[port], own.published[port]); by != "" {
+				if by := cmp.Or(c.unlisted[port], own.unlisted[port]); by != "" {
 					return reject(ReasonPort, field, portFix, "route %s needs port %d, which stack %s publishes",
 						r.URL(s.Name), port, by)
 				}
+				if lastHolder != "" {
+					return reject(ReasonPort, field, portFix, "route %s has no node to serve it: listed stacks such as %s "+
+						"publish the ports of the ingress on every node", r.URL(s.Name), lastHolder)
+				}
 			}
+		}
+		if s.Machine() != "" && lastHolder == "" {
+			continue // the ingress skips its node
 		}
 		for _, p := range s.Ports {
 			isUIPort := p.Published == c.settings.HTTPPort || p.Published == c.settings.HTTPSPort

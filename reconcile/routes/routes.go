@@ -190,15 +190,23 @@ func TaskAddr(v *state.View, t endpoints.Task, from string) (addr netip.Addr) {
 		addr, _ = netip.ParseAddr(node.Value.Addr)
 		return addr
 	}
+	if t.Node != from && HasRepeatedAddress(v, t) {
+		return netip.Addr{}
+	}
+	return t.Addr(routedNetwork(v, t))
+}
+
+// routedNetwork returns the network on which proxies reach a task, or "".
+func routedNetwork(v *state.View, t endpoints.Task) (network string) {
 	for _, at := range t.Manifest.Networks {
 		n := v.Networks.Ref(at.Network)
-		if n == nil || n.Value.Macvlan != nil || !t.Addr(at.Network).IsValid() {
+		if n == nil || n.Value.On(t.Node).Macvlan != nil || !t.Addr(at.Network).IsValid() {
 			continue
 		}
-		addr = t.Addr(at.Network)
-		if !n.Value.Internal { // replies follow the default route
+		network = at.Network
+		if !n.Value.On(t.Node).Internal { // replies follow the default route
 			break
 		}
 	}
-	return addr
+	return network
 }

@@ -129,13 +129,17 @@ type Network struct {
 	Macvlan *manifest.Macvlan `json:"macvlan,omitempty"`
 
 	Pool *manifest.AddressPool `json:"pool,omitempty" since:"7"`
+	// Separate has the nodes whose listed stacks need the network with other settings, or repeat its addresses. Their
+	// parts are connected to no other node. See [Network.On].
+	Separate map[string]NetworkSettings `json:"separate,omitempty" since:"11"`
 }
 
 // Equal reports whether two networks are equal, without the cost of reflection.
 func (n *Network) Equal(o *Network) bool {
 	return n.Stack == o.Stack && n.Internal == o.Internal && maps.Equal(n.Subnets, o.Subnets) &&
 		n.Subnet == o.Subnet && n.Gateway == o.Gateway && n.Macvlan.Equal(o.Macvlan) && n.Pool.Equal(o.Pool) &&
-		maps.Equal(n.Cursor, o.Cursor) && slices.Equal(n.Released, o.Released)
+		maps.Equal(n.Cursor, o.Cursor) && slices.Equal(n.Released, o.Released) &&
+		maps.EqualFunc(n.Separate, o.Separate, NetworkSettings.equal)
 }
 
 // Image pins an image reference to a digest. Its key is "spec/container", optionally followed by

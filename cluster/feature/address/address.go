@@ -90,7 +90,8 @@ func New(host feature.Host, config Config) feature.Feature {
 func IsReady(v *state.View, id string) bool {
 	_, isLeaving := departures.Get(v, id)
 	return isReachable(v, id) && !isLeaving && v.Nodes.Ref(id).Value.Availability != state.Drained &&
-		v.Nodes.Ref(id).Value.Stuck == "" && !routing.HasProxyFault(v, id)
+		v.Nodes.Ref(id).Value.Stuck == "" && !routing.HasProxyFault(v, id) &&
+		routes.SkippedNodes(v)[v.NodeName(id)] == ""
 }
 
 // isReachable reports whether a node is alive and may serve public routes.

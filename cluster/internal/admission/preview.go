@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -301,6 +302,15 @@ func networkChangeWarnings(v *state.View, st *manifest.Stack) []manifest.Problem
 		if !known || n.External {
 			continue
 		}
+		on := ""
+		for id, t := range v.Tasks.All() {
+			_, isAttached := t.Value.Addrs[n.Name]
+			if isAttached && manifest.CanSee(st.Machine(), endpoints.MachineOf(v, &t.Value), n.Overlay) {
+				on = id
+				has.Value = has.Value.On(t.Value.Node)
+				break
+			}
+		}
 		var keeps []string
 		if !has.Value.Macvlan.Equal(n.Macvlan) {
 			keeps = append(keeps, "its driver settings")
@@ -317,13 +327,6 @@ func networkChangeWarnings(v *state.View, st *manifest.Stack) []manifest.Problem
 				keeps = append(keeps, "its default ipam "+f.key)
 			default:
 				keeps = append(keeps, "ipam "+f.key+" "+f.is)
-			}
-		}
-		on := ""
-		for id, t := range v.Tasks.All() {
-			if _, ok := t.Value.Addrs[n.Name]; ok {
-				on = id
-				break
 			}
 		}
 		if len(keeps) > 0 && on != "" {

@@ -143,7 +143,7 @@ func (s *service) send(ctx context.Context, request reconcile.SiteRequest) state
 	}
 	for _, at := range spec.Networks {
 		network, _ := v.Networks.Get(at.Network)
-		if addr, err := netip.ParseAddr(task.Value.Addrs[at.Network]); err == nil && network.Value.Macvlan == nil {
+		if addr, err := netip.ParseAddr(task.Value.Addrs[at.Network]); err == nil && network.Value.On(s.ID).Macvlan == nil {
 			return fetch(ctx, addr, request)
 		}
 	}

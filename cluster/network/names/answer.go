@@ -26,6 +26,7 @@ type zone struct {
 	records map[string][]*Record
 	derived map[string][]*Record
 	byAddr  map[netip.Addr]*Record
+	listed  *zone // as listed clients see it
 }
 
 func newDirectory(t Table) *directory {
@@ -33,28 +34,10 @@ func newDirectory(t Table) *directory {
 	d := &directory{table: t, networks: map[string]*zone{}, gateways: map[netip.Addr]*zone{}, clients: map[netip.Addr]*Client{}}
 	for i := range t.Networks {
 		n := &t.Networks[i]
-		z := &zone{
-			Network: n,
-			records: map[string][]*Record{},
-			derived: map[string][]*Record{},
-			byAddr:  map[netip.Addr]*Record{},
-		}
-		for j := range n.Records {
-			r := &n.Records[j]
-			addRecord(z.records, r.Names, r)
-			addRecord(z.derived, r.Derived, r)
-			if r.NoReverse {
-				continue
-			}
-			if r.VIP.IsValid() {
-				z.byAddr[r.VIP] = r
-			}
-			for _, a := range r.Addrs {
-				// Prefer the record with fewer addresses: a task's own name is more specific.
-				if old := z.byAddr[a]; old == nil || len(r.Addrs) < len(old.Addrs) {
-					z.byAddr[a] = r
-				}
-			}
+		z := newZone(n, true)
+		z.listed = z
+		if slices.ContainsFunc(n.Records, func(r Record) bool { return r.Elsewhere }) {
+			z.listed = newZone(n, false)
 		}
 		d.networks[n.ID], d.gateways[n.Gateway] = z, z
 	}
@@ -64,6 +47,36 @@ func newDirectory(t Table) *directory {
 		}
 	}
 	return d
+}
+
+func newZone(n *Network, withElsewhere bool) *zone {
+	z := &zone{
+		Network: n,
+		records: map[string][]*Record{},
+		derived: map[string][]*Record{},
+		byAddr:  map[netip.Addr]*Record{},
+	}
+	for i := range n.Records {
+		r := &n.Records[i]
+		if r.Elsewhere && !withElsewhere {
+			continue
+		}
+		addRecord(z.records, r.Names, r)
+		addRecord(z.derived, r.Derived, r)
+		if r.NoReverse {
+			continue
+		}
+		if r.VIP.IsValid() {
+			z.byAddr[r.VIP] = r
+		}
+		for _, a := range r.Addrs {
+			// Prefer the record with fewer addresses: a task's own name is more specific.
+			if old := z.byAddr[a]; old == nil || len(r.Addrs) < len(old.Addrs) {
+				z.byAddr[a] = r
+			}
+		}
+	}
+	return z
 }
 
 func addRecord(index map[string][]*Record, names []string, r *Record) {
@@ -104,6 +117,9 @@ func (d *directory) answer(gateway, source netip.Addr, q dns.Question, turn int)
 			}
 		}
 		slices.SortStableFunc(zones, func(a, b *zone) int { return slices.Index(c.Networks, a.ID) - slices.Index(c.Networks, b.ID) })
+		for i := 0; c.Listed && i < len(zones); i++ {
+			zones[i] = zones[i].listed
+		}
 	}
 	up := result{forward: true, resolvers: resolvers}
 	if !slices.ContainsFunc(zones, func(z *zone) bool { return !z.Internal }) {

@@ -71,6 +71,8 @@ type Record struct {
 	Qualified bool `json:"qualified,omitzero"`
 	// NoReverse keeps the record out of reverse lookups.
 	NoReverse bool `json:"noReverse,omitzero"`
+	// Elsewhere marks a record of another machine, which does not exist for a client with Listed.
+	Elsewhere bool `json:"elsewhere,omitzero"`
 	// Ports are announced in SRV records.
 	Ports []ServicePort `json:"ports,omitempty"`
 }
@@ -88,6 +90,8 @@ type Client struct {
 	Routing Routing `json:"routing,omitempty"`
 	// Domain is a further domain whose unknown names are not forwarded, such as cluster.local.
 	Domain string `json:"domain,omitempty"`
+	// Listed is set if the task belongs to this machine, and not to the whole cluster.
+	Listed bool `json:"listed,omitzero"`
 	// Aliases maps names to those that they stand for.
 	Aliases map[string]string `json:"aliases,omitempty"`
 }

@@ -15,7 +15,8 @@ import (
 // A service's main address on a network belongs to its own name. Each entry under `aliases` has another, unless it was
 // deployed before log format 9. A service that takes over a name gets all addresses that the name has had.
 
-// FormerAddresses are named NETWORK/SOURCE/NAME. Each has the addresses that a name had when it left a shared network.
+// FormerAddresses are named NETWORK/SOURCE/NAME, followed by @NODE for a listed service. Each has the addresses that a
+// name had when it left a shared network.
 const FormerAddresses = state.Records[[]string]("former-addresses")
 
 func init() { state.Declare(FormerAddresses) }
@@ -55,7 +56,7 @@ func (n naming) inherited(name string) (addrs []string) {
 	if len(addrs) > 0 || !n.isNew(name) || n.v.Records.Len() == 0 {
 		return addrs
 	}
-	former, _ := FormerAddresses.Get(n.v, formerName(n.stack, n.network, name))
+	former, _ := FormerAddresses.Get(n.v, formerName(n.stack, n.target, n.network, name))
 	for _, addr := range former.Value {
 		if n.reserve(n.v, addr) {
 			addrs = append(addrs, addr)
@@ -105,7 +106,10 @@ func namedAddresses(named []state.ClusterIP, network, name string) (addrs []stri
 	return addrs
 }
 
-func formerName(stack *state.Stack, network, name string) string {
+func formerName(stack *state.Stack, spec *manifest.Service, network, name string) string {
+	if spec.Machine() != "" {
+		name += "@" + spec.Machine()
+	}
 	return network + "/" + stack.Source + "/" + name
 }
 
@@ -122,7 +126,7 @@ func Remember(v *state.View, stack *state.Stack, old, next *state.Service) (item
 	lost := map[string][]string{}
 	add := func(ip state.ClusterIP) {
 		if !strings.HasPrefix(ip.Network, stack.Name+"_") {
-			key := formerName(stack, ip.Network, ip.Name)
+			key := formerName(stack, v.ServiceSpec(old.Target), ip.Network, ip.Name)
 			lost[key] = append(lost[key], ip.Addr)
 		}
 	}

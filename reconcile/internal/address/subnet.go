@@ -98,6 +98,12 @@ func NextFree(
 	return ""
 }
 
+// IsFull reports whether the ipam subnet of a network has no free address.
+func IsFull(v *state.View, n *state.Network, used map[string]tally.Set, fixed map[string]int) bool {
+	subnet, err := netip.ParsePrefix(n.Subnet)
+	return err == nil && NextFree(subnet, n, "", used, ReserveLAN(v, n, fixed)) == ""
+}
+
 func addrFromNumber(n uint64) netip.Addr {
 	var a [4]byte
 	binary.BigEndian.PutUint32(a[:], uint32(n))

@@ -183,7 +183,8 @@ func findRangeConflict(v *state.View, p netip.Prefix) string {
 		}
 	}
 	for name, n := range v.Networks.All() {
-		if n.Value.Subnet != "" && overlapsCIDR(p, n.Value.Subnet) {
+		isInRange := func(node string) bool { return overlapsCIDR(p, n.Value.Separate[node].Subnet) }
+		if overlapsCIDR(p, n.Value.Subnet) || slices.ContainsFunc(state.Keys(n.Value.Separate), isInRange) {
 			return "the subnet of network " + name
 		}
 	}

@@ -62,7 +62,8 @@ func isForwarded(spec *manifest.Service) bool {
 		addr, err := netip.ParseAddr(p.HostIP)
 		return p.Mode != manifest.PortModeHost && (err != nil || addr.IsUnspecified())
 	}
-	return !spec.IsGlobal() && spec.NetworkMode == "" && slices.ContainsFunc(spec.Ports, isOnMesh)
+	isServedLocally := spec.IsGlobal() || spec.Machine() != ""
+	return !isServedLocally && spec.NetworkMode == "" && slices.ContainsFunc(spec.Ports, isOnMesh)
 }
 
 // findForwardedTraefik returns the key of a Traefik of the revision whose ports are forwarded, or "".
