@@ -21,7 +21,7 @@ func (s *serviceRun) portDonors(target *manifest.Service) []string {
 	if known || len(target.Ports) == 0 {
 		return donors
 	}
-	for _, holder := range s.board().PortHolders(s.key, target) {
+	for _, holder := range s.portHolders(s.key, target) {
 		isLeaving := s.changes.DonatesPorts(holder, &s.next, target, s.dry != nil)
 		if isLeaving || s.yieldsInPlace(holder, target) || s.swapsPortsWith(holder, target) {
 			donors = append(donors, holder)
@@ -29,6 +29,19 @@ func (s *serviceRun) portDonors(target *manifest.Service) []string {
 	}
 	s.donors = map[*manifest.Service][]string{target: donors}
 	return donors
+}
+
+// portHolders returns the other services that have a host port of a spec, apart from those of other machines.
+func (s *serviceRun) portHolders(key string, spec *manifest.Service) []string {
+	return slices.DeleteFunc(s.board().PortHolders(key, spec), func(holder string) bool {
+		for _, e := range s.v.TasksOf(holder) {
+			if manifest.CanSee(s.v.NodeName(e.Value.Node), spec.Machine(), false) { // it may be moving away
+				return false
+			}
+		}
+		held := s.v.FindSpec(lookup.Service(s.v, holder).Target)
+		return held != nil && !change.MayShareMachine(held, spec)
+	})
 }
 
 // yieldsInPlace reports whether the holder gives up the target's ports without a restart, and so at once. If the target
@@ -42,7 +55,7 @@ func (s *serviceRun) yieldsInPlace(holder string, target *manifest.Service) bool
 		return false
 	}
 	current, known := s.spec(s.v.Services.Ref(holder).Value.Target)
-	awaitsPorts := len(s.board().PortHolders(holder, next)) > 0
+	awaitsPorts := len(s.portHolders(holder, next)) > 0
 	// A stack that keeps the ports for this one has them in its new tasks too, and drops them in place afterward.
 	isKeptForThis := stack != s.name && change.IsKeeping(&s.v.Stacks.Ref(stack).Value)
 	return known && !awaitsPorts && (isKeptForThis || manifest.EffectOf(current, next) == manifest.InPlace)
@@ -59,7 +72,7 @@ func (s *serviceRun) swapsPortsWith(holder string, target *manifest.Service) boo
 	}
 	waiting := graph.Reach([]string{holder}, func(key string) []string {
 		if next := s.wantedSpec(key); next != nil {
-			return s.board().PortHolders(key, next)
+			return s.portHolders(key, next)
 		}
 		return nil
 	})

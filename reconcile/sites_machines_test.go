@@ -14,7 +14,8 @@ import (
 )
 
 // machineSite is a cluster whose stacks are edited one at a time. Each has the lines of its services, in which the
-// variable HOST stands for a Traefik label, and NET=host for the host's network.
+// variable HOST stands for a Traefik label, and NET=host for the host's network. They may follow the words of the
+// stack and a bar. The network mesh is an overlay.
 type machineSite struct {
 	*world
 	do      func(line, input string) string
@@ -42,7 +43,11 @@ func (m *machineSite) edit(edits stackEdits) reconcile.Intake {
 	var text string
 	for _, name := range state.Keys(m.stacks) {
 		if m.stacks[name] != "" {
-			text += name + "\n  " + strings.ReplaceAll(m.stacks[name], "; ", "\n  ") + "\n"
+			words, services, hasWords := strings.Cut(m.stacks[name], " | ")
+			if !hasWords {
+				words, services = "", words
+			}
+			text += name + " " + words + "\n  " + strings.ReplaceAll(services, "; ", "\n  ") + "\n"
 		}
 	}
 	m.commits++
@@ -51,6 +56,9 @@ func (m *machineSite) edit(edits stackEdits) reconcile.Intake {
 		m.t.Fatal(err)
 	}
 	for _, stack := range in.Bundle.Stacks {
+		for i := range stack.Networks {
+			stack.Networks[i].Overlay = stack.Networks[i].Name == "mesh"
+		}
 		for i := range stack.Services {
 			spec := &stack.Services[i]
 			if host := spec.Main().Env["HOST"]; host != "" {
@@ -177,10 +185,13 @@ func TestNodeThatIsOffHoldsNoUpdateElsewhere(t *testing.T) {
 		before stackEdits // a commit that has just begun when the node goes off
 		edits  stackEdits
 	}{
-		"its own proxy":      {edits: stackEdits{"app1": bump}},
-		"the only proxy":     {site: stackEdits{"edge1": ""}, edits: stackEdits{"app1": bump}},
-		"a commit for both":  {edits: stackEdits{"app1": bump, "app2": bump2, "edge2": proxyOn("n2", "env.V=2")}},
-		"an open deployment": {before: stackEdits{"app2": appOn("n2", "sick:2", "env.HOST=app2.test")}, edits: stackEdits{"app1": bump}},
+		"its own proxy":     {edits: stackEdits{"app1": bump}},
+		"the only proxy":    {site: stackEdits{"edge1": ""}, edits: stackEdits{"app1": bump}},
+		"a commit for both": {edits: stackEdits{"app1": bump, "app2": bump2, "edge2": proxyOn("n2", "env.V=2")}},
+		"an open deployment": {
+			before: stackEdits{"app2": appOn("n2", "sick:2", "env.HOST=app2.test")},
+			edits:  stackEdits{"app1": bump},
+		},
 		"an open deployment on both": {
 			site:   stackEdits{"app2": appOn("n2", "on-80:1", "env.HOST=app2.test") + "; db db:1 net=front@front node=n1"},
 			before: stackEdits{"app2": appOn("n2", "sick:2", "env.HOST=app2.test") + "; db db:2 net=front@front node=n1"},
@@ -189,9 +200,15 @@ func TestNodeThatIsOffHoldsNoUpdateElsewhere(t *testing.T) {
 		"a starting service":  {before: stackEdits{"new": appOn("n2", "unheard:1", "")}, edits: stackEdits{"app1": bump}},
 		"a new service":       {edits: stackEdits{"app1": bump, "new": appOn("n2", "on-80:1", "env.HOST=new.test")}},
 		"a job after updates": {edits: stackEdits{"app1": bump + "; " + job, "app2": bump2}},
-		"a job that runs":     {before: stackEdits{"new": "job sick:1 job net=front@front node=n2"}, edits: stackEdits{"app1": bump + " volume=data"}},
-		"a new site":          {site: stackEdits{"edge1": "", "app1": ""}, edits: stackEdits{"app1": bump}},
-		"a removal":           {site: stackEdits{"app1": bump + "; old on-80:1 net=front@front node=n1"}, edits: stackEdits{"app1": bump, "app2": bump2}},
+		"a job that runs": {
+			before: stackEdits{"new": "job sick:1 job net=front@front node=n2"},
+			edits:  stackEdits{"app1": bump + " volume=data"},
+		},
+		"a new site": {site: stackEdits{"edge1": "", "app1": ""}, edits: stackEdits{"app1": bump}},
+		"a removal": {
+			site:  stackEdits{"app1": bump + "; old on-80:1 net=front@front node=n1"},
+			edits: stackEdits{"app1": bump, "app2": bump2},
+		},
 		"the proxy of its site": {
 			site:  stackEdits{"edge2": "", "edge1": "", "app1": proxyOn("n1", "env.CALLS=app2/web")},
 			edits: stackEdits{"app1": proxyOn("n1", "env.CALLS=app2/web env.V=2")},

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -35,7 +36,7 @@ type publisher struct {
 func (p publisher) overlaps(other publisher) bool {
 	const all = "0.0.0.0"
 	own, others := cmp.Or(p.port.HostIP, all), cmp.Or(other.port.HostIP, all)
-	return own == all || others == all || own == others
+	return (own == all || others == all || own == others) && change.MayShareMachine(p.Spec, other.Spec)
 }
 
 func indexPublishers(users []data.User) map[hostPort][]publisher {
@@ -97,6 +98,13 @@ func networksOf(spec *manifest.Service) (names []string) {
 	return names
 }
 
+// seenBy returns those members of a network that a service sees on it.
+func (a *acceptance) seenBy(viewer data.User, network string, members []data.User) []data.User {
+	return slices.DeleteFunc(slices.Clone(members), func(member data.User) bool {
+		return !a.revision.Sight().CanSeeOn(viewer.Spec, member.Spec, network)
+	})
+}
+
 func hasOtherStack(members []data.User, stack string) bool {
 	return slices.ContainsFunc(members, func(user data.User) bool { return user.Stack != stack })
 }
@@ -119,14 +127,15 @@ func (a *acceptance) checkDesertedNetworks() []hold {
 					after = data.GroupBy(a.revision.ServicesInGit(), networksOf)
 				}
 				to := slices.IndexFunc(joined, func(network string) bool {
-					return isExternal(next, network) && len(before[network]) == 0 && !hasOtherStack(after[network], next.Name)
+					isUnused := len(a.seenBy(user, network, before[network])) == 0
+					return isExternal(next, network) && isUnused && !hasOtherStack(a.seenBy(user, network, after[network]), next.Name)
 				})
 				if to < 0 {
 					continue
 				}
 				from := slices.IndexFunc(left, func(network string) bool {
-					leavesOthersBehind := isExternal(old.Declarations, network) && len(after[network]) > 0
-					return hasOtherStack(before[network], old.Stack) || leavesOthersBehind
+					leavesOthersBehind := isExternal(old.Declarations, network) && len(a.seenBy(old, network, after[network])) > 0
+					return hasOtherStack(a.seenBy(old, network, before[network]), old.Stack) || leavesOthersBehind
 				})
 				if from >= 0 {
 					found.add(fmt.Sprintf("%s leaves %s for %s", user.Key(), left[from], joined[to]), old.Stack)

@@ -41,12 +41,10 @@ func (a *acceptance) checkTakenNames() []hold {
 					deployed = indexNames(a.revision.DeployedServices())
 					kept = indexNames(a.revision.ServicesInGit())
 				}
-				other := slices.IndexFunc(kept[name], func(holder data.User) bool { return holder.Stack != next.Name })
-				isKnown := len(deployed[name]) > 1 || deployed.has(name, next.Name)
-				if other < 0 || isKnown || !kept.has(name, next.Name) {
+				if !kept.has(name, next.Name) || !hasOtherStack(kept[name], next.Name) {
 					continue
 				}
-				if caller := a.findOutsideCaller(name, kept[name][other].Stack, kept); caller != "" {
+				if caller := a.findOutsideCaller(user, name, deployed, kept); caller != "" {
 					found.add(fmt.Sprintf("%s would also get the name %s on network %s, which %s",
 						state.ServiceKey(next.Name, user.Spec.Name), name.Value, name.Network, caller), "")
 				}
@@ -55,11 +53,11 @@ func (a *acceptance) checkTakenNames() []hold {
 	})
 }
 
-// newNames returns the holdings on networks that the applied version of a service lacks.
+// newNames returns the holdings on networks that the applied version of a service lacks. On another machine, all are new.
 func (a *acceptance) newNames(user data.User) []change.Holding {
 	var had []change.Holding
 	if svc := a.v.Services.Ref(state.ServiceKey(user.Stack, user.Spec.Name)); svc != nil {
-		if spec := a.v.FindSpec(svc.Value.Target); spec != nil && hasTasks(spec) {
+		if spec := a.v.FindSpec(svc.Value.Target); spec != nil && hasTasks(spec) && change.MayShareMachine(spec, user.Spec) {
 			had = change.Holdings(spec)
 		}
 	}
@@ -68,14 +66,20 @@ func (a *acceptance) newNames(user data.User) []change.Holding {
 	})
 }
 
-// findOutsideCaller describes a deployed service that would get both answers for a name, or returns "". A stack that
-// has the name itself gets only its own.
-func (a *acceptance) findOutsideCaller(name change.Holding, holder string, kept nameIndex) string {
+// findOutsideCaller describes a deployed service that would get both answers for a name that next gets, or returns "".
+// A stack that has the name itself gets only its own.
+func (a *acceptance) findOutsideCaller(next data.User, name change.Holding, deployed, kept nameIndex) string {
 	for _, caller := range a.revision.ServicesInGit() {
 		hasOwn := slices.ContainsFunc(caller.Spec.Networks, func(at manifest.Attachment) bool {
 			return kept.has(change.Holding{Kind: name.Kind, Network: at.Network, Value: name.Value}, caller.Stack)
 		})
 		if hasOwn || change.Names(caller.Spec, name.Network) == nil || !a.v.Services.Has(caller.Key()) {
+			continue
+		}
+		before, after := a.seenBy(caller, name.Network, deployed[name]), a.seenBy(caller, name.Network, kept[name])
+		other := slices.IndexFunc(after, func(holder data.User) bool { return holder.Stack != next.Stack })
+		isKnown := len(before) > 1 || slices.ContainsFunc(before, func(holder data.User) bool { return holder.Stack == next.Stack })
+		if other < 0 || isKnown || !a.revision.Sight().CanSeeOn(caller.Spec, next.Spec, name.Network) {
 			continue
 		}
 		// A name with its stack, such as db.shop, stays unambiguous.
@@ -84,7 +88,7 @@ func (a *acceptance) findOutsideCaller(name change.Holding, holder string, kept 
 		case a.v.Stacks.Ref(caller.Stack).Value.Source != a.in.Source:
 			return "a service of another source calls"
 		default:
-			return fmt.Sprintf("%s mentions in its %s to reach stack %s", caller.Key(), where, holder)
+			return fmt.Sprintf("%s mentions in its %s to reach stack %s", caller.Key(), where, after[other].Stack)
 		}
 	}
 	return ""

@@ -92,7 +92,7 @@ func (c *Cluster) FormerSelf(stack *state.Stack, next *manifest.Service) (key st
 	isMounted := func(m manifest.Mount) bool { return data.MountAt(next.Main(), m.Target) != nil }
 	for _, old := range c.leavingServices() {
 		l := linkSpecs(old.spec, next)
-		if !old.canPassTo(stack) {
+		if !old.canPassTo(stack) || !l.mayShareMachine() {
 			continue
 		}
 		isSameProgram := l.keepsRepository() && (l.passesName() || slices.ContainsFunc(old.spec.Main().Mounts, isMounted))
@@ -129,7 +129,7 @@ func BlocksStart(v *state.View, old *state.Task, next *manifest.Service, isNew b
 	_, sharesData := data.SharedMount(mounts, data.Mounts(data.StackOfTask(v, old), spec, nil), old.Node == node)
 	areServers := !next.Job() && !spec.Job()
 	isExclusive := isNew && linkSpecs(spec, next).isExclusive()
-	return holdsAddressOf(old, next) || areServers && (sharesData || isExclusive)
+	return holdsAddressOf(v, old, next) || areServers && (sharesData || isExclusive)
 }
 
 // Writer is a task with writable data whose service has left Git.

@@ -42,7 +42,7 @@ func (f *lossFinder) findDenials(updates map[string]Update) map[string][]string 
 			}
 			for _, caller := range f.possibleCallers(name) {
 				runsOnce := caller.Spec.Job() && caller.Spec.Schedule == nil
-				if runsOnce || f.isOfOtherSource(caller) || f.canReach(caller, after[name], name) {
+				if runsOnce || f.isOfOtherSource(caller) || !f.isHeldFor(caller.Spec, name) || f.canReach(caller, after[name], name) {
 					continue
 				}
 				couldReach := func(old data.User) bool { return f.canReach(old, before[name], name) }
@@ -72,6 +72,9 @@ func calledNames(spec *manifest.Service) []Holding {
 // canReach reports whether the policies let a caller connect to some port behind a name.
 func (f *lossFinder) canReach(caller data.User, callees []data.User, name Holding) bool {
 	return slices.ContainsFunc(callees, func(callee data.User) bool {
+		if !f.Sight().CanSeeOn(caller.Spec, callee.Spec, name.Network) {
+			return false
+		}
 		egress := cmp.Or(caller.Spec.Allow, &manifest.Allow{}).Egress
 		ingress := cmp.Or(callee.Spec.Allow, &manifest.Allow{}).Ingress
 		if egress == nil && ingress == nil || caller.Key() == callee.Key() {

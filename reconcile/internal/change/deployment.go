@@ -55,7 +55,7 @@ func (d Deployment) hasHandedOver(old data.User, next *manifest.Service) bool {
 	if !WasHandedOver(&e.Value) {
 		return l.canOverlap() && l.passesPort()
 	}
-	return l.passesData() || l.passesPort() || l.passesAddress() || l.isExclusive()
+	return l.passesData() || l.passesPort() || l.passesAddress(d.View) || l.isExclusive()
 }
 
 // Predecessor is a service that another one replaces.

@@ -32,7 +32,7 @@ func (r *Revision) GapBetween(removed *state.Task, next data.User) Gap {
 	switch {
 	case isNew && !next.Spec.ShareData && l.passesData():
 		return GapData
-	case holdsAddressOf(removed, next.Spec):
+	case holdsAddressOf(r.View, removed, next.Spec):
 		return GapAddress
 	case r.outlivesRollout(l, isNew):
 	case l.passesPort():

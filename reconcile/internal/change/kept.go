@@ -114,7 +114,7 @@ func HasHeir(v *state.View, stack *state.Stack, svc *state.Service) bool {
 		for key, e := range v.Services.Below(name + "/") {
 			stays := applied != nil && !DepartureOf(other, applied, key[len(name)+1:]).WillBeRemoved()
 			conflicts := func(hash string) bool {
-				return v.Specs.Has(hash) && link{old, userOf(v, other, hash)}.needsStop()
+				return v.Specs.Has(hash) && link{old, userOf(v, other, hash)}.needsStop(v)
 			}
 			if stays && conflicts(e.Value.Target) && !conflicts(StableSpec(v, other, key[len(name)+1:])) {
 				return true
@@ -138,7 +138,7 @@ func HasDeployedHeir(v *state.View, stack *state.Stack, e state.Entry[state.Serv
 		if name == stack.Name || !isDeployedSince || heir == nil || !v.Specs.Has(heir.Value.Target) {
 			continue
 		}
-		if (link{old, userOf(v, &other.Value, heir.Value.Target)}).needsStop() {
+		if (link{old, userOf(v, &other.Value, heir.Value.Target)}).needsStop(v) {
 			return true
 		}
 	}
@@ -167,8 +167,10 @@ func MayHandOver(v *state.View, stack *state.Stack, updated *manifest.Service, t
 		return false
 	}
 	old := userOf(v, stack, hash)
-	isTaken := func(h Holding) bool { return h.Network == "" && slices.Contains(Holdings(to.Spec), h) }
-	return link{old, to}.needsStop() || slices.ContainsFunc(Holdings(old.Spec), isTaken)
+	isTaken := func(h Holding) bool {
+		return h.Network == "" && slices.Contains(Holdings(to.Spec), h) && Sight(nil).CanPass(h, old.Spec, to.Spec)
+	}
+	return link{old, to}.needsStop(v) || slices.ContainsFunc(Holdings(old.Spec), isTaken)
 }
 
 // WouldShareData is the filter for two tasks that one plan creates, and that are therefore not in the view yet.

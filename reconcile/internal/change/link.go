@@ -21,6 +21,8 @@ func linkSpecs(from, to *manifest.Service) link {
 
 func (l link) passesName() bool { return l.from.Spec.Name == l.to.Spec.Name }
 
+func (l link) mayShareMachine() bool { return MayShareMachine(l.from.Spec, l.to.Spec) }
+
 // passesFrontend reports whether both are behind the same Kubernetes Service.
 func (l link) passesFrontend() bool {
 	return slices.ContainsFunc(l.to.Spec.Frontends, func(f manifest.Frontend) bool {
@@ -29,16 +31,17 @@ func (l link) passesFrontend() bool {
 }
 
 // passesAddress reports whether both ask for the same fixed address.
-func (l link) passesAddress() bool {
+func (l link) passesAddress(v *state.View) bool {
 	return slices.ContainsFunc(l.from.Spec.Networks, func(at manifest.Attachment) bool {
-		return asksForAddress(l.to.Spec, at.Network, at.IPv4)
+		return asksForAddress(l.to.Spec, at.Network, at.IPv4) && competeForAddresses(v, l.from.Spec, l.to.Spec, at.Network)
 	})
 }
 
 // holdsAddressOf reports whether a task has an address that a service asks for, even if the task got it by chance.
-func holdsAddressOf(t *state.Task, next *manifest.Service) bool {
+func holdsAddressOf(v *state.View, t *state.Task, next *manifest.Service) bool {
 	return slices.ContainsFunc(next.Networks, func(at manifest.Attachment) bool {
-		return asksForAddress(next, at.Network, t.Addrs[at.Network])
+		return asksForAddress(next, at.Network, t.Addrs[at.Network]) &&
+			competeForAddresses(v, v.ServiceSpec(t.Spec), next, at.Network)
 	})
 }
 
@@ -47,8 +50,11 @@ func asksForAddress(spec *manifest.Service, network, addr string) bool {
 	return addr != "" && slices.ContainsFunc(spec.Networks, isSame)
 }
 
-// passesPort reports whether both publish the same host port.
+// passesPort reports whether both publish the same host port, and not on different machines.
 func (l link) passesPort() bool {
+	if !l.mayShareMachine() {
+		return false
+	}
 	held := make(map[string]bool, len(l.from.Spec.Ports))
 	for _, p := range l.from.Spec.Ports {
 		held[schedule.PortKey(p)] = p.Published != 0
@@ -94,29 +100,33 @@ func (l link) isExclusive() bool {
 		return slices.ContainsFunc(to.Main().Devices, func(o manifest.Device) bool { return o.Source == d.Source })
 	})
 	mayBindSamePort := from.NetworkMode == "host" && to.NetworkMode == "host"
-	isSingle := l.passesName() && l.keepsRepository() && (from.Single() || to.Single() || !startsFirst(to))
-	return hasSameMAC || hasSameDevice || mayBindSamePort || isSingle
+	isSameService := l.passesName() && l.keepsRepository()
+	isSingle := isSameService && (from.Single() || to.Single())
+	conflictsOnMachine := hasSameDevice || mayBindSamePort || isSameService && !startsFirst(to)
+	return hasSameMAC || isSingle || conflictsOnMachine && l.mayShareMachine()
 }
 
 // needsStop reports whether the old tasks must stop before the new ones start. Jobs are exempt, because they may exist
 // to work on the data of a running service.
-func (l link) needsStop() bool {
+func (l link) needsStop(v *state.View) bool {
 	if l.from.Spec.Job() || l.to.Spec.Job() {
 		return false
 	}
 	hasMounts := len(l.from.Spec.Main().Mounts) > 0 || len(l.from.Spec.Containers) > 1
-	passesData := hasMounts && !l.to.Spec.ShareData && l.passesData()
+	passesData := hasMounts && !l.to.Spec.ShareData &&
+		WouldShareData(mountsOf(l.to), mountsOf(l.from), l.mayShareMachine())
 	passesPort := len(l.from.Spec.Ports) > 0 && l.passesPort() && !l.canOverlap()
-	return passesData || passesPort || l.passesAddress() || l.isExclusive()
+	return passesData || passesPort || l.passesAddress(v) || l.isExclusive()
 }
 
 // isCopy reports whether both are the same program with the same settings, on a common network.
-func (l link) isCopy() bool {
+func (l link) isCopy(sight Sight) bool {
 	hasSameImage := l.from.Spec.Main().Image == l.to.Spec.Main().Image
-	return hasSameImage && !changesSettings(l.from.Spec, l.to.Spec) && SharesNetwork(l.from.Spec, l.to.Spec)
+	return hasSameImage && !changesSettings(l.from.Spec, l.to.Spec) && sight.CanCall(l.from.Spec, l.to.Spec)
 }
 
-// SharesNetwork reports whether two services can reach each other by name.
+// SharesNetwork reports whether two services are on a network of the same name. For services of different stacks, which
+// may be listed for different nodes, use [Sight.CanCall].
 func SharesNetwork(a, b *manifest.Service) bool {
 	return slices.ContainsFunc(a.Networks, func(at manifest.Attachment) bool { return isAttached(b, at.Network) })
 }
@@ -141,9 +151,9 @@ func RepositoryOf(spec *manifest.Service) string {
 }
 
 // resemblance scores the evidence that one service continues the other, the strongest first: the name, the paths of
-// mounts, their sources, and the stack.
+// mounts, their sources, the stack, and the machine.
 func (l link) resemblance() []int {
-	var sameName, sameTargets, sameSources, sameStack int
+	var sameName, sameTargets, sameSources, sameStack, sameMachine int
 	if l.passesName() {
 		sameName = 1
 	}
@@ -158,7 +168,10 @@ func (l link) resemblance() []int {
 	if l.from.Stack == l.to.Stack {
 		sameStack = 1
 	}
-	return []int{sameName, sameTargets, sameSources, sameStack}
+	if l.mayShareMachine() {
+		sameMachine = 1
+	}
+	return []int{sameName, sameTargets, sameSources, sameStack, sameMachine}
 }
 
 // changesSettings reports whether the variables, command or mounted files of a service change.

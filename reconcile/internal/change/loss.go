@@ -35,15 +35,17 @@ type lossFinder struct {
 }
 
 // Losses is the filter of the plan's first lines. By the key of an updated service, it describes the names that leave a
-// network where they are called, the ports and routes that close, and the callers that a
-// network policy cuts off.
+// network where they are called, the ports and routes that close, the callers that a network policy cuts off, and
+// what follows from listing stacks for nodes.
 func (r *Revision) Losses(updates map[string]Update, files MountedFiles) map[string][]string {
 	f := r.newLossFinder(updates, files)
 	losses := map[string][]string{}
 	if r.mayDeny(updates) {
 		losses = f.findDenials(updates)
 	}
+	ambiguities := f.describeAmbiguities(updates)
 	for _, key := range state.Keys(updates) {
+		losses[key] = slices.Concat(losses[key], f.describeListing(updates[key]), ambiguities[key])
 		dropped := updates[key].droppedHoldings()
 		if len(dropped) == 0 {
 			continue
@@ -127,14 +129,14 @@ func (f *lossFinder) describeEntrances(u Update, dropped []Holding) []string {
 	var closed []string
 	for _, h := range dropped {
 		switch {
-		case f.holders[h] != nil:
+		case f.isHeldFor(u.Old, h):
 		case h.Kind == KindRoute:
 			hostAndPath, _, _ := strings.Cut(h.Value, " ")
 			closed = append(closed, "route "+hostAndPath)
 		case h.Kind == KindPort:
 			protocol, address, _ := strings.Cut(h.Value, "/")
 			onAllAddresses := Holding{Kind: KindPort, Value: protocol + "/" + address[strings.LastIndexByte(address, ':')+1:]}
-			if f.holders[onAllAddresses] == nil {
+			if !f.isHeldFor(u.Old, onAllAddresses) {
 				closed = append(closed, "port "+address+"/"+protocol)
 			}
 		}
@@ -148,12 +150,12 @@ func (f *lossFinder) describeEntrances(u Update, dropped []Holding) []string {
 // describeNames describes each name that nobody takes over, if a service calls it.
 func (f *lossFinder) describeNames(u Update, dropped []Holding) (texts []string) {
 	for _, h := range dropped {
-		if h.Network == "" || f.holders[h] != nil {
+		if h.Network == "" || f.isHeldFor(u.Old, h) {
 			continue
 		}
 		text := fmt.Sprintf("the name %s of %s leaves network %s", h.Value, state.ServiceKey(u.Stack, u.Service), h.Network)
 		if mentions := f.findMentions(u, h); len(mentions) > 0 {
-			texts = append(texts, text+", but "+strings.Join(mentions, ", and "))
+			texts = append(texts, text+joinMentions(", but ", mentions))
 		}
 	}
 	return texts
@@ -165,7 +167,7 @@ func (f *lossFinder) findMentions(u Update, name Holding) (mentions []string) {
 	var foreign []string
 	for _, caller := range f.possibleCallers(name) {
 		isSelf := isUpdated(caller) || slices.ContainsFunc(f.Predecessors(caller), isUpdated)
-		if isSelf || f.findsElsewhere(caller.Spec, name) {
+		if isSelf || !f.Sight().CanSeeOn(caller.Spec, u.Old, name.Network) || f.findsElsewhere(caller.Spec, name) {
 			continue
 		}
 		switch where := Call(caller.Spec, name, u.Stack, f.files); {
@@ -176,10 +178,36 @@ func (f *lossFinder) findMentions(u Update, name Holding) (mentions []string) {
 			mentions = append(mentions, fmt.Sprintf("%s mentions it in its %s", caller.Key(), where))
 		}
 	}
-	if mentions = slices.Concat(foreign, mentions); len(mentions) > maxMentions {
-		return append(mentions[:maxMentions], "so do others")
+	return slices.Concat(foreign, mentions)
+}
+
+// findLostCalls says where a caller mentions a name of a service that it no longer sees, if no other one has that name.
+func (f *lossFinder) findLostCalls(caller, callee data.User, network string) (mentions []string) {
+	for _, name := range calledNames(callee.Spec) {
+		if name.Network != network || f.findsElsewhere(caller.Spec, name) {
+			continue
+		}
+		if where := Call(caller.Spec, name, callee.Stack, f.files); where != "" {
+			mentions = append(mentions, fmt.Sprintf("%s mentions %s in its %s", caller.Key(), name.Value, where))
+		}
 	}
 	return mentions
+}
+
+// joinMentions returns the first few mentions after a prefix, or "" if there are none.
+func joinMentions(prefix string, mentions []string) string {
+	if len(mentions) == 0 {
+		return ""
+	}
+	if len(mentions) > maxMentions {
+		mentions = append(mentions[:maxMentions], "so do others")
+	}
+	return prefix + strings.Join(mentions, ", and ")
+}
+
+// isHeldFor reports whether a service has a holding after the updates, within sight of another service.
+func (f *lossFinder) isHeldFor(spec *manifest.Service, h Holding) bool {
+	return slices.ContainsFunc(f.holders[h], func(holder data.User) bool { return f.Sight().CanPass(h, spec, holder.Spec) })
 }
 
 func (f *lossFinder) isOfOtherSource(caller data.User) bool {
@@ -200,7 +228,7 @@ func (f *lossFinder) possibleCallers(name Holding) []data.User {
 // findsElsewhere reports whether a caller still resolves a name on another of its networks.
 func (f *lossFinder) findsElsewhere(caller *manifest.Service, name Holding) bool {
 	return slices.ContainsFunc(caller.Networks, func(at manifest.Attachment) bool {
-		return f.holders[Holding{name.Kind, at.Network, name.Value}] != nil
+		return f.isHeldFor(caller, Holding{name.Kind, at.Network, name.Value})
 	})
 }
 

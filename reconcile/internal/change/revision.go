@@ -24,6 +24,7 @@ type Revision struct {
 	unlisted     []string
 	predecessors map[string][]data.User // by the key of a new service
 	deployed     []data.User
+	sight        Sight
 	arrivals     []data.User // the new services that CountUnreplaced has not used up
 }
 

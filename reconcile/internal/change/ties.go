@@ -248,6 +248,27 @@ func (t *tying) indexHoldings() {
 	}
 }
 
+// holdersFor returns the services of the revision that have a lost holding where its clients can find them.
+func (t *tying) holdersFor(l loss, h Holding) []holder {
+	return slices.DeleteFunc(slices.Clone(t.holders[h]), func(to holder) bool {
+		return to.stack != l.stack && !t.Sight().CanPass(h, l.old.Spec, to.Spec)
+	})
+}
+
+// concerns reports whether a stack may call or take a lost holding, in its stable version or in its next one.
+func (t *tying) concerns(p *pendingStack, l loss, h Holding) bool {
+	var machines []string
+	if p.stored.Stable != nil {
+		machines = append(machines, p.stable.Stack.Machine())
+	}
+	if p.next != nil {
+		machines = append(machines, p.next.Machine())
+	}
+	return h.Kind == KindRoute || len(machines) == 0 || slices.ContainsFunc(machines, func(machine string) bool {
+		return manifest.CanSee(machine, l.old.Spec.Machine(), t.Sight()[h.Network])
+	})
+}
+
 // tieSuccessors ties a loss to the services that take over from it. It returns the stacks for which the old service
 // has to stop.
 func (t *tying) tieSuccessors(l loss) (stoppers []string) {
@@ -263,10 +284,11 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 		}
 	}
 	for _, h := range l.holdings {
-		if h.Network == "" && len(t.holders[h]) == 0 {
+		holders := t.holdersFor(l, h)
+		if h.Network == "" && len(holders) == 0 {
 			t.tieUnreadable(l, h)
 		}
-		for _, to := range t.holders[h] {
+		for _, to := range holders {
 			if t.served[to.stack][h] {
 				continue
 			}
@@ -285,12 +307,18 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 	}
 	for _, to := range t.newServices {
 		pair := link{l.old, to.User}
-		needsStop := pair.needsStop()
+		needsStop := pair.needsStop(t.View)
 		if needsStop {
 			stoppers = append(stoppers, to.stack.name)
 		}
-		if needsStop || pair.passesName() && pair.keepsRepository() {
+		if needsStop || pair.passesName() && pair.keepsRepository() && pair.mayShareMachine() {
 			tie(to)
+		}
+	}
+	for i := 0; !hasSuccessor && i < len(t.newServices); i++ { // it moves to another machine, and serves until then
+		pair := link{l.old, t.newServices[i].User}
+		if pair.passesName() && pair.keepsRepository() {
+			tie(t.newServices[i])
 		}
 	}
 	if !hasSuccessor {
@@ -301,8 +329,11 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 
 // tieUnreadable keeps a port or route while a stack that the revision has broken may be its successor.
 func (t *tying) tieUnreadable(l loss, h Holding) {
-	for _, name := range t.broken {
-		t.await(l.stack.name, name)
+	for _, p := range t.pending {
+		if !slices.Contains(t.broken, p.name) || !t.concerns(p, l, h) {
+			continue
+		}
+		t.await(l.stack.name, p.name)
 		if l.next != nil {
 			t.of(l.stack.name).Keeps = append(t.of(l.stack.name).Keeps, h.Value)
 		}
@@ -313,7 +344,7 @@ func (t *tying) tieUnreadable(l loss, h Holding) {
 func (t *tying) tieCopy(giver string, old *manifest.Service) {
 	for i := range t.Bundle.Stacks {
 		stack := &t.Bundle.Stacks[i]
-		if spec := stack.Service(old.Name); spec != nil && linkSpecs(old, spec).isCopy() {
+		if spec := stack.Service(old.Name); spec != nil && linkSpecs(old, spec).isCopy(t.Sight()) {
 			t.of(stack.Name).Takes = append(t.of(stack.Name).Takes, giver)
 			return
 		}
@@ -341,9 +372,12 @@ func (t *tying) tieNeighbors(l loss, stoppers []string) {
 		if l.next != nil && isAttached(l.next, h.Network) {
 			t.of(giver).Keeps = append(t.of(giver).Keeps, h.Value)
 		}
-		isEnding := len(t.holders[h]) == 0
+		isEnding := len(t.holdersFor(l, h)) == 0
 		isRenamed := isEnding && slices.ContainsFunc(t.newServices, func(to holder) bool { return to.stack == l.stack })
 		for _, neighbor := range t.neighbors[h.Network] {
+			if !t.concerns(neighbor, l, h) {
+				continue
+			}
 			t.await(giver, neighbor.name)
 			if isRenamed && l.stack.isGated() {
 				t.follow(neighbor.name, giver)

@@ -6,12 +6,14 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file says on which nodes a service or a stack is.
 
 // OfService returns the sorted IDs of the nodes on which a service runs. Without a task, these are the nodes on which
-// it was stopped, or to which its constraints confine it. The result is empty if nothing tells.
+// it was stopped, or to which it is confined. A node that has not joined has its name in place of an ID. The result is
+// empty if nothing tells.
 func OfService(v *state.View, key string) []string {
 	var ids []string
 	for _, e := range v.TasksOf(key) {
@@ -21,13 +23,24 @@ func OfService(v *state.View, key string) []string {
 	}
 	svc := lookup.Service(v, key)
 	if len(ids) == 0 {
-		ids = slices.Collect(maps.Values(svc.StoppedOn))
+		ids = slices.Sorted(maps.Values(svc.StoppedOn))
 	}
-	if spec := v.FindSpec(svc.Target); len(ids) == 0 && spec != nil && len(spec.Placement.Constraints) > 0 {
-		ids = NewCache(v).MatchingNodes(spec)
+	if spec := v.FindSpec(svc.Target); len(ids) == 0 && spec != nil {
+		ids = confinesOf(v, spec)
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
+}
+
+func confinesOf(v *state.View, spec *manifest.Service) []string {
+	if !spec.IsConstrained() {
+		return nil
+	}
+	ids := NewCache(v).MatchingNodes(spec)
+	if len(ids) == 0 && spec.Node != "" {
+		return []string{spec.Node}
+	}
+	return ids
 }
 
 // IsServiceOff reports whether all nodes of a service are absent.
@@ -35,7 +48,8 @@ func IsServiceOff(v *state.View, key string) bool { return areAbsent(v, OfServic
 
 // IsStackOff reports whether all nodes of a stack's services are absent.
 func IsStackOff(v *state.View, stack string) bool {
-	isOff := false
+	listed := v.ListedNode(lookup.Stack(v, stack))
+	isOff := listed != "" && !v.HasReachableNode(listed) // it may have no service yet
 	for key := range v.Services.Below(stack + "/") {
 		ids := OfService(v, key)
 		if len(ids) > 0 && !areAbsent(v, ids) {

@@ -16,6 +16,7 @@ type catalog struct {
 	index   uint64
 	specs   []deployed
 	members map[deployed]*member
+	sight   change.Sight
 	nodes   map[string][]string // by service
 	sites   map[string]*target  // by ID
 	trials  map[string]*target
@@ -67,7 +68,9 @@ func (c *catalog) update(v *state.View, files change.MountedFiles) {
 		}
 	}
 	specs := slices.Concat(staying, leaving)
-	if !slices.Equal(specs, c.specs) || !maps.EqualFunc(located, c.nodes, slices.Equal) {
+	sight := v.OverlayNetworks()
+	if !slices.Equal(specs, c.specs) || !maps.EqualFunc(located, c.nodes, slices.Equal) || !maps.Equal(sight, c.sight) {
+		c.sight = sight
 		c.specs = specs
 		c.nodes = located
 		c.discover(v, files)
@@ -86,13 +89,16 @@ func (c *catalog) discover(v *state.View, files change.MountedFiles) {
 		m := known[d]
 		if m == nil {
 			m = newMember(d.key, v.ServiceSpec(d.spec), files)
-			if old := v.FindSpec(d.stable); old != nil && d.stable != d.spec && readsLabels(old) {
-				m.stable = newMember(d.key, old, files)
+			if old := v.FindSpec(d.stable); old != nil && d.stable != d.spec {
+				m.stable = &member{key: d.key, spec: old}
+				if readsLabels(old) {
+					m.stable.proxyFiles = readProxyFiles(old, files)
+				}
 			}
 		}
-		m.nodes = c.nodes[d.key]
-		if m.stable != nil {
-			m.stable.nodes = m.nodes
+		for _, version := range m.versions() {
+			version.nodes = c.nodes[d.key]
+			version.sight = c.sight
 		}
 		c.members[d] = m
 		sources[d.source] = append(sources[d.source], m)
@@ -106,7 +112,7 @@ func (c *catalog) discover(v *state.View, files change.MountedFiles) {
 func (c *catalog) addTrials(v *state.View, d deployed, withheld []int) {
 	var proxied []target
 	for _, id := range state.Keys(c.sites) {
-		if t := c.sites[id]; t.kind == kindProxied && t.proxy == d.key {
+		if t := c.sites[id]; t.kind == kindProxied && t.proxy == d.key && !t.isHidden {
 			proxied = append(proxied, *t)
 		}
 	}

@@ -300,11 +300,11 @@ func (r *round) isChanging(s *state.Site) bool {
 }
 
 func (r *round) activityOf(s *state.Site) activity {
-	own, other := r.groups.groupsOf(s)
-	a, isKnown := r.activities[[2]string{own, other}]
+	scope := r.groups.scopeOf(s)
+	a, isKnown := r.activities[scope]
 	if !isKnown {
 		a = observe(r.v, r.now, r.groups.StacksOf(s), r.groups.ActiveStacksOf(s))
-		r.activities[[2]string{own, other}] = a
+		r.activities[scope] = a
 	}
 	return a
 }
@@ -322,6 +322,9 @@ func (r *round) prepare(t *target, s *state.Site) (Request, state.SiteAnswer) {
 	receiver := endpoints.Find(r.v, endpoints.Observer{}, t.receiver())
 	if isOff(own) || isOff(receiver) {
 		return Request{}, state.AnswerIdle
+	}
+	if t.isHidden {
+		return Request{}, state.AnswerCutOff
 	}
 	byAge := func(a, b endpoints.Task) int { return a.Gen - b.Gen }
 	if len(own.Tasks) > 0 {

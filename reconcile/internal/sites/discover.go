@@ -23,7 +23,16 @@ type member struct {
 	proxyFiles
 
 	nodes  []string // on which it runs, as far as that is known
-	stable *member  // a proxy as it was before the open deployment, or nil
+	sight  change.Sight
+	stable *member // as it was before the open deployment, or nil; it has no sites
+}
+
+// versions returns the service as it is, and as it was before the open deployment.
+func (m *member) versions() []*member {
+	if m.stable == nil {
+		return []*member{m}
+	}
+	return []*member{m, m.stable}
 }
 
 func newMember(key string, spec *manifest.Service, files change.MountedFiles) *member {
@@ -51,13 +60,15 @@ func (s source) targets() (all []target) {
 	}
 	for _, m := range s {
 		for _, t := range m.own {
-			if isUnread := t.exposedScheme != "" && len(proxies[traefik]) == 0; !isUnread {
+			if isUnread := t.exposedScheme != "" && len(proxies[traefik].readersOf(m)) == 0; !isUnread {
 				all = append(all, t)
 			}
 		}
 		for _, h := range m.labeled {
-			if proxy := proxies[h.program].nearest(m, &h); proxy != nil {
-				all = append(all, proxy.through(&h, m))
+			if proxy := proxies[h.program].readersOf(m).nearest(m, &h); proxy != nil {
+				t := proxy.through(&h, m)
+				t.isHidden = !change.MayShareMachine(proxy.spec, m.spec)
+				all = append(all, t)
 			}
 		}
 		all = append(all, s.targetsInFiles(m)...)
@@ -109,7 +120,7 @@ func (m *member) isCutOff(h *host, to *manifest.Service) bool {
 	if slices.ContainsFunc(to.Networks, isChosen) {
 		return !slices.ContainsFunc(m.spec.Networks, isChosen)
 	}
-	return !change.SharesNetwork(m.spec, to)
+	return !m.sight.CanCall(m.spec, to)
 }
 
 // behindPort returns the container port to which a published port leads, or 0.
@@ -162,21 +173,27 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 }
 
 // named returns the service that a caller means by a name, or nil. Its own stack comes first, then its networks,
-// and then its node.
+// and then its node. One that is out of its sight does not count.
 func (s source) named(name string, caller *member) (found *member) {
 	closeness := func(m *member) int {
-		return 2*count(change.SharesNetwork(m.spec, caller.spec)) + count(overlap(m.nodes, caller.nodes))
+		return 2*count(caller.sight.CanCall(m.spec, caller.spec)) + count(overlap(m.nodes, caller.nodes))
 	}
 	for _, m := range s {
 		switch {
 		case name == "" || !change.HasName(lookup.StackName(m.key), m.spec, name):
 		case lookup.StackName(m.key) == lookup.StackName(caller.key):
 			return m
+		case !caller.canSee(m):
 		case found == nil, closeness(m) > closeness(found), closeness(found) == 0:
 			found = m
 		}
 	}
 	return found
+}
+
+// canSee reports whether two services are not isolated from each other by their machines.
+func (m *member) canSee(other *member) bool {
+	return change.MayShareMachine(m.spec, other.spec) || m.sight.CanCall(m.spec, other.spec)
 }
 
 // resolve finds the service that gets a declared request: the one with that name, the one that serves that host, the
@@ -187,15 +204,18 @@ func (s source) resolve(t target, owner *member, known []target) target {
 	for i := range known {
 		k := &known[i]
 		isPrefix := k.Host == t.Host && k.kind != kindBehind && strings.HasPrefix(t.Host+t.Path, k.url)
+		if !isPrefix || k.route == nil && !s.isWithinSight(k.receiver(), owner) {
+			continue
+		}
 		isOwnRepeat := site != nil && k.url == site.url && !s.isBeside(site.service, owner) && s.isBeside(k.service, owner)
-		if isPrefix && (site == nil || len(k.url) > len(site.url) || isOwnRepeat) {
+		if site == nil || len(k.url) > len(site.url) || isOwnRepeat {
 			site = k
 		}
 	}
 	port := max(t.Port, t.TLSPort)
 	publisher := slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 && overlap(m.nodes, owner.nodes) })
 	if publisher < 0 {
-		publisher = slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 })
+		publisher = slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 && owner.canSee(m) })
 	}
 	switch named := s.named(t.Host, owner); {
 	case site != nil:
@@ -221,6 +241,11 @@ func (s source) resolve(t target, owner *member, known []target) target {
 	return t
 }
 
+// isWithinSight reports whether a service is seen by another one.
+func (s source) isWithinSight(key string, viewer *member) bool {
+	return slices.ContainsFunc(s, func(m *member) bool { return m.key == key && viewer.canSee(m) })
+}
+
 // isBeside reports whether a service runs on a node of another one.
 func (s source) isBeside(key string, other *member) bool {
 	return slices.ContainsFunc(s, func(m *member) bool { return m.key == key && overlap(m.nodes, other.nodes) })
@@ -228,10 +253,20 @@ func (s source) isBeside(key string, other *member) bool {
 
 // sourceOf returns the services of a revision.
 func sourceOf(b *manifest.Bundle, files change.MountedFiles) (s source) {
+	var stacks []*manifest.Stack
+	for i := range b.Stacks {
+		stacks = append(stacks, &b.Stacks[i])
+	}
+	sight := change.SightOf(stacks)
 	for i := range b.Stacks {
 		for k := range b.Stacks[i].Services {
 			spec := &b.Stacks[i].Services[k]
-			s = append(s, newMember(state.ServiceKey(b.Stacks[i].Name, spec.Name), spec, files))
+			m := newMember(state.ServiceKey(b.Stacks[i].Name, spec.Name), spec, files)
+			m.sight = sight
+			if spec.Node != "" {
+				m.nodes = []string{spec.Node}
+			}
+			s = append(s, m)
 		}
 	}
 	return s
@@ -247,12 +282,14 @@ func checkedStacks(b *manifest.Bundle, files change.MountedFiles) map[string]boo
 	return stacks
 }
 
-// ClosedHosts returns the hosts in the labels of a service that a revision no longer has. next may be nil.
+// ClosedHosts returns the hosts in the labels of a service that a revision no longer has on its machine, and those that
+// lose their proxy because the service is listed for a node. next may be nil.
 func ClosedHosts(old, next *manifest.Service, b *manifest.Bundle, files change.MountedFiles) []string {
 	if old == nil || next != nil && next.IgnoresAnswers {
 		return nil
 	}
 	closed := map[string]bool{}
+	hidden := hiddenHosts(old, next, b)
 	for _, h := range labeledHosts(old) {
 		isSame := func(o host) bool { return o.host == h.host && o.lacksEnable == h.lacksEnable }
 		if isKept := next != nil && slices.ContainsFunc(labeledHosts(next), isSame); !isKept && !h.isSecret {
@@ -260,19 +297,53 @@ func ClosedHosts(old, next *manifest.Service, b *manifest.Bundle, files change.M
 		}
 	}
 	if len(closed) == 0 {
-		return nil
+		return hidden
 	}
-	all := sourceOf(b, files).targets()
+	s := sourceOf(b, files)
+	all := s.targets()
 	isDisabled := map[string]bool{}
 	for _, t := range all {
 		isDisabled[t.service] = isDisabled[t.service] || t.isDisabled
 	}
 	for _, t := range all {
-		if t.kind == kindEntrance || !isDisabled[t.service] {
+		isServed := closed[t.Host] && (t.kind == kindEntrance || !isDisabled[t.service])
+		if isServed && (t.route != nil || s.isWithinSight(t.receiver(), &member{spec: old})) {
 			delete(closed, t.Host)
 		}
 	}
-	return state.Keys(closed)
+	return slices.Compact(slices.Sorted(slices.Values(append(state.Keys(closed), hidden...))))
+}
+
+// hiddenHosts returns the sorted hosts that no proxy of a revision reads any more, because a service gets another
+// machine. That service has the labels, or is the proxy.
+func hiddenHosts(old, next *manifest.Service, b *manifest.Bundle) []string {
+	if next == nil || next.Machine() == "" || next.Machine() == old.Machine() {
+		return nil
+	}
+	var specs []*manifest.Service
+	for i := range b.Stacks {
+		for k := range b.Stacks[i].Services {
+			specs = append(specs, &b.Stacks[i].Services[k])
+		}
+	}
+	isRead := func(h host, owner *manifest.Service) bool {
+		return slices.ContainsFunc(specs, func(proxy *manifest.Service) bool {
+			return change.MayShareMachine(proxy, owner) && runsProxy(proxy, h.program)
+		})
+	}
+	hidden := map[string]bool{}
+	add := func(owner *manifest.Service, wasRead func(host) bool) {
+		for _, h := range labeledHosts(owner) {
+			if isChecked(owner) && !h.isSecret && wasRead(h) && !isRead(h, owner) {
+				hidden[h.host] = true
+			}
+		}
+	}
+	add(next, func(h host) bool { return isRead(h, old) })
+	for i := 0; readsLabels(old) && i < len(specs); i++ {
+		add(specs[i], func(h host) bool { return runsProxy(old, h.program) && change.MayShareMachine(old, specs[i]) })
+	}
+	return state.Keys(hidden)
 }
 
 // Unchecked returns the services that some steps start or replace, and that have neither a health check nor a

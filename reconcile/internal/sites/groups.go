@@ -16,18 +16,20 @@ import (
 type Groups struct {
 	View *state.View
 
-	groups map[string]string // by stack
-	stacks map[string][]*state.Stack
-	active map[string][]*state.Stack // those that are not off
-	sites  map[string][]*state.Site
-	off    map[*state.Site][]string // see offStacks
-	byID   map[string]*state.Site
-	trials map[string][]*state.Site // by task
+	groups   map[string]string // by stack
+	machines *machines
+	stacks   map[string][]*state.Stack
+	active   map[string][]*state.Stack // those that are not off
+	sites    map[string][]*state.Site
+	off      map[*state.Site][]string // see offStacks
+	byID     map[string]*state.Site
+	trials   map[string][]*state.Site // by task
 }
 
 func (g *Groups) groupOf(stack string) string {
 	if g.groups == nil {
 		var index routes.Index
+		g.machines = readMachines(g.View)
 		g.groups = map[string]string{}
 		g.stacks = map[string][]*state.Stack{}
 		g.active = map[string][]*state.Stack{}
@@ -57,13 +59,35 @@ func (g *Groups) groupsOf(s *state.Site) (own, other string) {
 // StacksOf returns the stacks that may be behind a site.
 func (g *Groups) StacksOf(s *state.Site) []*state.Stack {
 	own, other := g.groupsOf(s)
-	return append(slices.Clip(g.stacks[own]), g.stacks[other]...)
+	return g.withinSight(s, append(slices.Clip(g.stacks[own]), g.stacks[other]...))
 }
 
 // ActiveStacksOf is [Groups.StacksOf] without the stacks whose nodes are off. Their deployments change nothing.
 func (g *Groups) ActiveStacksOf(s *state.Site) []*state.Stack {
 	own, other := g.groupsOf(s)
-	return append(slices.Clip(g.active[own]), g.active[other]...)
+	return g.withinSight(s, append(slices.Clip(g.active[own]), g.active[other]...))
+}
+
+// withinSight leaves out the stacks of other machines than a site's.
+func (g *Groups) withinSight(s *state.Site, stacks []*state.Stack) (seen []*state.Stack) {
+	if !g.machines.isListed(s.Stack) {
+		return stacks
+	}
+	for _, stack := range stacks {
+		if g.machines.mayBeBehind(g.View, stack.Name, s) {
+			seen = append(seen, stack)
+		}
+	}
+	return seen
+}
+
+// scopeOf returns a key that is equal only for sites with the same [Groups.StacksOf].
+func (g *Groups) scopeOf(s *state.Site) [2]string {
+	own, other := g.groupsOf(s)
+	if g.machines.isListed(s.Stack) {
+		return [2]string{"/" + s.Stack, s.Proxy}
+	}
+	return [2]string{own, other}
 }
 
 func absentNodes(v *state.View) (all []*state.Node) {
@@ -128,11 +152,12 @@ func (g *Groups) SitesOf(stack string) []*state.Site {
 		return nil
 	}
 	all := g.sites[g.groupOf(stack)]
-	if len(g.off) == 0 {
+	if len(g.off) == 0 && !g.machines.isListed(stack) {
 		return all
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(s *state.Site) bool {
-		return len(g.off[s]) > 0 && !slices.Contains(g.off[s], stack)
+		isOff := len(g.off[s]) > 0 && !slices.Contains(g.off[s], stack)
+		return isOff || !g.machines.mayBeBehind(g.View, stack, s)
 	})
 }
 

@@ -49,7 +49,8 @@ func (c *catalog) identify(v *state.View, name string, all []target) {
 			byURL[id][at] = t
 		}
 	}
-	for id, repeats := range byURL {
+	for _, id := range state.Keys(byURL) {
+		repeats := byURL[id]
 		hasRecord := func(t *target, id string) bool {
 			return v.Records.Has(state.Sites.Key(lookup.StackName(t.service) + "/" + id))
 		}
@@ -70,14 +71,11 @@ func (c *catalog) identify(v *state.View, name string, all []target) {
 // areSeparate reports whether two targets with one URL are sites of different nodes. They are one site if the ingress
 // or one proxy serves both, if one leads to the other, or if one takes over from the other.
 func (c *catalog) areSeparate(v *state.View, a, b *target) bool {
-	takesFrom := func(taker, giver *target) bool {
-		ties := lookup.Ties(lookup.Stack(v, lookup.StackName(taker.service)))
-		return slices.Contains(ties.Takes, lookup.StackName(giver.service))
-	}
+	first, second := lookup.StackName(a.service), lookup.StackName(b.service)
 	hasOneEntrance := a.route != nil || b.route != nil || a.receiver() == b.receiver()
 	isChain := a.service == b.proxy || b.service == a.proxy
 	isApart := len(c.nodes[a.service]) > 0 && len(c.nodes[b.service]) > 0 && !overlap(c.nodes[a.service], c.nodes[b.service])
-	return isApart && !hasOneEntrance && !isChain && !takesFrom(a, b) && !takesFrom(b, a)
+	return isApart && !hasOneEntrance && !isChain && !takesFrom(v, first, second) && !takesFrom(v, second, first)
 }
 
 // isCloserToClients reports whether a target replaces an earlier one of the same site: that is the service's own nginx

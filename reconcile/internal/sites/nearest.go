@@ -11,6 +11,26 @@ import (
 
 // This file chooses the proxy that serves the labels of a service.
 
+// readersOf returns the proxies whose Docker socket shows a service. If there is none, it returns those whose socket did
+// before the open deployments, because hiding a site from its proxy is a mistake to notice.
+func (s source) readersOf(m *member) source {
+	var readers, former source
+	for _, proxy := range s {
+		hasSeen := slices.ContainsFunc(proxy.versions(), func(version *member) bool {
+			return slices.ContainsFunc(m.versions(), func(own *member) bool { return change.MayShareMachine(version.spec, own.spec) })
+		})
+		if change.MayShareMachine(proxy.spec, m.spec) {
+			readers = append(readers, proxy)
+		} else if hasSeen {
+			former = append(former, proxy)
+		}
+	}
+	if len(readers) == 0 {
+		return former
+	}
+	return readers
+}
+
 // nearest returns the proxy that most likely serves a label, or nil. Of those that fit, it is the one on the service's
 // node. One on another network will do, because leaving the proxy's network is a mistake to notice. For the same
 // reason, a proxy keeps the sites of its stable version until the new one is Deployed.
@@ -18,8 +38,8 @@ func (s source) nearest(m *member, h *host) *member {
 	rank := func(proxy *member) []int {
 		fit := proxy.fitFor(m, h)
 		best := fit
-		if proxy.stable != nil {
-			best = max(fit, proxy.stable.fitFor(m, h))
+		for _, version := range proxy.versions() {
+			best = max(best, version.fitFor(m, h))
 		}
 		hasKnownEntryPoint := len(proxy.entryPoints) > 0 && len(h.entryPoints) > 0
 		return []int{best, count(overlap(proxy.nodes, m.nodes)), fit, count(hasKnownEntryPoint)}
@@ -63,7 +83,7 @@ func ProxiesOf(v *state.View, sourceName string, spec *manifest.Service) (keys [
 			continue
 		}
 		for _, other := range lookup.Specs(v, lookup.Applied(v, name)) {
-			if readsLabels(other) {
+			if readsLabels(other) && change.MayShareMachine(other, spec) {
 				proxies = append(proxies, newMember(state.ServiceKey(name, other.Name), other, nil))
 			}
 		}

@@ -104,9 +104,12 @@ func (r *round) describeRefusal(t *target, s *state.Site) string {
 }
 
 // describeDistance names the nodes if a proxy fails to reach a task on the host network of another node, or returns "".
-// A proxy calls such a task at an address of its own node.
+// A proxy calls such a task at an address of its own node. It also explains a site that is hidden from its proxy.
 func (r *round) describeDistance(t *target, s *state.Site) string {
 	spec := r.v.FindSpec(lookup.Service(r.v, t.service).Target)
+	if t.isHidden && s.Answer == state.AnswerCutOff && spec != nil {
+		return "is unreachable, because its stack is listed for " + spec.Machine() + ", and the proxy for another node"
+	}
 	own, other := r.catalog.nodes[t.service], r.catalog.nodes[t.proxy]
 	isApart := len(own) > 0 && len(other) > 0 && !overlap(own, other)
 	isUnreached := statusOf(s.Answer) >= 502 || s.Answer == state.AnswerTimeout

@@ -1,8 +1,8 @@
 // Package sites finds the web sites of a source, decides when they are requested, and grades their answers.
 //
-// target.go, discover.go, nearest.go and proxies.go say what is requested. Every request goes to a task of the site's own source.
-// [Checker] keeps the records of [state.Sites], and package answers decides what follows from them. A host name that
-// was misread does no harm: it never works, and so never counts.
+// target.go, discover.go, nearest.go and proxies.go say what is requested. Every request goes to a task of the site's
+// own source. [Checker] keeps the records of [state.Sites], and package answers decides what follows from them. A host
+// name that was misread does no harm: it never works, and so never counts.
 package sites
 
 import (
@@ -62,6 +62,7 @@ type target struct {
 	// exposedScheme is set if Traefik chooses the port, which only a running task shows.
 	exposedScheme string
 	isCutOff      bool // the proxy is not on the network over which it calls the task
+	isHidden      bool // the open deployment lists the proxy and the service for different nodes
 	unknown       unknownUpstream
 	needsLogin    bool // it is requested only if the proxy's answer may be a login
 	route         *manifest.Route

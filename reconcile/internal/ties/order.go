@@ -35,11 +35,18 @@ func (c *Checker) AwaitedNewcomer(s *state.Stack, updated *manifest.Service, now
 	for _, n := range c.newcomers {
 		other := lookup.Stack(c.View, n.Stack)
 		isOfCommit := other.Source == s.Source && !deployment.StartOf(other).After(s.Outcome.Started.Add(time.Second))
-		if isOfCommit && change.SharesNetwork(n.Spec, updated) {
+		if isOfCommit && c.canCall(n.Spec, updated) {
 			return state.ServiceKey(n.Stack, n.Spec.Name)
 		}
 	}
 	return ""
+}
+
+func (c *Checker) canCall(a, b *manifest.Service) bool {
+	if c.sight == nil && !change.MayShareMachine(a, b) {
+		c.sight = c.View.OverlayNetworks()
+	}
+	return c.sight.CanCall(a, b)
 }
 
 // mayNeed reports whether a new service waits for an update: it depends on it, takes something from it, or comes after
@@ -54,7 +61,7 @@ func (c *Checker) mayNeed(n data.User, s *state.Stack, updated *manifest.Service
 	needs = lookup.WithDependencies(c.View, release, needs...)
 	for _, name := range needs[1:] {
 		spec := c.View.FindSpec(release.Services[name])
-		if RunsOnce(spec) && change.SharesNetwork(spec, updated) && c.isChanging(own, release, spec.Name) {
+		if RunsOnce(spec) && c.canCall(spec, updated) && c.isChanging(own, release, spec.Name) {
 			return true
 		}
 	}
@@ -124,7 +131,7 @@ func (c *Checker) AwaitedServer(s *state.Stack, job data.User) string {
 		isOwn := server.Stack == s.Name
 		// As under Compose, a new stack starts all at once, except for the order that it declares.
 		hasDeclaredOrder := isOwn && (len(job.Spec.DependsOn) > 0 || s.Stable == nil)
-		isRelated := lookup.Stack(c.View, server.Stack).Source == s.Source && change.SharesNetwork(job.Spec, server.Spec)
+		isRelated := lookup.Stack(c.View, server.Stack).Source == s.Source && c.canCall(job.Spec, server.Spec)
 		isOff := isRelated && !isOwn && nodes.IsServiceOff(c.View, server.Key())
 		if isRelated && !isOff && !hasDeclaredOrder && !change.MayAwaitJob(server, job) {
 			return server.Key()
@@ -148,7 +155,7 @@ func (c *Checker) RunningJob(s *state.Stack, server *manifest.Service, now time.
 		until = job.Started.Add(jobWait)
 		isEarlier := job.Started.Before(s.Outcome.Started) && now.Before(until)
 		isOfOtherStack := lookup.StackName(key) != s.Name && lookup.Stack(c.View, lookup.StackName(key)).Source == s.Source
-		if isEarlier && isOfOtherStack && change.SharesNetwork(c.View.ServiceSpec(job.Target), server) {
+		if isEarlier && isOfOtherStack && c.canCall(c.View.ServiceSpec(job.Target), server) {
 			return key, until
 		}
 	}

@@ -54,9 +54,10 @@ type Verdict struct {
 type Checker struct {
 	View      *state.View
 	standings map[string]standing
-	changing  []data.User // see changingServers
-	newcomers []data.User // see AwaitedNewcomer
-	jobs      []string    // see runningJobs
+	changing  []data.User  // see changingServers
+	newcomers []data.User  // see AwaitedNewcomer
+	jobs      []string     // see runningJobs
+	sight     change.Sight // see canCall
 }
 
 // Check returns the verdict on a stack. With isLettingGo, the stack keeps nothing for others.
