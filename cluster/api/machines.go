@@ -1,7 +1,6 @@
 package api
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -65,25 +64,14 @@ func (p *Preview) addMachines(v *state.View, b *manifest.Bundle) {
 	p.Machines = listingNotes(v, b)
 }
 
-// listingNotes returns nothing unless the revision lists a stack for a node that it did not have.
+// listingNotes says what stays cluster-wide, if the revision lists a stack for a node that it did not have.
 func listingNotes(v *state.View, b *manifest.Bundle) (notes []string) {
-	before := map[string]*manifest.Stack{} // the deployed stacks, without their services
-	var closing []string
-	isChanged := false
-	for i := range b.Stacks {
-		next := &b.Stacks[i]
+	isNewlyListed := func(next manifest.Stack) bool {
 		e, _ := v.Stacks.Get(next.Name)
 		applied := v.AppliedRelease(&e.Value)
-		isChanged = isChanged || next.Node != "" && next.Node != v.ListedNode(&e.Value)
-		if applied == nil {
-			continue
-		}
-		before[next.Name] = &applied.Stack
-		if applied.Stack.Machine() != next.Machine() && next.Machine() != "" && v.Nodes.Len() > 1 {
-			closing = append(closing, describePorts(next)...)
-		}
+		return next.Node != "" && (applied == nil || applied.Stack.Node != next.Node)
 	}
-	if !isChanged {
+	if !slices.ContainsFunc(b.Stacks, isNewlyListed) {
 		return nil
 	}
 	add := func(text string, items []string) {
@@ -92,23 +80,10 @@ func listingNotes(v *state.View, b *manifest.Bundle) (notes []string) {
 		}
 	}
 	overlays, routes, unlisted := findClusterWide(b)
-	add("These ports close on all other nodes, and on the floating addresses that those hold", closing)
-	add("These stacks no longer reach each other", describeSeparations(b, before, overlays))
 	add("Overlay networks stay cluster-wide", overlays)
 	add("Routes stay cluster-wide", routes)
-	add("Unlisted stacks stay cluster-wide, with their ports on every node, and reach the stacks of all machines", unlisted)
+	add("Unlisted stacks stay cluster-wide, with their ports on every node", unlisted)
 	return notes
-}
-
-func describePorts(s *manifest.Stack) (out []string) {
-	for i := range s.Services {
-		for _, port := range s.Services[i].Ports {
-			if port.Published != 0 {
-				out = append(out, fmt.Sprintf("%d/%s of %s", port.Published, port.Proto(), s.Name))
-			}
-		}
-	}
-	return slices.Compact(out)
 }
 
 // findClusterWide returns the names of the overlay networks, the hosts of listed stacks' routes, and the unlisted stacks.
@@ -133,31 +108,6 @@ func findClusterWide(b *manifest.Bundle) (overlays, routes, unlisted []string) {
 	slices.Sort(overlays)
 	slices.Sort(routes)
 	return slices.Compact(overlays), slices.Compact(routes), unlisted
-}
-
-// maxSeparations bounds the pairs of stacks that a plan collects.
-const maxSeparations = 100
-
-// describeSeparations names the deployed stacks that share a network, and that the revision puts on different machines.
-func describeSeparations(b *manifest.Bundle, before map[string]*manifest.Stack, overlays []string) (out []string) {
-	members := map[string][]*manifest.Stack{} // by network
-	for i := range b.Stacks {
-		s := &b.Stacks[i]
-		if before[s.Name] == nil || s.Machine() == "" {
-			continue
-		}
-		for _, n := range s.Networks {
-			isOverlay := slices.Contains(overlays, n.Name)
-			for _, other := range members[n.Name] {
-				couldSee := manifest.CanSee(before[s.Name].Machine(), before[other.Name].Machine(), isOverlay)
-				if couldSee && !manifest.CanSee(s.Machine(), other.Machine(), isOverlay) && len(out) < maxSeparations {
-					out = append(out, fmt.Sprintf("%s and %s on network %s", other.Name, s.Name, n.Name))
-				}
-			}
-			members[n.Name] = append(members[n.Name], s)
-		}
-	}
-	return out
 }
 
 // OnNode returns the plan without the stacks that are listed for other nodes.

@@ -2,7 +2,6 @@ package api
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -69,17 +68,5 @@ func TestPlanShowsMachines(t *testing.T) {
 	}
 	if nas.Denied() || !p.OnNode("vps").Denied() {
 		t.Error("the broken stack does not deny exactly the plan of its own node")
-	}
-}
-
-func TestPlanNamesSeparatedStacks(t *testing.T) {
-	shared := []manifest.Network{{Name: "mesh"}, {Name: "proxy"}}
-	b := &manifest.Bundle{Stacks: []manifest.Stack{
-		{Name: "a", Node: "nas", Networks: shared}, {Name: "b", Node: "vps", Networks: shared},
-		{Name: "new", Node: "pi", Networks: shared}, {Name: "unlisted", Networks: shared},
-	}}
-	before := map[string]*manifest.Stack{"a": {Node: "nas"}, "b": {}, "unlisted": {}}
-	if got := describeSeparations(b, before, []string{"mesh"}); !slices.Equal(got, []string{"a and b on network proxy"}) {
-		t.Errorf("got %q", got)
 	}
 }

@@ -301,7 +301,7 @@ type Preview struct {
 	Checkpoints []string `json:"checkpoints,omitempty"`
 	// Listed has the stacks that are listed for a node before or after the revision.
 	Listed []StackLocation `json:"listed,omitempty"`
-	// Machines has sentences that say what a changed listing cuts off, and what stays cluster-wide.
+	// Machines has sentences that say what stays cluster-wide when a stack is listed.
 	Machines []string `json:"machines,omitempty"`
 	// Known lists those Problems and Findings that the deployed revision has too, in stacks that the plan leaves alone.
 	Known []manifest.Problem `json:"known,omitempty"`
