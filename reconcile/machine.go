@@ -129,14 +129,28 @@ func (s *serviceRun) followsMovedData(target *manifest.Service, why state.Reason
 	return isAboutMove && next != nil && !hasSameNodes(target, next) && (len(s.dataBlockers) == 0 || s.awaitsLook)
 }
 
-// hasMovedAway reports whether the data of the service is on a node that its stable spec excludes.
+// hasMovedAway reports whether data of the service, or of its listed stack, is on a node that its stable spec excludes.
+// Going back would be another move.
 func (s *serviceRun) hasMovedAway(svc *state.Service, target *manifest.Service) bool {
 	stable := s.v.ServiceSpec(svc.Stable)
 	if hasSameNodes(stable, target) {
 		return false
 	}
 	home := s.homeNode(target, 1)
-	return home != "" && !s.ix.nodes.MeetsConstraints(stable, home)
+	return home != "" && !s.ix.nodes.MeetsConstraints(stable, home) || s.hasDataAwayFrom(stable.Node)
+}
+
+// hasDataAwayFrom reports whether the stack was listed for a node, and now has data on another.
+func (s *stackRun) hasDataAwayFrom(listed string) bool {
+	if listed == "" || listed == s.release.Stack.Node {
+		return false
+	}
+	for _, e := range s.v.Volumes.All() {
+		if e.Value.Stack == s.name && !e.Value.Orphan && s.v.NodeName(e.Value.Node) != listed {
+			return true
+		}
+	}
+	return false
 }
 
 // holdsHostPorts reports whether a start-first update would have used another node, where the ports of the host

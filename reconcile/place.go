@@ -103,7 +103,7 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 		return false
 	}
 	back := (policy.FailureAction == "" || policy.FailureAction == manifest.ActionRollback) && !target.Job()
-	back = back && !migration.MustNotDowngrade(s.v, s.key, svc, target)
+	back = back && !migration.MustNotDowngrade(s.v, s.key, svc, target) && !s.hasMovedAway(svc, target)
 	updateAtFault := !s.loss.unplaced && svc.Step != state.StepRollback
 	if back && updateAtFault && deployment.CanRollBack(s.v, svc) && s.wouldStableFit(svc) {
 		if moved { // those changes used this spec's disruption budget; roll back in the next plan

@@ -63,7 +63,7 @@ func (s *serviceRun) wouldStableFit(svc *state.Service) bool {
 // back.
 func (s *serviceRun) prepareJointRollback(svc *state.Service) bool {
 	notUpdating := svc.Target != s.release.Services[s.service] || svc.Bad != "" || s.isKept
-	if s.isFailureHook(s.service) || notUpdating {
+	if s.isFailureHook(s.service) || notUpdating || s.hasMovedAway(svc, s.v.ServiceSpec(svc.Target)) {
 		return false
 	}
 	if !s.release.Stack.RollbackStack {

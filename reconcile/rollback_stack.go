@@ -194,6 +194,9 @@ func (s *stackRun) rollbackObstacle(d change.Deployment) string {
 	if other := s.ties.ReleasedBy(&s.next); other != "" && !s.tie.MustReturn {
 		return "its previous version needs that of " + other
 	}
+	if s.hasDataAwayFrom(d.Stable.Stack.Node) {
+		return "its data has moved to another node"
+	}
 	for _, old := range d.Removed() {
 		hadData := !old.Spec.Job() && len(data.Stored(s.v, old.Declarations, old.Spec, nil)) > 0
 		if hadData && !canTakeBack(d, old) {
@@ -211,6 +214,8 @@ func (s *stackRun) rollbackObstacle(d change.Deployment) string {
 		case !isUpdated || spec.Job():
 		case deployment.IsScaledToZero(svc, spec) && !deployment.IsScaledToZero(svc, old):
 			return name + " was scaled to zero"
+		case s.newServiceRun(name).hasMovedAway(&state.Service{Stable: oldHash}, spec):
+			return "the data of " + name + " has moved to another node"
 		case spec.Update.FailureAction == "":
 			own := migration.MigratedSince(s.v, state.ServiceKey(s.name, name), oldHash)
 			if what := cmp.Or(own, s.databasesOfWorkingImage(svc, old, spec)); what != "" {
