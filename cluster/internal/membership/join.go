@@ -215,6 +215,11 @@ func (rg Registrar) newNode(v *state.View, c trust.Candidate, role state.Role) (
 		if p, err := netip.ParsePrefix(e.Value.Subnet); err == nil {
 			blocks = append(blocks, p)
 		}
+		for _, own := range e.Value.Separate {
+			if p, err := netip.ParsePrefix(own.Subnet); err == nil {
+				blocks = append(blocks, p)
+			}
+		}
 	}
 	if slices.Contains([]string{f.Node.Port, f.Node.Gossip, f.Node.SealKey, f.Node.DataRoot}, "") {
 		return state.Node{}, trust.Refuse(trust.CodeRequest,
