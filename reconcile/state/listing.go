@@ -1,5 +1,7 @@
 package state
 
+import "github.com/gitopsd/gitopsd/sync/manifest"
+
 // ReasonNodeAbsent is given while a release waits for the node for which its stack is listed.
 const ReasonNodeAbsent = "stack.node-absent"
 
@@ -7,17 +9,24 @@ const ReasonNodeAbsent = "stack.node-absent"
 // network as external follows its declaration. A listed stack that declares the same name without driver: overlay keeps
 // the machines apart. It reads all applied releases, so call it once for a view.
 func (v *View) OverlayNetworks() map[string]bool {
+	var stacks []*manifest.Stack
+	for _, e := range v.Stacks.All() {
+		if release := v.AppliedRelease(&e.Value); release != nil {
+			stacks = append(stacks, &release.Stack)
+		}
+	}
+	return OverlaysOf(stacks)
+}
+
+// OverlaysOf is [View.OverlayNetworks] for any stacks.
+func OverlaysOf(stacks []*manifest.Stack) map[string]bool {
 	overlays := map[string]bool{}
 	var bridges []string
-	for _, e := range v.Stacks.All() {
-		release := v.AppliedRelease(&e.Value)
-		if release == nil {
-			continue
-		}
-		for _, n := range release.Stack.Networks {
+	for _, stack := range stacks {
+		for _, n := range stack.Networks {
 			if n.Overlay {
 				overlays[n.Name] = true
-			} else if !n.External && release.Stack.Machine() != "" {
+			} else if !n.External && stack.Machine() != "" {
 				bridges = append(bridges, n.Name)
 			}
 		}

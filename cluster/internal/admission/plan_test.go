@@ -87,7 +87,7 @@ func TestRevealSecret(t *testing.T) {
 	own, other := manifest.VariableSet{}, manifest.VariableSet{}
 	own.Variables = []manifest.Variable{{Name: "A", Value: `a"b`}, {Name: "BIG", Value: strings.Repeat("x", manifest.MaxSecret)}}
 	other.Stack, other.Variables = "wiki", own.Variables
-	variables := variablesByStandIn([]manifest.VariableSet{own, other}, "shop")
+	variables := variablesByStandIn([]manifest.VariableSet{own, other}, &manifest.Stack{Name: "shop"})
 	for draft, want := range map[string]string{
 		"pw=" + api.StandIn(own, "A"):              `pw=a"b`,
 		`{"k":"` + api.StandIn(own, "A") + `"}`:    `{"k":"a\"b"}`,

@@ -13,23 +13,7 @@ import (
 type Sight map[string]bool
 
 // SightOf is [state.View.OverlayNetworks] for stacks that are not applied yet.
-func SightOf(stacks []*manifest.Stack) Sight {
-	sight := Sight{}
-	var bridges []string
-	for _, stack := range stacks {
-		for _, n := range stack.Networks {
-			if n.Overlay {
-				sight[n.Name] = true
-			} else if !n.External && stack.Machine() != "" {
-				bridges = append(bridges, n.Name)
-			}
-		}
-	}
-	for _, name := range bridges {
-		delete(sight, name)
-	}
-	return sight
-}
+func SightOf(stacks []*manifest.Stack) Sight { return state.OverlaysOf(stacks) }
 
 // Sight returns the networks that span machines once the revision is deployed.
 func (r *Revision) Sight() Sight {

@@ -40,13 +40,19 @@ func DatabasesOf(v *state.View, stack string, client *manifest.Service) (keys []
 			isUsed = refersTo(client, stack, server, false) || mayUse(client, server) && !hasReferrer(v, stack, server)
 		} else {
 			isShadowed := v.Services.Has(state.ServiceKey(stack, server.Name))
-			isUsed = change.SharesNetwork(client, server) && refersTo(client, lookup.StackName(key), server, isShadowed)
+			isUsed = change.SharesNetwork(client, server) && refersTo(client, lookup.StackName(key), server, isShadowed) &&
+				canSee(v, client, server)
 		}
 		if isUsed {
 			keys = append(keys, key)
 		}
 	}
 	return keys
+}
+
+// canSee reports whether a service reaches another one with which it shares a network.
+func canSee(v *state.View, client, server *manifest.Service) bool {
+	return change.MayShareMachine(client, server) || change.Sight(v.OverlayNetworks()).CanCall(client, server)
 }
 
 // DatabasesOfUndoneImages returns the databases of the services whose new image a rollback has taken back.
