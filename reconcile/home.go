@@ -74,7 +74,7 @@ func (s *serviceRun) checkUpdate(svc *state.Service, want string) state.Reason {
 	for slot := 1; slot <= max(1, svc.Replicas(spec)); slot++ {
 		home := s.localData().FindHome(spec, slot)
 		if home.Blocker.ID == "" && s.changesHost(svc, spec) {
-			home.Blocker = s.chooseMachine(schedule.Ask{Service: s.key, Spec: spec}, slot, home, nil).Blocker
+			home.Blocker = s.checkMachine(spec, slot, home)
 		}
 		if home.Blocker.ID != "" {
 			return home.Blocker

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -169,6 +170,16 @@ func (s *serviceRun) chooseMachine(ask schedule.Ask, slot int, home data.Home, l
 	return user.Choose(s.machineRequest(user, ask, slot, home, linked))
 }
 
+// checkMachine returns why an update must wait for files or data, or the zero Reason.
+func (s *serviceRun) checkMachine(spec *manifest.Service, slot int, home data.Home) state.Reason {
+	user := s.hostUser(spec)
+	r := s.machineRequest(user, schedule.Ask{Service: s.key, Spec: spec}, slot, home, nil)
+	t := data.CurrentTask(s.v, state.SlotKey(s.key, slot))
+	r.IsServing = t != nil && t.Desired == state.DesiredRun && !s.isNodeAbsent(t.Node)
+	r.AwaitsRetry = s.next.Outcome.Kind == state.Stalled && s.next.Outcome.Reason.ID == machine.ReasonFilesMissing
+	return user.Choose(r).Blocker
+}
+
 func (s *serviceRun) machineRequest(
 	user *machine.Service, ask schedule.Ask, slot int, home data.Home, linked []data.User,
 ) machine.Request {
@@ -177,7 +188,7 @@ func (s *serviceRun) machineRequest(
 		Looker:    s.hostLooker(),
 		Home:      cmp.Or(home.Node(), ask.Home),
 		Linked:    linked,
-		Inherited: s.inheritedResidence(user),
+		Inherited: func() state.Residence { return s.inheritedResidence(user) },
 		Neighbors: func() []machine.Neighbor { return s.neighbors(user, slot) },
 		Recorded:  s.locator().NodesWith,
 		Fits:      func(node string) bool { return s.fitsOn(ask, slot, node) },
@@ -227,16 +238,18 @@ func (s *serviceRun) pickNode(ask schedule.Ask, slot int, choice machine.Choice,
 	return cmp.Or(s.chooseForGroup(ask, linked, slot), choice.Nodes[0])
 }
 
-// inheritedResidence returns the residence of an outgoing service that used the host in the same way, as before a
-// rename.
+// inheritedResidence returns the residence of a service that has left Git and used the host in the same way, as before
+// a rename.
 func (s *serviceRun) inheritedResidence(user *machine.Service) state.Residence {
-	if !user.IsAny() || s.isKept {
+	if !user.IsAny() || s.isKept || s.v.Nodes.Len() < 2 {
 		return state.Residence{}
 	}
-	for _, old := range s.outgoingTasks() {
-		use := machine.UseOf(data.StackOfTask(s.v, &old.task), old.Spec)
-		if use.What() == user.What() {
-			return state.Residence{Node: old.task.Node, Paths: use.PathNames()}
+	if s.departed == nil {
+		s.departed = machine.Departed(s.v, s.ix.nodes)
+	}
+	for _, old := range s.departed {
+		if lookup.Stack(s.v, old.Stack).Source == s.next.Source && old.What() == user.What() {
+			return old.Residence(1)
 		}
 	}
 	return state.Residence{}

@@ -34,6 +34,7 @@ type decision struct {
 	homeRecords    *bool                     // whether any volume has one, set on first use
 	settled        map[string]string         // node of each service with host use that gets a task in this plan
 	residents      map[string]map[string]int // services with host use by source and node, built on first use
+	departed       []*machine.Service        // services with host use that have left Git; built on first use
 	retired        int                       // highest task generation of any deleted service
 	ports          map[uint16]bool           // host ports that this plan chooses
 	taskPorts      map[nodePort]bool         // dynamic ports in use, built on first use

@@ -107,7 +107,7 @@ func runSurvey(ctx context.Context, host feature.Host, l control.Leader) error {
 		if rechecks {
 			rechecked = time.Now()
 		}
-		if rechecks || control.TablesChanged(v, seen, "tasks", "nodes") || state.Residences.Changed(v, seen) {
+		if rechecks || control.TablesChanged(v, seen, "tasks", "nodes", "stacks") || state.Residences.Changed(v, seen) {
 			if err := control.ProposeAll(ctx, l, "scheduler", survey.Next(v, rechecks, AskHosts(ctx, host))); err != nil {
 				survey = reconcile.HostSurvey{}
 			}

@@ -152,6 +152,9 @@ func checkDestination(v *state.View, op *Operation) string {
 			return vol.Name + " is on " + name + " already"
 		}
 		if arrived := op.Arrived(vol); IsTracked(v, op.To, arrived) {
+			if users := usersOf(v, arrived); vol.Kind == manifest.MountBind && len(users) > 0 {
+				return name + " has its own " + arrived.Name + ", which " + state.ListSome(users) + " uses; choose another node"
+			}
 			verb := "rm"
 			if vol.Kind == manifest.MountBind {
 				verb = "forget"

@@ -20,14 +20,17 @@ type Request struct {
 	Homes []state.Volume
 	// Linked are the services that will run on the same node, because they share data that does not exist yet.
 	Linked []data.User
-	// Inherited is the residence of a removed service that had the same host paths.
-	Inherited state.Residence
+	// Inherited returns the residence of a removed service that had the same host paths.
+	Inherited func() state.Residence
 	// Neighbors returns the nodes that suit a first placement, best first.
 	Neighbors func() []Neighbor
 	// Recorded returns the nodes that have a volume record with a home key, including the planned ones.
 	Recorded func(key string) []string
 	// Fits reports whether a node can run the task now.
 	Fits func(node string) bool
+	// IsServing is set for an update whose old version still runs. AwaitsRetry is set if it has stalled for lack of
+	// files: those that appear afterward may be a copy in progress.
+	IsServing, AwaitsRetry bool
 	// Assumes makes a choice without the findings that are still missing.
 	Assumes bool
 }
@@ -85,7 +88,7 @@ func (c *chooser) choose() Choice {
 	}
 	last := c.Residence(c.Slot)
 	if last.Node == "" {
-		last = c.Inherited
+		last = c.Inherited()
 	}
 	switch pin := c.Pin(); {
 	case isHomeExcluded:
@@ -106,9 +109,11 @@ func (c *chooser) addsPaths(last state.Residence) bool {
 	return slices.Contains(c.eligible, last.Node) && !nodes.IsAbsent(c.View, last.Node) && slices.ContainsFunc(c.Paths, isNew)
 }
 
-// having returns those of the nodes that have files at a path.
+// having returns those of the nodes that have files at a path, other than an outdated original.
 func (c *chooser) having(among []string, name string) []string {
-	return slices.DeleteFunc(slices.Clone(among), func(node string) bool { return c.Looker.at(node, name) != state.FoundFiles })
+	return slices.DeleteFunc(slices.Clone(among), func(node string) bool {
+		return c.View.Volumes.Has(state.VolumeKey(node, manifest.VolumeSuperseded, name)) || c.Looker.at(node, name) != state.FoundFiles
+	})
 }
 
 // favor returns those of the nodes that have each thing, and ignores what none of them has.
@@ -191,6 +196,7 @@ func (c *chooser) leave(last state.Residence) Choice {
 	var unmoved []state.Volume
 	var optional []string
 	lacking := ""
+	copied := ""
 	former := c.formerUse()
 	for _, p := range c.Paths {
 		old, had := former.counterpart(p)
@@ -207,6 +213,9 @@ func (c *chooser) leave(last state.Residence) Choice {
 		if len(able) == 0 {
 			lacking = cmp.Or(lacking, p.Name)
 		}
+		if c.Looker.at(from, old.Name) == state.FoundFiles {
+			copied = cmp.Or(copied, p.Name)
+		}
 	}
 	able = c.favor(able, slices.Concat(optional, c.Hardware))
 	switch {
@@ -220,6 +229,8 @@ func (c *chooser) leave(last state.Residence) Choice {
 		return Choice{}
 	case len(able) == 0:
 		return Choice{Blocker: c.explainMissing(lacking, from, others)}
+	case c.IsServing && c.AwaitsRetry && copied != "":
+		return Choice{Blocker: c.explainCopying(copied, able)}
 	}
 	return Choice{Nodes: able}
 }

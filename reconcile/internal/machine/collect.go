@@ -9,8 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Collect returns the changes that delete the records of services that are gone or no longer use their host,
-// and those of host paths that have moved.
+// Collect returns the changes that delete the records of services that are gone or no longer use their host.
 func Collect(v *state.View) (items []state.Item) {
 	cache := nodes.NewCache(v)
 	isUnused := func(key string) bool {
@@ -27,6 +26,11 @@ func Collect(v *state.View) (items []state.Item) {
 			items = append(items, state.Item{state.EmptyMounts.Delete(key, e.Version)})
 		}
 	}
+	return items
+}
+
+// forgetMoved returns the changes that delete the records of host paths that were moved by hand.
+func forgetMoved(v *state.View) (items []state.Item) {
 	for key, e := range v.Volumes.All() {
 		if hasMovedAway(v, e.Value) {
 			items = append(items, state.Item{state.Delete[state.Volume](key, e.Version)})

@@ -82,9 +82,18 @@ func (c *chooser) explainMissing(name, from string, others []string) state.Reaso
 	if nodes.IsAbsent(c.View, from) {
 		origin = nodes.DescribeAbsent(c.View, from)
 	}
+	then := "and it starts there"
+	if c.IsServing {
+		then = "and then run `gitopsctl retry " + c.Stack + "`"
+	}
 	return plan.Reasonf(ReasonFilesMissing, "the files of %s were not found on %s; %s had them on %s",
 		name, listNodes(c.View, others), c.Key(), origin).
-		Advise("copy or mount them on %s, and it starts there", c.View.NodeName(c.firstByName(others)))
+		Advise("copy or mount them on %s, %s", c.View.NodeName(c.firstByName(others)), then)
+}
+
+func (c *chooser) explainCopying(name string, able []string) state.Reason {
+	return plan.Reasonf(ReasonFilesMissing, "%s has gained files on %s, but they may be incomplete", name, listNodes(c.View, able)).
+		Advise("once the copy has finished, run `gitopsctl retry %s`", c.Stack)
 }
 
 // explainUnmoved names the data that is still on a node which the service has to leave, and the commands that move it.
@@ -103,7 +112,7 @@ func (c *chooser) explainUnmoved(from string, left []state.Volume) state.Reason 
 	switch {
 	case nodes.IsAbsent(c.View, from):
 		return why.Advise("bring back %s", origin).Advise("%s", useTarget)
-	case c.Inherited.Node == from && c.Residence(c.Slot).Node == "": // a move could not restart its predecessor
+	case c.Residence(c.Slot).Node == "" && c.Inherited().Node == from: // a move could not restart its predecessor
 		return why.Advise("restore its old name, and rename it after the move").Advise("%s", useTarget)
 	case !canCopy:
 		return why.Advise("revert the change").Advise("%s", useTarget)
@@ -137,9 +146,9 @@ func (c *chooser) refer(vol state.Volume) string {
 }
 
 func (c *chooser) explainSuperseded(vol state.Volume) state.Reason {
-	return plan.Reasonf(ReasonSuperseded, "%s on %s is outdated, because its data was moved to another node",
+	return plan.Reasonf(ReasonSuperseded, "%s on %s is outdated, because its data has moved to another node",
 		vol.Name, c.View.NodeName(vol.Node)).
-		Advise("delete that directory, or run `gitopsctl volume forget %s` to use it as it is", data.CopyKey(vol))
+		Advise("run the service on that node instead, or run `gitopsctl volume forget %s` to use the outdated files", data.CopyKey(vol))
 }
 
 // ExplainPin says why the service waits for its node, which where describes.

@@ -143,6 +143,20 @@ func Staying(v *state.View, node string) (keys []string) {
 	return keys
 }
 
+// Departed returns the services that have used their host, have left Git, and are not yet gone. It is never nil.
+func Departed(v *state.View, cache *nodes.Cache) []*Service {
+	departed := []*Service{}
+	for key := range state.Residences.All(v) {
+		if !data.HasLeftGit(v, key) {
+			continue
+		}
+		if s := Deployed(v, cache, key); s != nil {
+			departed = append(departed, s)
+		}
+	}
+	return departed
+}
+
 // Deployed returns the target of the service with a key, or nil.
 func Deployed(v *state.View, cache *nodes.Cache, key string) *Service {
 	svc, _ := v.Services.Get(key)

@@ -18,8 +18,8 @@ type Survey struct {
 	empty  map[string]bool
 }
 
-// Next returns the changes that bring [state.EmptyMounts] up to date. It asks for new tasks and, with rechecks, for
-// those that had an empty path. ask fills in the findings of a look.
+// Next returns the changes that bring [state.EmptyMounts] up to date, and forget the host paths that have moved. It asks
+// for new tasks and, with rechecks, for those that had an empty path. ask fills in the findings of a look.
 func (s *Survey) Next(v *state.View, rechecks bool, ask func(state.HostLook) state.HostLook) (items []state.Item) {
 	if v.Format < state.MachinesFormat {
 		return nil
@@ -52,7 +52,7 @@ func (s *Survey) Next(v *state.View, rechecks bool, ask func(state.HostLook) sta
 			items = append(items, state.Item{state.EmptyMounts.Set(key, found)})
 		}
 	}
-	return items
+	return append(items, forgetMoved(v)...)
 }
 
 // findEmpty returns the paths of the service that are empty on a node, and whether that node has answered.
