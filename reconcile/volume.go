@@ -133,7 +133,8 @@ func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) stat
 		if data.IsRejectedCopy(s.v, vol) || s.dry != nil && data.AwaitsFinalSnapshot(s.v, c.Name) {
 			continue
 		}
-		if data.UsesVolume(s.name, target, vol) && (vol.Kind != manifest.MountAnonymous || vol.Slot == slot || data.Borrows(target, vol)) {
+		isOfSlot := vol.Kind != manifest.MountAnonymous || vol.Slot == slot || data.Borrows(target, vol)
+		if isOfSlot && data.UsesCopy(s.v, s.name, target, vol) {
 			return plan.Reasonf(ReasonNoPlace, "volume %s on %s is being deleted, and the task starts afterwards", vol.Name, vol.Node).
 				Advise("run `gitopsctl volume forget %s` to stop waiting", vol.Name)
 		}

@@ -110,13 +110,14 @@ func (c *coverage) writersOf(vol state.Volume) []member {
 	return slices.DeleteFunc(slices.Clone(c.writers[vol.Name]), func(m member) bool { return !c.usesCopy(m, vol) })
 }
 
-// usesCopy reports whether a service that mounts a host path means the one on the volume's node. Unrelated services
-// may have the same path on other nodes.
+// usesCopy reports whether a service that mounts a host path or a named volume means the one on the volume's node.
+// Unrelated services may have the same path or name on other nodes.
 func (c *coverage) usesCopy(m member, vol state.Volume) bool {
 	if vol.Kind == manifest.MountBind && isGlobal(m.spec) {
 		return reconcile.CheckConstraints(c.v, m.spec, vol.Node) == ""
 	}
-	return vol.Kind != manifest.MountBind || reconcile.UsesCopy(c.v, m.stack.Name, m.spec, vol)
+	isNamed := vol.Kind == manifest.MountBind || vol.Kind == manifest.MountVolume
+	return !isNamed || reconcile.UsesCopy(c.v, m.stack.Name, m.spec, vol)
 }
 
 // selects reports whether the policy of a service asks for a volume, whatever its size.
@@ -127,7 +128,8 @@ func (c *coverage) selects(m member, vol state.Volume) bool {
 	policy := m.spec.Backup
 	host := m.rel.Stack.HostPathOf(vol.Kind, vol.Name)
 	if host == "" {
-		return reconcile.IsBackedUp(&m.rel.Stack, m.spec, vol) && (!policy.Default || c.answersFor(m, vol))
+		isBackedUp := reconcile.IsBackedUp(&m.rel.Stack, m.spec, vol) && c.usesCopy(m, vol)
+		return isBackedUp && (!policy.Default || c.answersFor(m, vol))
 	}
 	isRequested := m.includes(vol) || policy.MaxSize > 0 && !hostpath.IsSystem(host)
 	if !isRequested || policy.Consistency == manifest.ConsistencyDump {

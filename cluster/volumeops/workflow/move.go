@@ -152,7 +152,7 @@ func checkDestination(v *state.View, op *Operation) string {
 			return vol.Name + " is on " + name + " already"
 		}
 		if arrived := op.Arrived(vol); IsTracked(v, op.To, arrived) {
-			if users := usersOf(v, arrived); vol.Kind == manifest.MountBind && len(users) > 0 {
+			if users := usersOf(v, arrived); len(users) > 0 && (vol.Kind == manifest.MountBind || isOfOtherStack(v, arrived)) {
 				return name + " has its own " + arrived.Name + ", which " + state.ListSome(users) + " uses; choose another node"
 			}
 			verb := "rm"
@@ -176,6 +176,12 @@ func checkDestination(v *state.View, op *Operation) string {
 		}
 	}
 	return ""
+}
+
+// isOfOtherStack reports whether the record at a volume's key belongs to another stack than the volume.
+func isOfOtherStack(v *state.View, vol state.Volume) bool {
+	e := v.Volumes.Ref(Key(vol))
+	return e != nil && e.Value.Stack != vol.Stack
 }
 
 func reassignVolumes(v *state.View, op *Operation) (item state.Item) {

@@ -79,10 +79,12 @@ func (a *acceptance) newData(st *manifest.Stack) (out []DataNote) {
 		add(kind, name, NoteReplacesData+had)
 	}
 	for i := range st.Services {
-		for _, m := range data.LocalMounts(st, &st.Services[i]) {
+		spec := &st.Services[i]
+		isIntact := func(key string) bool { return a.locator.IsIntact(st.Name, spec, key) }
+		for _, m := range data.LocalMounts(st, spec) {
 			isShown := m.Kind == manifest.MountVolume || m.Kind == manifest.MountData
 			if isShown && !volumes.HasFoundData(a.v, st, m) &&
-				!slices.ContainsFunc(a.locator.ExistingKeys(st.Name, m), a.locator.IsIntact) {
+				!slices.ContainsFunc(a.locator.ExistingKeys(st.Name, spec, m), isIntact) {
 				add(m.Kind, data.VolumeName(st.Name, "", 0, m), sentence.StartsEmpty)
 			}
 		}

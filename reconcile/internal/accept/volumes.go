@@ -47,7 +47,10 @@ func (a *acceptance) lostVolumes(gone []string) (lost []string, of int) {
 
 // isKeptByAnotherStack reports whether a stack other than a volume's own uses it after the revision.
 func (a *acceptance) isKeptByAnotherStack(vol state.Volume, gone []string) bool {
-	if slices.ContainsFunc(a.in.Bundle.Stacks, func(s manifest.Stack) bool { return s.Name != vol.Stack && stackUses(&s, vol) }) {
+	inherits := func(s manifest.Stack) bool {
+		return s.Name != vol.Stack && stackUses(&s, vol) && data.MayInherit(a.v, &s, vol)
+	}
+	if slices.ContainsFunc(a.in.Bundle.Stacks, inherits) {
 		return true
 	}
 	return slices.ContainsFunc(data.ServicesUsing(a.v, vol), func(user string) bool {
@@ -88,7 +91,7 @@ func (a *acceptance) findDonors() map[string][]string {
 			if next := a.revision.Rendered(vol.Stack); next != nil {
 				givesUp = a.dropsVolume(vol, next, *a.v.AppliedRelease(&owner.Value))
 			}
-			if givesUp && !a.keepsAppliedRelease(vol.Stack) {
+			if givesUp && !a.keepsAppliedRelease(vol.Stack) && data.MayInherit(a.v, a.revision.Rendered(heir), vol) {
 				donors[heir] = append(donors[heir], vol.Stack)
 			}
 		}

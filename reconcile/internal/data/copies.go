@@ -30,7 +30,7 @@ func RoleOf(v *state.View, vol state.Volume) CopyRole {
 	switch accepted := AcceptedCopies(v, key, nodes); {
 	case slices.Contains(home.Value.Rejected, vol.Node):
 		return CopyRejected
-	case len(nodes) == 1:
+	case len(nodes) == 1, isPrivate(v, vol) && !slices.Contains(nodes, vol.Node):
 		return ""
 	case len(accepted) == 1:
 		return CopyChosen
@@ -51,7 +51,8 @@ func CopyOn(v *state.View, node, key string) *state.Volume {
 	return nil
 }
 
-// RecordedCopies returns the sorted nodes that have the data. Without an index, this reads the whole volume table.
+// RecordedCopies returns the sorted nodes that have the data, without the machines that have a volume of their own
+// under its name. Without an index, this reads the whole volume table.
 func RecordedCopies(v *state.View, key string) (nodes []string) {
 	for id, e := range v.Volumes.All() {
 		if strings.HasPrefix(id[len(e.Value.Node)+1:], key) && HomeKey(e.Value) == key {
@@ -59,7 +60,7 @@ func RecordedCopies(v *state.View, key string) (nodes []string) {
 		}
 	}
 	slices.Sort(nodes)
-	return slices.Compact(nodes)
+	return rivals(v, slices.Compact(nodes), func(node string) *state.Volume { return CopyOn(v, node, key) })
 }
 
 // AcceptedCopies returns the nodes whose copy no operator has rejected.
@@ -90,6 +91,10 @@ func ExplainSplit(v *state.View, key string, nodes []string) state.Reason {
 		return plan.Reasonf(ReasonVolumeSplit, "host path %s is in use on %s, and it is unknown where this service ran",
 			name, state.ListSome(names)).Advise("add a placement constraint for the node that has its data")
 	}
+	if len(RecordedCopies(v, key)) == 0 {
+		return plan.Reasonf(ReasonVolumeSplit, "%s each have their own volume %s", state.ListSome(names), name).
+			Advise("list this stack under one of them in `nodes:`, or give its volume another name")
+	}
 	problem := "has separate copies on " + state.ListSome(names)
 	if len(AcceptedCopies(v, key, nodes)) == 0 {
 		problem = "has lost its chosen copy, and only outdated ones remain on " + state.ListSome(names)
@@ -106,8 +111,12 @@ func PinName(service string, slot int, key string) string {
 // UpdateHomeRecord returns the change, if any, that makes the record of a volume match its copies, and whether it has
 // several. A task that an earlier release started on a rejected copy voids the choice.
 func (s Service) UpdateHomeRecord(key string, slot int, spec *manifest.Service) (change state.Change, isDuplicated bool) {
-	nodes := s.copiesOf(key)
 	e, known := state.VolumeHomes.Get(s.v, key)
+	isDuplicated = len(s.copiesFor(s.Stack, spec, key)) > 1
+	if !known && !isDuplicated {
+		return change, false
+	}
+	nodes := rivals(s.v, s.copiesOf(key), func(node string) *state.Volume { return s.plannedCopy(node, key) })
 	rejected := slices.DeleteFunc(slices.Clone(e.Value.Rejected), func(id string) bool {
 		return !slices.Contains(nodes, id)
 	})
@@ -121,5 +130,5 @@ func (s Service) UpdateHomeRecord(key string, slot int, spec *manifest.Service) 
 	case !isNeeded && known:
 		change = state.VolumeHomes.Delete(key, e.Version)
 	}
-	return change, len(nodes) > 1
+	return change, isDuplicated
 }

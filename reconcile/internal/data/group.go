@@ -80,6 +80,22 @@ func (l *Locator) usersOfMount(stack string, m manifest.Mount) (users []User) {
 	return users
 }
 
+// usersSharing is usersOfMount without the services that mean another machine's volume by the same name.
+func (l *Locator) usersSharing(member User, m manifest.Mount) []User {
+	key := MountKey(member.Stack, m)
+	return slices.DeleteFunc(l.usersOfMount(member.Stack, m), func(user User) bool {
+		if m.Kind != manifest.MountVolume || member.Spec.Machine() == user.Spec.Machine() {
+			return false
+		}
+		own := l.copiesFor(member.Stack, member.Spec, key)
+		theirs := l.copiesFor(user.Stack, user.Spec, key)
+		if len(own) == 0 || len(theirs) == 0 {
+			return len(own)+len(theirs) > 0 || !manifest.CanSee(member.Spec.Machine(), user.Spec.Machine(), false)
+		}
+		return !slices.ContainsFunc(own, func(node string) bool { return slices.Contains(theirs, node) })
+	})
+}
+
 func (l *Locator) addUses(stack string, rel *state.Release) {
 	for _, service := range rel.Names() {
 		hashes := []string{rel.Services[service]}
@@ -106,7 +122,7 @@ func (s Service) LinkedServices(spec *manifest.Service) []User {
 	for i := 0; i < len(group); i++ {
 		member := group[i]
 		for _, m := range LocalMounts(member.Declarations, member.Spec) {
-			for _, user := range s.usersOfMount(member.Stack, m) {
+			for _, user := range s.usersSharing(member, m) {
 				isPerNode := m.Kind == manifest.MountBind && !s.mayShareHost(user.Spec, member.Spec)
 				if !isPerNode && !seen[user.Key()] {
 					seen[user.Key()] = true
@@ -152,13 +168,13 @@ func (s Service) CheckGlobalCopy(spec *manifest.Service, node string, nodes int)
 			continue
 		}
 		var copies []string
-		for _, key := range s.ExistingKeys(s.Stack, m) {
-			copies = append(copies, s.copiesOf(key)...)
+		for _, key := range s.ExistingKeys(s.Stack, spec, m) {
+			copies = append(copies, s.copiesFor(s.Stack, spec, key)...)
 		}
 		if slices.Contains(copies, node) {
 			continue
 		}
-		users := slices.DeleteFunc(s.usersOfMount(s.Stack, m), func(u User) bool {
+		users := slices.DeleteFunc(s.usersSharing(User{s.Stack, s.declarations, spec}, m), func(u User) bool {
 			return u.Spec.IsGlobal() || u.Key() == s.Key
 		})
 		if len(users) == 0 {

@@ -29,7 +29,7 @@ func (s Service) SlotKeys(spec *manifest.Service, slot int) (keys []string) {
 	}
 	for _, m := range LocalMounts(s.declarations, spec) {
 		if m.Kind != manifest.MountAnonymous {
-			keys = append(keys, s.ExistingKeys(s.Stack, m)...)
+			keys = append(keys, s.ExistingKeys(s.Stack, spec, m)...)
 		} else if m.Slot > 0 {
 			key := HomeKey(state.Volume{Kind: m.Kind, Name: VolumeName(s.Stack, "", slot, m)})
 			if len(s.volumes().nodes[key]) > 0 {
@@ -78,12 +78,12 @@ func (s Service) FindHome(spec *manifest.Service, slot int) (home Home) {
 		if IsHostPath(key) {
 			node, isBinding = s.locateHostPath(spec, key, slot, current)
 		} else {
-			node = s.locateVolume(key, slot)
+			node = s.locateVolume(spec, key, slot)
 		}
 		switch {
 		case node == "" && !isBinding:
 		case node == "":
-			home.Blocker = cmp.Or(home.Blocker, ExplainSplit(s.v, key, s.copiesOf(key)))
+			home.Blocker = cmp.Or(home.Blocker, ExplainSplit(s.v, key, s.copiesFor(s.Stack, spec, key)))
 		case isBinding:
 			found = append(found, s.plannedCopy(node, key))
 		default:
@@ -103,8 +103,8 @@ func (s Service) FindHome(spec *manifest.Service, slot int) (home Home) {
 }
 
 // locateVolume returns the node whose copy a slot uses, or "" if only an operator can say.
-func (s Service) locateVolume(key string, slot int) string {
-	nodes := AcceptedCopies(s.v, key, s.copiesOf(key))
+func (s Service) locateVolume(spec *manifest.Service, key string, slot int) string {
+	nodes := AcceptedCopies(s.v, key, s.copiesFor(s.Stack, spec, key))
 	if len(nodes) == 1 {
 		return nodes[0]
 	}

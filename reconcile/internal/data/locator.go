@@ -81,9 +81,9 @@ func (l *Locator) plannedCopy(node, key string) *state.Volume {
 
 // ExistingKeys returns the home keys of the data that a mount would find. A new directory is found in the ones that
 // contain it or lie inside it.
-func (l *Locator) ExistingKeys(stack string, m manifest.Mount) (keys []string) {
+func (l *Locator) ExistingKeys(stack string, spec *manifest.Service, m manifest.Mount) (keys []string) {
 	name := VolumeName(stack, "", 0, m)
-	if key := Key(m.Kind, name); len(l.copiesOf(key)) > 0 {
+	if key := Key(m.Kind, name); len(l.copiesFor(stack, spec, key)) > 0 {
 		return []string{key}
 	}
 	if !IsPathKind(m.Kind) {

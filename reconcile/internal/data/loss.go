@@ -178,8 +178,11 @@ func (l *Locator) writtenMounts(user User, c *manifest.Container) (out []written
 	return out
 }
 
-// copyOfUser is writtenCopy without the host paths of machines on which a service has not run.
+// copyOfUser is writtenCopy without the data of other machines.
 func (l *Locator) copyOfUser(user User, key string) *state.Volume {
+	if isNamedVolume(key) {
+		return l.firstWritten(l.copiesFor(user.Stack, user.Spec, key), key)
+	}
 	node := ""
 	if t := CurrentTask(l.v, state.SlotKey(user.Key(), 1)); t != nil && !user.Spec.IsGlobal() {
 		node = t.Node

@@ -21,9 +21,12 @@ func (l *Locator) Pruned(old *manifest.Service, next User) (out []EmptyStart) {
 	add := func(prefix, target string) {
 		for _, e := range state.PrunedVolumes.Below(l.v, prefix) {
 			vol := ParseCopyKey(e.Value)
+			if vol.Kind == manifest.MountVolume && !manifest.CanSee(next.Spec.Machine(), l.v.NodeName(vol.Node), false) {
+				continue
+			}
 			vol.Stack, vol.Service = next.Stack, next.Spec.Name
 			isNewUse := old == nil || old.Name != next.Spec.Name || !UsesVolume(next.Stack, old, vol)
-			if isNewUse && !l.IsIntact(HomeKey(vol)) {
+			if isNewUse && !l.IsIntact(next.Stack, next.Spec, HomeKey(vol)) {
 				target = cmp.Or(target, strings.TrimPrefix(Key(vol.Kind, vol.Name), strings.TrimSuffix(prefix, "/")))
 				out = append(out, EmptyStart{
 					Stack: next.Stack, Service: next.Spec.Name, Target: target, Data: vol, Pruned: true, setAside: l.prunedCopy(e.Value),
@@ -53,9 +56,9 @@ func (l *Locator) prunedCopy(key string) string {
 	return ""
 }
 
-// IsIntact reports whether some node has the data and has not been told to delete it.
-func (l *Locator) IsIntact(key string) bool {
-	return slices.ContainsFunc(l.copiesOf(key), func(node string) bool {
+// IsIntact reports whether some node has the data of a service and has not been told to delete it.
+func (l *Locator) IsIntact(stack string, spec *manifest.Service, key string) bool {
+	return slices.ContainsFunc(l.copiesFor(stack, spec, key), func(node string) bool {
 		vol := CopyOn(l.v, node, key)
 		return vol.Removing == nil || AwaitsFinalSnapshot(l.v, CopyKey(*vol))
 	})
@@ -80,9 +83,10 @@ func RememberPruned(v *state.View, vol state.Volume) state.Item {
 func (l *Locator) CollectPruned() (items []state.Item) {
 	v := l.v
 	for name, e := range state.PrunedVolumes.All(v) {
-		_, key, _ := strings.Cut(e.Value, "/")
+		prunedOn, key, _ := strings.Cut(e.Value, "/")
 		isBack := slices.ContainsFunc(l.copiesOf(key), func(node string) bool {
-			return CopyOn(v, node, key).Removing == nil
+			vol := CopyOn(v, node, key)
+			return vol.Removing == nil && (node == prunedOn || !isPrivate(v, *vol))
 		})
 		if isBack || v.At.Sub(e.At) > prunedMemory {
 			items = append(items, state.Item{state.PrunedVolumes.Delete(name, e.Version)})

@@ -37,8 +37,8 @@ func ServicesUsing(v *state.View, vol state.Volume) (services []string) {
 
 // StackServicesUsing lists the services of one stack that use a copy of a volume.
 func StackServicesUsing(v *state.View, st *state.Stack, vol state.Volume) []string {
-	isPrivate := vol.Kind == manifest.MountAnonymous || IsPathKind(vol.Kind) || vol.Kind.IsWorkCopy()
-	if st.Removing || isPrivate && !strings.HasPrefix(vol.Name, st.Name+"/") {
+	isOfOneStack := vol.Kind == manifest.MountAnonymous || IsPathKind(vol.Kind) || vol.Kind.IsWorkCopy()
+	if st.Removing || isOfOneStack && !strings.HasPrefix(vol.Name, st.Name+"/") {
 		return nil
 	}
 	specs := map[string][]string{} // by service
@@ -75,13 +75,13 @@ func StackServicesUsing(v *state.View, st *state.Stack, vol state.Volume) []stri
 }
 
 // UsesCopy is [UsesVolume] for the copy on one node. A host path is a machine and a path, so a service that has it on
-// another machine does not use this one.
+// another machine does not use this one. The same holds for the named volumes of listed stacks.
 func UsesCopy(v *state.View, stack string, spec *manifest.Service, vol state.Volume) bool {
 	if !UsesVolume(stack, spec, vol) {
 		return false
 	}
 	if vol.Kind != manifest.MountBind {
-		return true
+		return vol.Kind != manifest.MountVolume || meansVolume(v, stack, spec, vol)
 	}
 	if spec.IsGlobal() {
 		return spec.MayRunOn(v.NodeName(vol.Node))

@@ -32,8 +32,10 @@ func WrittenCopy(v *state.View, key string) *state.Volume {
 }
 
 // writtenCopy is [WrittenCopy] with an index.
-func (l *Locator) writtenCopy(key string) *state.Volume {
-	for _, node := range l.copiesOf(key) {
+func (l *Locator) writtenCopy(key string) *state.Volume { return l.firstWritten(l.copiesOf(key), key) }
+
+func (l *Locator) firstWritten(nodes []string, key string) *state.Volume {
+	for _, node := range nodes {
 		if vol := l.plannedCopy(node, key); !vol.Unwritten {
 			return vol
 		}

@@ -21,7 +21,8 @@ func ChooseVolume(v *state.View, id string, now plan.Now, simulate forecast.Simu
 	chosen, known := v.Volumes.Get(id)
 	vol, on := chosen.Value, v.NodeName(chosen.Value.Node)
 	key := data.HomeKey(vol)
-	others := slices.DeleteFunc(data.RecordedCopies(v, key), func(node string) bool { return node == vol.Node })
+	copies := data.RecordedCopies(v, key)
+	others := slices.DeleteFunc(slices.Clone(copies), func(node string) bool { return node == vol.Node })
 	home, _ := state.VolumeHomes.Get(v, key)
 	switch {
 	case !known:
@@ -30,13 +31,15 @@ func ChooseVolume(v *state.View, id string, now plan.Now, simulate forecast.Simu
 		return nil, "", fmt.Errorf("%s is a host path: select its node with a placement constraint", vol.Name)
 	case vol.Removing != nil:
 		return nil, "", fmt.Errorf("volume %s on %s is being deleted", vol.Name, on)
+	case !slices.Contains(copies, vol.Node):
+		return nil, fmt.Sprintf("volume %s belongs to %s alone, so there is nothing to choose", vol.Name, on), nil
 	case len(others) == 0 && home.Version == 0:
 		return nil, fmt.Sprintf("%s has the only copy of volume %s", on, vol.Name), nil
 	}
 	item := state.Item{state.VolumeHomes.Put(key, home.Version, state.VolumeHome{Rejected: others})}
 	var leaving []state.Task
 	for copyID, e := range v.Volumes.All() {
-		if data.HomeKey(e.Value) != key {
+		if data.HomeKey(e.Value) != key || !slices.Contains(copies, e.Value.Node) {
 			continue
 		}
 		if c := volumes.FindConflict(v, volumes.VolumeChoose, "", e.Value); c != nil {

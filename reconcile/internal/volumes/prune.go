@@ -91,7 +91,7 @@ func isKeptClaim(v *state.View, applied *state.Release, vol state.Volume) bool {
 // HasClaim reports whether a stack declares a volume or its claim. A claim without a namespace is named after its stack,
 // so one that has moved there has another name, and no data under it.
 func HasClaim(v *state.View, stack *manifest.Stack, vol state.Volume) bool {
-	if vol.Kind != manifest.MountVolume {
+	if vol.Kind != manifest.MountVolume || !data.MayInherit(v, stack, vol) {
 		return false
 	}
 	if _, isDeclared := stack.Claims[vol.Name]; isDeclared {
