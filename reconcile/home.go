@@ -152,6 +152,7 @@ func (s *serviceRun) chooseForGroup(ask schedule.Ask, linked []data.User, slot i
 	for _, user := range linked {
 		constrained.Placement.Constraints = slices.Concat(constrained.Placement.Constraints,
 			user.Spec.Placement.Constraints)
+		constrained.Node = cmp.Or(constrained.Node, user.Spec.Node)
 	}
 	whole := constrained
 	whole.Containers = slices.Clone(whole.Containers)

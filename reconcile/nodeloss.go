@@ -262,8 +262,14 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 			Advise("%s", volumes.RecoveryHint(s.v, s.name, target, vol))
 	}
 	why := awaitNodeReason("%s", out).Advise("%s", volumes.RecoveryHint(s.v, s.name, target, vol))
-	return why.Advise("To abandon the data and start empty on another node, "+
-		"run `gitopsctl volume forget %s --force`", state.VolumeKey(vol.Node, vol.Kind, vol.Name))
+	forget := "run `gitopsctl volume forget " + data.CopyKey(*vol) + " --force`"
+	switch isOwnNode := target.Node == s.v.NodeName(vol.Node); {
+	case isOwnNode && s.node(vol.Node) != nil: // it can start nowhere else
+		return why
+	case isOwnNode:
+		return why.Advise("To start on what a new node named %s has there, even if that is nothing, %s", target.Node, forget)
+	}
+	return why.Advise("To abandon the data and start empty on another node, %s", forget)
 }
 
 func awaitNodeReason(format string, args ...any) state.Reason {

@@ -76,6 +76,8 @@ func otherRisks(p api.Preview) []risk {
 			add(&down, "Removes service "+subject(s))
 		case s.Action == reconcile.ActBlock && p.IsPolicy:
 			add(&failing, "Blocks stack "+s.Stack+" of source "+s.Source)
+		case s.Action == reconcile.ActRefuse && s.Reason.ID == "placement.data-not-moved":
+			add(&failing, "The new version of "+subject(s)+" waits until you move its data; what runs now keeps running")
 		case s.Action == reconcile.ActRefuse:
 			add(&failing, "Cannot start "+s.Stack+"/"+s.Service+": it is unschedulable")
 		case s.Action == reconcile.ActStop:

@@ -164,8 +164,11 @@ func (a *acceptance) keepsAppliedRelease(name string) bool {
 	return deployment.FreezeReason(old, next) != nil
 }
 
-// canShareNode reports whether the constraints of two services allow a common node.
+// canShareNode reports whether the listings and constraints of two services allow a common node.
 func (a *acceptance) canShareNode(one, other *manifest.Service) bool {
+	if !manifest.CanSee(one.Node, other.Node, false) {
+		return false
+	}
 	if len(one.Placement.Constraints) == 0 || slices.Equal(one.Placement.Constraints, other.Placement.Constraints) {
 		return true
 	}

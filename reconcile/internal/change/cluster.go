@@ -35,7 +35,7 @@ func (c *Cluster) leavingServices() []leavingService {
 		applied := c.View.AppliedRelease(stack)
 		for key, e := range c.View.Services.Below(name + "/") {
 			switch d := DepartureOf(stack, applied, key[len(name)+1:]); {
-			case !d.hasLeftGit() && !d.WillBeRemoved():
+			case !d.HasLeftGit() && !d.WillBeRemoved():
 			case e.Value.Removing:
 				ended = append(ended, leavingService{d, key, stack, c.View.FindSpec(e.Value.Target)})
 			default:
@@ -147,7 +147,7 @@ func (c *Cluster) WritersOf(mounts []data.Mount, node string) (found []Writer) {
 	}
 	for _, old := range c.leavingServices() {
 		for _, e := range c.View.TasksOf(old.key) {
-			if target := writtenTarget(c.View, &e.Value, mounts, node); target != "" && old.hasLeftGit() {
+			if target := writtenTarget(c.View, &e.Value, mounts, node); target != "" && old.HasLeftGit() {
 				found = append(found, Writer{Task: &e.Value, IsRetained: old.isRetained(), Target: target})
 			}
 		}

@@ -41,8 +41,8 @@ func (d Departure) WillBeRemoved() bool { return d.isStackRemoving || d.AwaitsPr
 // YieldsPorts reports whether another service with the same host port takes precedence, even if pruning is off.
 func (d Departure) YieldsPorts() bool { return d.isStackRemoving || d.isDropped }
 
-// hasLeftGit reports whether Git lacks the service or its stack, even if it is kept.
-func (d Departure) hasLeftGit() bool { return d.isDropped || d.isStackUnlisted }
+// HasLeftGit reports whether Git lacks the service or its stack, even if it is kept.
+func (d Departure) HasLeftGit() bool { return d.isDropped || d.isStackUnlisted }
 
 // isRetained reports whether a service that has left Git runs until a user acts.
 func (d Departure) isRetained() bool {

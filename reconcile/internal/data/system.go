@@ -46,20 +46,15 @@ func StaysBehind(v *state.View, stack string, vol state.Volume) bool {
 	for _, e := range v.Volumes.Below(CopyKey(vol)) {
 		isOtherWriter := func(key string) bool {
 			svc, _ := v.Services.Get(key)
-			return lookup.StackName(key) != stack && !HasLeftGit(v, key) && writesTo(v.ServiceSpec(svc.Value.Target), e.Value)
+			name := lookup.StackName(key)
+			isStaying := name != stack && !lookup.Stack(v, name).Wanted.Removal()
+			return isStaying && writesTo(v.ServiceSpec(svc.Value.Target), e.Value)
 		}
 		if isWithin(e.Value.Name, vol.Name) && slices.ContainsFunc(ServicesUsing(v, e.Value), isOtherWriter) {
 			return true
 		}
 	}
 	return false
-}
-
-// HasLeftGit reports whether the removal of a service, or of its stack, has been accepted.
-func HasLeftGit(v *state.View, key string) bool {
-	name, service, _ := strings.Cut(key, "/")
-	stack := lookup.Stack(v, name)
-	return stack.Removing || stack.Wanted.Removal() || lookup.Applied(v, name).Services[service] == ""
 }
 
 func writesTo(spec *manifest.Service, hostPath state.Volume) bool {

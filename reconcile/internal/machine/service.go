@@ -4,7 +4,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -147,7 +149,9 @@ func Staying(v *state.View, node string) (keys []string) {
 func Departed(v *state.View, cache *nodes.Cache) []*Service {
 	departed := []*Service{}
 	for key := range state.Residences.All(v) {
-		if !data.HasLeftGit(v, key) {
+		name, service, _ := strings.Cut(key, "/")
+		stack := lookup.Stack(v, name)
+		if !change.DepartureOf(stack, v.AppliedRelease(stack), service).HasLeftGit() {
 			continue
 		}
 		if s := Deployed(v, cache, key); s != nil {
