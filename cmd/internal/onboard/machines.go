@@ -245,7 +245,7 @@ func (m *machines) text() string {
 			kept = append(kept, e)
 		}
 	}
-	m.entries = append(kept, b.added...)
+	m.entries = slices.Concat(kept, b.added)
 	return nodesText(b.items)
 }
 
