@@ -85,7 +85,7 @@ func (a *acceptance) checkCopiedWriters() []hold {
 			if index == nil {
 				index = a.indexWriters()
 			}
-			if w.Spec.ShareData || !index.isNewBesideSingle(w) {
+			if w.Spec.ShareData || !a.isNewBesideSingle(w, index) {
 				continue
 			}
 			if rival := a.findRival(w, index); rival != "" {
@@ -96,11 +96,15 @@ func (a *acceptance) checkCopiedWriters() []hold {
 }
 
 // isNewBesideSingle reports whether a writer is new to data that its program has used with at most one task.
-func (index *writerIndex) isNewBesideSingle(w writer) bool {
+func (a *acceptance) isNewBesideSingle(w writer, index *writerIndex) bool {
 	tasks := 0
 	isKnownProgram := false
 	usesData := map[string]bool{} // by service
 	for _, old := range index.deployed[w.key.data] {
+		isOfOtherMachine := old.Key() != w.Key() && !w.mount.Remote && !a.canShareNode(w.Spec, old.Spec)
+		if isOfOtherMachine {
+			continue
+		}
 		usesData[old.Key()] = true
 		if old.key != w.key {
 			continue
