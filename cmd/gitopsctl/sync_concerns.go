@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -61,23 +62,27 @@ func hasFailure(st api.Status, stacks []string) bool {
 	return slices.ContainsFunc(stacks, func(stack string) bool { return st.VerdictOf(stack).Failure != nil })
 }
 
-// areFailuresStarting reports whether each failure of the stacks is about a task that starts again after its node lost it.
+// areFailuresStarting reports whether each failure of the stacks is about a service that starts again after a reboot.
 func areFailuresStarting(st api.Status, stacks []string) bool {
-	const reasonLost = "task.lost"
 	isStarting := map[string]bool{}
 	for _, stack := range st.Stacks {
 		for _, svc := range stack.Services {
-			for _, t := range svc.Tasks {
-				r := t.Report
-				wasLost := cmp.Or(r.Ended, r.Reason).ID == reasonLost
-				isStarting[t.ID] = wasLost && (r.Health == state.HealthStarting || !r.Running() && r.Reason.ID == reasonLost)
-			}
+			isStarting[state.ServiceKey(stack.Name, svc.Name)] = slices.ContainsFunc(svc.Tasks, isStartingAfterLoss)
 		}
 	}
 	return !slices.ContainsFunc(stacks, func(stack string) bool {
 		failure := st.VerdictOf(stack).Failure
-		return failure != nil && !isStarting[failure.Task]
+		return failure != nil && !isStarting[failure.Subject]
 	})
+}
+
+// isStartingAfterLoss reports whether a task is at any step between its node's reboot and its readiness, and has met no
+// obstacle.
+func isStartingAfterLoss(t reconcile.TaskStatus) bool {
+	r := t.Report
+	wasLost := r.Reason.ID == converge.ReasonLost || r.Ended.ID == converge.ReasonLost
+	hasObstacle := r.Reason.ID != "" && !r.Reason.Is(state.ClassWaiting)
+	return wasLost && !hasObstacle && !r.Ready() && t.Desired == state.DesiredRun
 }
 
 // confirmedStatus is like settledStatus, but also waits until the nodes have applied and probed the routes. They

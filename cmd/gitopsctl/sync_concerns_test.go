@@ -1,0 +1,37 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func TestEachStepAfterARebootCountsAsStarting(t *testing.T) {
+	lost := state.Reason{ID: converge.ReasonLost}
+	for name, test := range map[string]struct {
+		report state.Report
+		want   bool
+	}{
+		"unreported": {state.Report{Phase: state.PhaseWaiting, Reason: lost}, true},
+		"created":    {state.Report{Phase: state.PhaseCreated, Ended: lost}, true},
+		"ordered":    {state.Report{Phase: state.PhaseWaiting, Ended: lost, Reason: state.Reason{ID: converge.ReasonOrder}}, true},
+		"starting":   {state.Report{Phase: state.PhaseRunning, Health: state.HealthStarting, Ended: lost}, true},
+		"no data":    {state.Report{Phase: state.PhaseWaiting, Ended: lost, Reason: state.Reason{ID: "data.missing"}}, false},
+		"crashed":    {state.Report{Phase: state.PhaseWaiting, Ended: state.Reason{ID: converge.ReasonExit}}, false},
+	} {
+		task := reconcile.TaskStatus{Report: test.report}
+		task.ID = "db/store.1.1"
+		task.Desired = state.DesiredRun
+		service := reconcile.ServiceStatus{Name: "store", Tasks: []reconcile.TaskStatus{task}}
+		st := api.Status{
+			Stacks:   []reconcile.StackStatus{{Name: "db", Services: []reconcile.ServiceStatus{service}}},
+			Verdicts: []api.Verdict{{Progress: api.Progress{Stack: "db"}, Failure: &api.Concern{Subject: "db/store", Task: task.ID}}},
+		}
+		if got := areFailuresStarting(st, []string{"db"}); got != test.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
