@@ -11,16 +11,16 @@ package filetree
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/filecopy"
 )
 
 // blockSize is the unit in which changed files are compared and transferred.
@@ -54,16 +54,7 @@ func checksum(data []byte) []byte {
 	return sum[:]
 }
 
-type metadata struct {
-	Mode, UID, GID uint32
-	Size           int64 // of a regular file
-	Device         uint64
-	Modified       unix.Timespec
-	Target         string // of a symbolic link
-	Xattrs         map[string]string
-}
-
-func (m metadata) kind() uint32 { return m.Mode & unix.S_IFMT }
+type metadata = filecopy.Metadata
 
 // Copy copies src to dst, which must not exist, and flushes it to disk. Nothing may write to src
 // meanwhile. After an error, dst may hold a partial copy.
@@ -102,76 +93,8 @@ func Flush(dir string) (settled time.Time, err error) {
 	if unix.Fstatfs(int(f.Fd()), &info) == nil && info.Type != unix.TMPFS_MAGIC {
 		settled = time.Now().Add(-timestampSlack)
 	}
+	if info.Type == unix.FUSE_SUPER_MAGIC { // syncfs does not reach the disks of a pool such as mergerfs
+		defer unix.Sync()
+	}
 	return settled, os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd())))
-}
-
-func readMetadata(path string, st *unix.Stat_t) (m metadata, err error) {
-	m = metadata{Mode: st.Mode, UID: st.Uid, GID: st.Gid, Modified: st.Mtim}
-	switch m.kind() {
-	case unix.S_IFREG:
-		m.Size = st.Size
-	case unix.S_IFBLK, unix.S_IFCHR:
-		m.Device = st.Rdev
-	case unix.S_IFLNK:
-		if m.Target, err = os.Readlink(path); err != nil {
-			return m, err
-		}
-	}
-	m.Xattrs, err = readXattrs(path)
-	return m, err
-}
-
-// maxXattr is the kernel's limit for a value and for the list of names.
-const maxXattr = 64 << 10
-
-// readXattrs returns nil if there are none. It omits the SELinux label, which belongs to the host.
-func readXattrs(path string) (map[string]string, error) {
-	if n, err := unix.Llistxattr(path, nil); (err == nil && n == 0) || errors.Is(err, unix.ENOTSUP) {
-		return nil, nil
-	}
-	buf := make([]byte, maxXattr)
-	n, err := unix.Llistxattr(path, buf)
-	if err != nil {
-		return nil, fmt.Errorf("list extended attributes: %w", err)
-	}
-	var attrs map[string]string
-	for name := range strings.SplitSeq(string(buf[:n]), "\x00") {
-		if name == "" || name == "security.selinux" {
-			continue
-		}
-		if n, err = unix.Lgetxattr(path, name, buf); err != nil {
-			return nil, fmt.Errorf("read extended attribute %s: %w", name, err)
-		}
-		if attrs == nil {
-			attrs = map[string]string{}
-		}
-		attrs[name] = string(buf[:n])
-	}
-	return attrs, nil
-}
-
-// writeMetadata changes the owner first, because that clears set-ID bits and capabilities.
-func writeMetadata(path string, m metadata) error {
-	if err := os.Lchown(path, int(m.UID), int(m.GID)); err != nil {
-		return err
-	}
-	old, err := readXattrs(path)
-	for name := range old {
-		if _, keep := m.Xattrs[name]; !keep {
-			err = errors.Join(err, unix.Lremovexattr(path, name))
-		}
-	}
-	for name, value := range m.Xattrs {
-		err = errors.Join(err, unix.Lsetxattr(path, name, []byte(value), 0))
-	}
-	if err != nil {
-		return fmt.Errorf("set extended attributes: %w", err)
-	}
-	if m.kind() != unix.S_IFLNK {
-		if err := unix.Chmod(path, m.Mode&^unix.S_IFMT); err != nil {
-			return fmt.Errorf("set mode: %w", err)
-		}
-	}
-	times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, m.Modified}
-	return os.NewSyscallError("utimensat", unix.UtimesNanoAt(unix.AT_FDCWD, path, times, unix.AT_SYMLINK_NOFOLLOW))
 }

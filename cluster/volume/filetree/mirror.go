@@ -1,14 +1,11 @@
 package filetree
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"io"
-	"math"
 	"os"
 	"path"
 	"path/filepath"
@@ -17,6 +14,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/filecopy"
 )
 
 // Mirror copies a tree within one machine, in passes. It clones files where the file system can, and otherwise writes
@@ -30,16 +29,11 @@ type Mirror struct {
 	copied   map[uint64]uint64
 	unsynced []string // at most maxUnsynced
 	links    map[inode]string
-	buffers  [comparers][]byte
+	content  filecopy.Copier
 }
 
-const (
-	// comparers is how many parts of a large file are compared at once.
-	comparers   = 4
-	compareSize = 128 << 10 // fits a CPU's cache
-	// maxUnsynced is the number of changed files from which one flush of the file system is quicker.
-	maxUnsynced = 64
-)
+// maxUnsynced is the number of changed files from which one flush of the file system is quicker.
+const maxUnsynced = 64
 
 var mirrorSeed = maphash.MakeSeed()
 
@@ -133,11 +127,11 @@ func (p mirroring) copyEntry(ctx context.Context, src, name string) error {
 
 func (p mirroring) copyContent(ctx context.Context, src, name string, st *unix.Stat_t) error {
 	dst := filepath.Join(p.root, name)
-	meta, err := readMetadata(src, st)
+	meta, err := filecopy.ReadMetadata(src, st)
 	if err != nil {
 		return err
 	}
-	switch meta.kind() {
+	switch meta.Kind() {
 	case unix.S_IFDIR:
 		p.markChanged(name)
 		err = p.copyDir(ctx, src, name, st)
@@ -147,12 +141,12 @@ func (p mirroring) copyContent(ctx context.Context, src, name string, st *unix.S
 	case unix.S_IFLNK:
 		err = os.Symlink(meta.Target, dst)
 	default:
-		err = os.NewSyscallError("mknod", unix.Mknod(dst, meta.kind()|0o600, int(meta.Device)))
+		err = os.NewSyscallError("mknod", unix.Mknod(dst, meta.Kind()|0o600, int(meta.Device)))
 	}
 	if err != nil {
 		return err
 	}
-	return writeMetadata(dst, meta)
+	return filecopy.WriteMetadata(dst, meta)
 }
 
 // openSame opens the file that st describes.
@@ -220,64 +214,13 @@ func (p mirroring) copyFile(ctx context.Context, src, dst string, st *unix.Stat_
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	if err := out.Truncate(st.Size); err != nil {
+	p.content.IsUrgent = !p.Live
+	if err := p.content.Copy(ctx, in, out, st.Size); err != nil {
 		return err
-	}
-	if unix.IoctlFileClone(int(out.Fd()), int(in.Fd())) != nil {
-		if err := p.patchFile(ctx, in, out, st.Size); err != nil {
-			return err
-		}
 	}
 	var after unix.Stat_t
 	if err := unix.Fstat(int(in.Fd()), &after); err != nil || !p.Live && after.Ctim != st.Ctim {
 		return errors.Join(errChanged, err)
 	}
 	return nil
-}
-
-func (m *Mirror) patchFile(ctx context.Context, in, out *os.File, size int64) error {
-	var group errgroup.Group
-	share := (size/comparers/blockSize + 1) * blockSize
-	for i := int64(0); i*share < size; i++ {
-		if m.buffers[i] == nil {
-			m.buffers[i] = make([]byte, 2*compareSize)
-		}
-		if size <= share {
-			return patchRange(ctx, in, out, 0, size, m.buffers[i])
-		}
-		group.Go(func() error { return patchRange(ctx, in, out, i*share, min(size, (i+1)*share), m.buffers[i]) })
-	}
-	return group.Wait()
-}
-
-// patchRange writes the blocks of a range that differ. Holes thus stay holes.
-func patchRange(ctx context.Context, in, out *os.File, offset, end int64, buffer []byte) error {
-	for ; offset < end; offset += compareSize {
-		offset = min(nextData(in, offset), nextData(out, offset), end)
-		length := min(compareSize, end-offset)
-		want, have := buffer[:length], buffer[compareSize:][:length]
-		_, err := in.ReadAt(want, offset)
-		if errors.Is(err, io.EOF) {
-			return errChanged
-		}
-		if err == nil {
-			_, err = out.ReadAt(have, offset)
-		}
-		if err == nil && !bytes.Equal(want, have) {
-			_, err = out.WriteAt(want, offset)
-		}
-		if err = cmp.Or(err, ctx.Err()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// nextData returns the end of the hole at an offset, or that offset.
-func nextData(f *os.File, offset int64) int64 {
-	next, err := f.Seek(offset, unix.SEEK_DATA)
-	if errors.Is(err, unix.ENXIO) {
-		return math.MaxInt64
-	}
-	return max(next, offset)
 }

@@ -14,6 +14,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/filecopy"
 )
 
 // Receiver writes the passes of one [Sender]. It does not trust the stream, but nothing else may
@@ -80,10 +82,10 @@ func (p *receiving) isValid(e entry) bool {
 	isClean := filepath.IsLocal(e.Path) && path.Clean(e.Path) == e.Path
 	hasParent := p.kinds[path.Dir(e.Path)] == unix.S_IFDIR
 	if e.Path == "." {
-		hasParent = e.Meta.kind() == unix.S_IFDIR || e.Meta.kind() == unix.S_IFREG
+		hasParent = e.Meta.Kind() == unix.S_IFDIR || e.Meta.Kind() == unix.S_IFREG
 	}
-	hasTarget := e.LinkTo == "" || (p.kinds[e.LinkTo] != 0 && e.Meta.kind() != unix.S_IFDIR)
-	isNew := p.kinds[e.Path] == 0 && e.Meta.kind() != 0
+	hasTarget := e.LinkTo == "" || (p.kinds[e.LinkTo] != 0 && e.Meta.Kind() != unix.S_IFDIR)
+	isNew := p.kinds[e.Path] == 0 && e.Meta.Kind() != 0
 	return isClean && hasParent && hasTarget && isNew
 }
 
@@ -91,7 +93,7 @@ func (p *receiving) receiveEntry(e entry) error {
 	if !p.isValid(e) {
 		return errInvalid
 	}
-	at, kind := filepath.Join(p.root, e.Path), e.Meta.kind()
+	at, kind := filepath.Join(p.root, e.Path), e.Meta.Kind()
 	p.kinds[e.Path] = kind
 	var st unix.Stat_t
 	exists := unix.Lstat(at, &st) == nil
@@ -198,7 +200,7 @@ func (p *receiving) finishDir(dir entry) error {
 }
 
 func applyMetadata(at string, m metadata) error {
-	if err := writeMetadata(at, m); err != nil {
+	if err := filecopy.WriteMetadata(at, m); err != nil {
 		return err
 	}
 	return verifyMetadata(at, m)
@@ -209,7 +211,7 @@ func verifyMetadata(at string, want metadata) error {
 	if err := unix.Lstat(at, &st); err != nil {
 		return errors.Join(errMismatch, err)
 	}
-	have, err := readMetadata(at, &st)
+	have, err := filecopy.ReadMetadata(at, &st)
 	have.Modified = want.Modified // file systems differ in range and precision
 	if err == nil && !reflect.DeepEqual(have, want) {
 		return errMismatch

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/filecopy"
 )
 
 // Sender remembers what it has sent to one [Receiver]. The zero value is ready for the first pass.
@@ -59,7 +61,7 @@ type sending struct {
 	skip     func(name string) bool
 }
 
-var errChanged = errors.New("changed while it was copied; stop the program that writes to it")
+var errChanged = filecopy.ErrChanged
 
 // Send writes one pass over the tree at root.
 func (s *Sender) Send(ctx context.Context, w io.Writer, root string, pass Pass) error {
@@ -110,13 +112,13 @@ func (p *sending) sendTree(ctx context.Context, at, name string) error {
 	if f != nil {
 		defer f.Close()
 	}
-	if st.Nlink > 1 && e.LinkTo == "" && e.Meta.kind() != unix.S_IFDIR {
+	if st.Nlink > 1 && e.LinkTo == "" && e.Meta.Kind() != unix.S_IFDIR {
 		p.links[inode{st.Dev, st.Ino}] = name
 	}
 	if err := p.encode(ctx, e); err != nil || f == nil {
 		return err
 	}
-	if e.Meta.kind() == unix.S_IFREG {
+	if e.Meta.Kind() == unix.S_IFREG {
 		send := p.sendBlocks
 		if p.pages != nil {
 			send = p.sendPages
@@ -151,10 +153,10 @@ func (p *sending) openEntry(at, name string, st *unix.Stat_t) (e entry, f *os.Fi
 	}
 	id, old := inode{st.Dev, st.Ino}, p.previous[name]
 	e.Path = name
-	if e.Meta, err = readMetadata(at, st); err != nil {
+	if e.Meta, err = filecopy.ReadMetadata(at, st); err != nil {
 		return e, nil, err
 	}
-	if kind := e.Meta.kind(); kind != unix.S_IFDIR {
+	if kind := e.Meta.Kind(); kind != unix.S_IFDIR {
 		if e.LinkTo = p.links[id]; e.LinkTo != "" || kind != unix.S_IFREG {
 			return e, nil, nil
 		}
