@@ -36,6 +36,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/lease"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -144,9 +145,11 @@ func New(cfg Config, w worker.Config) *Node {
 		Harden:     cfg.Harden,
 		Initial:    cfg.Initial,
 		UndoNotes:  n.undoNotes,
-		AskNodes:   n.refreshWritesOf,
-		Now:        cfg.Now,
-		Logger:     n.log,
+
+		BackupWarnings: workflow.LapseWarnings,
+		AskNodes:       n.refreshWritesOf,
+		Now:            cfg.Now,
+		Logger:         n.log,
 
 		LookAtDisks: n.lookAtDisks,
 		LookAtHosts: n.lookAtHosts,

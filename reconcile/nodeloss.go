@@ -269,6 +269,9 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 	case isOwnNode:
 		return why.Advise("To start on what a new node named %s has there, even if that is nothing, %s", target.Node, forget)
 	}
+	if vol.Kind == manifest.MountBind {
+		return why.Advise("To start on what another node has at that path, even if that is nothing, %s", forget)
+	}
 	return why.Advise("To abandon the data and start empty on another node, %s", forget)
 }
 

@@ -25,6 +25,8 @@ var (
 type CopyRef struct {
 	ID   string `json:"id"`
 	Data string `json:"data,omitempty"` // a [DataCopy.Data]; empty means all
+	// Partial lets [RecoverCopy] restore a checkpoint that lacks its database or a deleted part.
+	Partial bool `json:"partial,omitempty"`
 }
 
 func validateCopyRef(op Operation, ref CopyRef) error {

@@ -20,6 +20,8 @@ var (
 	BackUpVolumes  = newAction("volume.backup", RoleOperator, stackScope, requireVolumeStack[VolumeSelection])
 	VerifyVolumes  = newAction("volume.verify", RoleOperator, stackScope, validateOwnSnapshots)
 	RestoreVolumes = newAction("volume.restore", RoleOperator, stackScope, validateOwnSnapshots)
+	// RestorePath writes one file or directory of a snapshot beside the live data. It stops no service.
+	RestorePath = newAction("volume.restore-path", RoleOperator, stackScope, validatePathSelection)
 	// RehearseRestore restores snapshots into scratch volumes and checks an isolated task on them.
 	RehearseRestore = newAction("volume.rehearse", RoleOperator, stackScope, validateRehearsal)
 	// RecoverVolumes restores the volumes of a lost node on Operation.Node, or on any node that fits.
@@ -32,6 +34,7 @@ var (
 	MoveVolume = newAction("volume.move", RoleAdmin, clusterScope, func(op Operation, _ VolumeMove) error {
 		return requireVolume(op)
 	})
+	// CancelVolumeOperation with Operation.Force also gives up putting back the data from before a failed restore.
 	CancelVolumeOperation = newAction[VolumeOperationRef]("volume.cancel", RoleOperator, stackScope, nil)
 	DiscardOldData        = newAction[VolumeOperationRef]("volume.discard", RoleAdmin, clusterScope, nil)
 )
@@ -171,6 +174,40 @@ type SnapshotSelection struct {
 	Items []SnapshotUse `json:"items"`
 	// Repository overrides the backup policy. Only [ImportVolumes] and [RecoverVolumes] accept it.
 	Repository string `json:"repository,omitempty"`
+	// Existing decides what [RecoverVolumes] does with a host path that has files. By default, it keeps them, and fails
+	// if they look stale or incomplete.
+	Existing ExistingFiles `json:"existing,omitempty"`
+}
+
+// ExistingFiles is a value of [SnapshotSelection.Existing].
+type ExistingFiles string
+
+// The choices for existing files.
+const (
+	KeepExisting    ExistingFiles = "keep"
+	ReplaceExisting ExistingFiles = "replace"
+)
+
+// PathSelection holds the options of [RestorePath].
+type PathSelection struct {
+	SnapshotSelection
+	Path string `json:"path"` // on the host, or in a container
+}
+
+// maxPathLength is that of Linux.
+const maxPathLength = 4096
+
+func validatePathSelection(op Operation, s PathSelection) error {
+	if !strings.HasPrefix(s.Path, "/") || len(s.Path) > maxPathLength {
+		return Invalidf("%s needs an absolute path of at most %d bytes, on the host or in the container", op.Kind, maxPathLength)
+	}
+	return validateOwnSnapshots(op, s.SnapshotSelection)
+}
+
+// PartialRestoreError refuses a restore that lacks some data without which the rest may not work.
+func PartialRestoreError(lacks []string) error {
+	return Conflictf("this would restore only a part of the data: %s; restore a backup instead, or pass --partial",
+		state.ListSome(lacks))
 }
 
 // Rehearsal holds the options of [RehearseRestore].
@@ -206,6 +243,9 @@ func validateSnapshots(op Operation, s SnapshotSelection) error {
 	isInvalid := func(u SnapshotUse) bool { return !IsSnapshotID(u.Snapshot) || len(u.Volumes) == 0 }
 	if len(s.Items) == 0 || slices.ContainsFunc(s.Items, isInvalid) {
 		return Invalidf("%s needs volumes and snapshot IDs of 8 to 64 hex digits", op.Kind)
+	}
+	if !slices.Contains([]ExistingFiles{"", KeepExisting, ReplaceExisting}, s.Existing) {
+		return Invalidf("existing must be %s or %s", KeepExisting, ReplaceExisting)
 	}
 	return requireStack(op)
 }
@@ -356,6 +396,10 @@ type VolumeOperation struct {
 	SetAside bool `json:"setAside,omitempty"`
 	// OldPaths says where on its node a restore keeps the replaced files of host paths.
 	OldPaths string `json:"oldPaths,omitempty"`
+	// Kept names the host paths whose files a recovery has used instead of the snapshot.
+	Kept string `json:"kept,omitempty"`
+	// RestoredTo is the path on its node to which [RestorePath] has written.
+	RestoredTo string `json:"restoredTo,omitempty"`
 	// Waiting says what delays the operation now: an earlier one, a lock, or a repository that fails.
 	Waiting string `json:"waiting,omitempty"`
 	// Nodes has the IDs of the nodes that it needs, from its start until it has succeeded or failed.
@@ -365,6 +409,8 @@ type VolumeOperation struct {
 // VolumeOperationRef selects a volume operation.
 type VolumeOperationRef struct {
 	ID string `json:"id"`
+	// Partial lets [RollBackWithData] proceed despite [DataRollback.Lacks].
+	Partial bool `json:"partial,omitempty"`
 }
 
 // VolumeOperationID returns the prefix of the IDs of the volume operations that a request starts.
@@ -386,6 +432,8 @@ type DataRollback struct {
 	Time      time.Time         `json:"time"` // later writes are discarded
 	Volumes   []string          `json:"volumes"`
 	Untouched []string          `json:"untouched,omitempty"` // the stack's other volumes
+	// Lacks describes the databases and the deleted parts of a checkpoint that are not restored.
+	Lacks []string `json:"lacks,omitempty"`
 	// From is the revision to which another rollback with data can return, if there is one.
 	From manifest.Revision `json:"from,omitzero"`
 }

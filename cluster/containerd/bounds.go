@@ -123,6 +123,14 @@ func diskSpace(dir string) (size, left uint64, err error) {
 	return fs.Blocks * uint64(fs.Bsize), fs.Bavail * uint64(fs.Bsize), nil
 }
 
+// UseSpaceFreer sets a function that deletes dispensable data from the disk of a directory, and reports whether there was
+// any. Call it before the first pull.
+func (r *Runtime) UseSpaceFreer(free func(ctx context.Context, dir string) bool) { r.spaceFreer = free }
+
+func (r *Runtime) freeSpace(ctx context.Context) bool {
+	return r.spaceFreer != nil && r.root != "" && r.spaceFreer(ctx, r.root)
+}
+
 // withDiskReserve calls do, and cancels it when the free space falls below the reserve.
 func (r *Runtime) withDiskReserve(ctx context.Context, tried string, do func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -132,7 +140,7 @@ func (r *Runtime) withDiskReserve(ctx context.Context, tried string, do func(con
 	tick := time.NewTicker(diskCheckInterval)
 	defer tick.Stop()
 	for {
-		if _, left, err := diskSpace(r.root); err == nil && left < r.reserve {
+		if _, left, err := diskSpace(r.root); err == nil && left < r.reserve && !r.freeSpace(ctx) {
 			cancel(&fullError{fmt.Sprintf("%s: stopped because the disk of %s has only %s left; "+
 				"free some space or use a smaller image",
 				tried, r.root, units.BytesSize(float64(left)))})
@@ -142,6 +150,9 @@ func (r *Runtime) withDiskReserve(ctx context.Context, tried string, do func(con
 			var full *fullError
 			if err != nil && errors.As(context.Cause(ctx), &full) {
 				return full
+			}
+			if err != nil && diskFull(err, tried) != nil && r.freeSpace(ctx) {
+				return fmt.Errorf("%w: %w", errSpaceFreed, err)
 			}
 			return err
 		case <-tick.C:
@@ -157,6 +168,9 @@ func diskFull(err error, tried string) error {
 	return &fullError{tried + ": containerd's disk is full: " + plain(err) +
 		"; free some space or use a smaller image"}
 }
+
+// errSpaceFreed marks a failure for lack of space after which another attempt has more.
+var errSpaceFreed = errors.New("old checkpoints were deleted since")
 
 type fullError struct{ text string }
 

@@ -5,10 +5,12 @@ import (
 	"bytes"
 	"cmp"
 	"compress/gzip"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -272,6 +274,19 @@ func TestLayerThatFillsTheDisk(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 		n.until("what it wrote to go", func() bool { return unpacked() < before+some/2 })
+	}
+}
+
+func TestPullContinuesOnceSpaceIsFreed(t *testing.T) {
+	ref, d := hostile{zeros: 1 << 20}.registry(t)
+	n := newNode(t)
+	n.reserve = math.MaxUint64
+	n.UseSpaceFreer(func(_ context.Context, dir string) bool {
+		n.reserve = 0
+		return dir == n.root
+	})
+	if _, err := n.Ensure(n.ctx, ref, d, ""); err != nil || n.reserve != 0 {
+		t.Errorf("got %v, with a reserve of %d", err, n.reserve)
 	}
 }
 

@@ -168,6 +168,10 @@ func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, 
 		meter := &meteredResolver{Resolver: from.resolver, report: from.report}
 		err = r.download(ctx, n, d, client.WithPlatformMatcher(match), client.WithResolver(meter),
 			client.WithImageHandlerWrapper(bound.wrap), client.WithUnpackOpts(unpackOpts))
+		if errors.Is(err, errSpaceFreed) {
+			attempt--
+			continue
+		}
 		stalled := meter.stall()
 		if err == nil || stalled == nil {
 			break

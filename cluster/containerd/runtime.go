@@ -111,8 +111,9 @@ type Runtime struct {
 	runcSlots  chan struct{} // see acquireRuncSlot
 	flights    flights
 	shims      shims
-	root       string   // where containerd keeps unpacked images; "" = not known
-	reserve    uint64   // of the disk there, in bytes
+	root       string // where containerd keeps unpacked images; "" = not known
+	reserve    uint64 // of the disk there, in bytes
+	spaceFreer func(ctx context.Context, dir string) bool
 	filling    sync.Map // a mutex for each volume that is filled from an image
 	execs      execOrigins
 	groups     sync.Map // the [cgroup] of each container; querying containerd for it would dominate idle CPU

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -71,7 +72,8 @@ func (j *job) Run(ctx context.Context) {
 	}
 	err := errors.New("the agent restarted")
 	isState := j.op.Parts[0].Replica == workflow.ClusterState // it stops no service
-	if repeatable := j.op.IsDecided() || j.op.Phase == workflow.Reverting || isState; repeatable || !j.interrupted {
+	isRepeatable := j.op.IsDecided() || j.op.Phase == workflow.Reverting || isState || j.resumesPatch()
+	if isRepeatable || !j.interrupted {
 		err = j.performWithProgress(ctx)
 	}
 	r := workflow.Report{Done: true, Snapshots: j.snapshots, Sizes: j.sizes, IsRefusal: errors.Is(err, errNoCheck)}
@@ -85,6 +87,12 @@ func (j *job) Run(ctx context.Context) {
 	}
 }
 
+// resumesPatch reports whether the phase changes directories of the user, which continues after an interruption.
+func (j *job) resumesPatch() bool {
+	isForeign := func(p workflow.Part) bool { return len(p.HostPaths) > 0 || p.DataRoot != "" }
+	return j.op.Phase == workflow.Swapping && slices.ContainsFunc(j.op.Parts, isForeign)
+}
+
 // report commits a report and waits until the replica has it. It returns false if the phase is over.
 func (j *job) report(ctx context.Context, r workflow.Report) bool {
 	r.Phase, r.Attempt = j.op.Phase, j.attempt
@@ -96,6 +104,9 @@ func (j *job) report(ctx context.Context, r workflow.Report) bool {
 			return false
 		}
 		j.interrupted = j.interrupted || (begun && last.Attempt != j.attempt)
+		if j.op.Phase == workflow.Reverting && !r.Done { // the cause stands until an attempt succeeds
+			r.Error = cmp.Or(r.Error, last.Error)
+		}
 		old, _ := reports.Get(v, j.op.ID)
 		res, err := j.Propose(ctx, state.Command{
 			Actor: "node/" + j.ID,
@@ -121,6 +132,8 @@ func (j *job) setProgress(done, total int64) {
 	j.bytes.Store(done)
 	j.total.Store(total)
 }
+
+func (j *job) addProgress(bytes int64) { j.bytes.Add(bytes) }
 
 // Write counts bytes as progress.
 func (j *job) Write(p []byte) (int, error) {
@@ -160,15 +173,30 @@ func (j *job) perform(ctx context.Context) (err error) {
 	if err := cmp.Or(j.checkDisks(), j.checkNeeds(ctx)); err != nil {
 		return err
 	}
-	for i, part := range j.op.Parts {
-		if part.Node != j.ID && j.op.To != j.ID {
-			continue
+	if j.op.Phase == workflow.Swapping { // a refusal must come before the first change
+		for _, part := range j.ownParts() {
+			if err := j.eachPlace(part, func(p *place) error { return j.saveChanges(ctx, p) }); err != nil {
+				return err
+			}
 		}
+	}
+	for i, part := range j.ownParts() {
 		if err = errors.Join(err, j.performPart(ctx, i, part)); err != nil && !j.op.IsDecided() {
 			break
 		}
 	}
 	return err
+}
+
+// ownParts yields the parts in which this node has a share, with their indexes.
+func (j *job) ownParts() iter.Seq2[int, workflow.Part] {
+	return func(yield func(int, workflow.Part) bool) {
+		for i, part := range j.op.Parts {
+			if isOwn := part.Node == j.ID || j.op.To == j.ID; isOwn && !yield(i, part) {
+				return
+			}
+		}
+	}
 }
 
 func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (err error) {
@@ -181,9 +209,10 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 		if err := j.swapValues(ctx, index, part); err != nil {
 			return err
 		}
-		return j.eachPlace(part, (*place).swap)
+		return j.eachPlace(part, func(p *place) error { return j.swap(ctx, p) })
 	case phase == workflow.Reverting:
-		return errors.Join(j.eachPlace(part, (*place).revert), j.revertValues(ctx, index))
+		err = j.eachPlace(part, func(p *place) error { return j.revert(ctx, p) })
+		return errors.Join(err, j.revertValues(ctx, index))
 	case phase == workflow.Measuring:
 		return j.measurePart(ctx, part)
 	case phase == workflow.Loading:
@@ -193,6 +222,8 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 		return err
 	case j.op.Rehearse:
 		return j.rehearse(ctx, part)
+	case j.op.Extract != "":
+		j.snapshots[index], err = j.extract(ctx, part)
 	case kind == workflow.Verify:
 		return j.verify(ctx, part)
 	case part.Copy != "":
@@ -214,11 +245,13 @@ func (j *job) clean(ctx context.Context, part workflow.Part) error {
 	case kind == workflow.Backup:
 		return errors.Join(j.dropHeadStart(part), j.expire(ctx, part))
 	case kind == workflow.Move:
-		return errors.Join(j.eachPlace(part, j.finishMove), j.listOldData(ctx, part))
+		return errors.Join(j.eachPlace(part, func(p *place) error { return j.finishMove(ctx, p) }), j.listOldData(ctx, part))
 	case kind == workflow.Restore:
-		return errors.Join(j.finishRestore(part), j.listOldData(ctx, part))
+		return errors.Join(j.finishRestore(ctx, part), j.listOldData(ctx, part))
 	case j.op.Rehearse:
 		return j.removeRehearsal(ctx, part)
+	case j.op.Extract != "":
+		return j.eachPlace(part, (*place).dropStaged)
 	default:
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -128,6 +129,7 @@ func (j *job) takeSnapshot(
 	if isHeld && !isUploading {
 		repo.LockWait, repo.StallLimit = stoppedLockWait, stoppedStallLimit
 	}
+	began := time.Now().Add(-clockTick)
 	found := measure(ctx, s, places)
 	isPending := false
 	dump := s.Consistency == manifest.ConsistencyDump
@@ -152,6 +154,9 @@ func (j *job) takeSnapshot(
 		s.Suspect = j.checkFiles(part, found)
 		err = j.backUpFiles(ctx, repo, s, places, restic.Input{Reread: s.Consistency == manifest.ConsistencyStopped})
 	}
+	if len(part.Unstopped) > 0 && !isUploading {
+		s.Suspect = cmp.Or(s.Suspect, checkDatabasesAtRest(ctx, places, began, part.Unstopped))
+	}
 	if errors.Is(err, restic.ErrIncomplete) && s.ID != "" { // it must not pass for a good one
 		err = errors.Join(err, repo.Forget(ctx, []string{s.ID}, false))
 	}
@@ -171,6 +176,23 @@ func (j *job) checkFiles(part workflow.Part, found survey) string {
 			"use consistency: stopped, or dump and restore commands", found.database)
 	}
 	return ""
+}
+
+// checkDatabasesAtRest says why a snapshot may be corrupt if a database has changed after a time, or returns "". writers
+// are the services that kept running.
+func checkDatabasesAtRest(ctx context.Context, places []*place, since time.Time, writers []string) (why string) {
+	for _, p := range places {
+		_ = p.walk(ctx, func(f walkedFile) error { // the backup reports what cannot be read
+			isChanged := !f.IsDir() && time.Unix(f.stat().Ctim.Unix()).After(since)
+			if !isChanged || !strings.HasSuffix(f.name, "-wal") && !isDatabaseFile(f.root, f.name, f.Size()) {
+				return nil
+			}
+			why = fmt.Sprintf("the database %.100q changed meanwhile; if %s writes it through a parent directory, mount %s there too",
+				f.rel, state.ListSome(writers), p.vol.Name)
+			return fs.SkipAll
+		})
+	}
+	return why
 }
 
 // measure records the disk space of each volume in s, and returns the sum of what it finds.

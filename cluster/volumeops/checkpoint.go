@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -89,6 +88,7 @@ func (k *keeper) lockOf(stack string) *sync.Mutex {
 
 // Prepare implements [worker.DataKeeper].
 func (k *keeper) Prepare(ctx context.Context, task state.Task, digests map[string]string) {
+	k.recordLinks(ctx, k.View().ServiceSpec(task.Spec), task.Stack)
 	request := k.requestFor(task, digests)
 	request.IsFinal = false
 	k.requests.Store(task.ID, request) // its predecessor may be gone by the start
@@ -153,11 +153,13 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 	defer k.lockOf(stack).Unlock()
 	var drafts []*draft
 	isFirst := !request.IsInterim
-	for _, target := range workflow.CheckpointTargets(k.View(), request) {
+	targets := workflow.CheckpointTargets(k.View(), request)
+	k.dropSuperseded(stack, targets)
+	for _, target := range targets {
 		e, exists := k.store.Get(target.ID, target.Volume)
 		switch {
 		case target.Volume.Node != k.ID:
-		case exists && !e.IsPartial && !e.IsRestored:
+		case exists && !e.IsPartial && (!e.IsRestored || isInUse(k.View(), e.ID)):
 			isFirst = isFirst && target.IsIndirect
 		default:
 			drafts = append(drafts, k.draftOf(ctx, target))
@@ -211,6 +213,7 @@ func (k *keeper) draftOf(ctx context.Context, target workflow.CheckpointTarget) 
 		d.CheckpointTarget = target
 		return d
 	}
+	d.Part.Copy = d.ID
 	var err error
 	if d.place, err = k.locateIn(&workflow.Operation{ID: d.ID, Stack: d.Stack}, d.Part, d.Volume); err == nil {
 		err = k.begin(ctx, d)
@@ -226,44 +229,54 @@ func (k *keeper) draftOf(ctx context.Context, target workflow.CheckpointTarget) 
 	return d
 }
 
-// begin makes room for a draft, unless its data is to be skipped.
-func (k *keeper) begin(ctx context.Context, d *draft) error {
-	var earlier []state.Copy
+// dropSuperseded deletes the checkpoints that a new one supersedes, so that it can use their space.
+func (k *keeper) dropSuperseded(stack string, targets []workflow.CheckpointTarget) {
+	v := k.View()
+	all := state.CopiesOf(v, stack)
+	for _, target := range targets {
+		isTaken := func(c state.Copy) bool { return c.ID == target.ID && c.Volume == target.Volume }
+		if target.Skipped == "" {
+			target.Path = "pending" // it counts as usable
+		}
+		if !slices.ContainsFunc(all, isTaken) {
+			all = slices.Insert(all, 0, target.Copy)
+		}
+	}
+	superseded := workflow.SupersededCheckpoints(all)
 	for _, e := range k.store.List() {
-		if e.Kind == state.CopyCheckpoint && e.ID != d.ID && workflow.Key(e.Volume) == workflow.Key(d.Volume) {
-			e.IsInterim = e.IsInterim || e.IsPartial
-			earlier = append(earlier, e.Copy)
+		if superseded[e.ID] && !e.IsPartial && !isInUse(v, e.ID) {
+			k.remove(&e.Copy)
 		}
 	}
-	for _, c := range workflow.ObsoleteCheckpoints(earlier) {
-		if err := k.store.Remove(&c); err != nil {
-			return err
-		}
-	}
+}
+
+// begin chooses the place of a draft's copy, unless its data is to be skipped.
+func (k *keeper) begin(ctx context.Context, d *draft) error {
 	if d.Skipped == "" {
 		d.Bytes, d.Skipped = findObstacle(ctx, d.place, k.cfg.DataRoot)
 	}
 	if d.Skipped != "" {
 		return nil
 	}
-	d.data = checkpointPath(d.place, k.cfg.DataRoot, &d.Copy)
+	err := withPlaces([]*place{d.place}, func() error { return d.place.useWork(checkpointRoom*d.Bytes, d.place.homes...) })
+	if err != nil {
+		return err
+	}
+	d.data = d.place.file(copies.DataName)
 	d.Path = d.place.outside(d.data)
 	d.LeftOut = d.place.leftOut
 	d.hadSocket = mayHaveSocket(ctx, d.place)
 	d.mirror.Skip = d.place.skips
-	if err := k.store.Put(copies.Entry{Copy: d.Copy, IsPartial: true, Request: d.Request}); err != nil {
-		return err
+	if earlier, exists := k.store.Get(d.ID, d.Volume); exists && earlier.Path != d.Path { // a retry takes it again
+		if err := copies.RemoveData(&earlier.Copy); err != nil {
+			return err
+		}
 	}
-	return withPlaces([]*place{d.place}, func() error { return os.MkdirAll(filepath.Dir(d.data), 0o700) })
+	return k.store.Put(copies.Entry{Copy: d.Copy, IsPartial: true, Request: d.Request})
 }
 
-// checkpointPath is on the disk of a place, unless the service would then see it among its own files.
-func checkpointPath(p *place, dataRoot string, c *state.Copy) string {
-	if hostpath.IsWithin(p.work, p.path) {
-		return copies.PathIn(dataRoot, c)
-	}
-	return p.file(copies.DataName)
-}
+// checkpointRoom is how many times its size a checkpoint needs. A migration or a restore may need as much again.
+const checkpointRoom = 2
 
 // findObstacle measures a place, and returns why it gets no checkpoint, or "".
 func findObstacle(ctx context.Context, p *place, dataRoot string) (bytes int64, why string) {
@@ -281,16 +294,15 @@ func findObstacle(ctx context.Context, p *place, dataRoot string) (bytes int64, 
 		}
 		return nil
 	})
-	disk := p.outside(checkpointPath(p, dataRoot, &state.Copy{}))
-	for !exists(disk) {
-		disk = filepath.Dir(disk)
+	hasRoom := func(home string) bool {
+		return checkSpace(nearestExisting(p.outside(home)), checkpointRoom*bytes) == nil
 	}
 	switch {
 	case bytes > maxCheckpointBytes:
 		return 0, fmt.Sprintf("is larger than %d GiB", maxCheckpointBytes>>30)
 	case files > maxCheckpointFiles:
 		return 0, fmt.Sprintf("has more than %d files", maxCheckpointFiles)
-	case checkSpace(disk, 2*bytes) != nil: // a migration or a restore needs as much again
+	case !slices.ContainsFunc(p.homes, hasRoom):
 		return 0, skippedForSpace
 	}
 	return bytes, ""
@@ -450,14 +462,19 @@ func findObstacles(ctx context.Context, host feature.Host, selection api.VolumeS
 
 func locateForSurvey(v *state.View, root string, vol state.Volume) (*place, error) {
 	part := workflow.CopyPart(v, &state.Copy{Stack: vol.Stack, Volume: vol})
+	mounted := func() []string { return workflow.MountedPaths(v, vol.Node) }
 	if part.HostPaths[vol.Name] == "" {
-		return locate(root, part.DataRoot, "", vol)
+		p, err := locate(root, part.DataRoot, "", vol)
+		if err == nil {
+			p.avoidTrees(root, mounted)
+		}
+		return p, err
 	}
 	real, err := filepath.EvalSymlinks(part.HostPaths[vol.Name])
 	if err != nil {
 		return nil, err
 	}
-	p, err := locateHostPath(root, "", vol, real)
+	p, err := locateHostPath(root, "", vol, real, mounted)
 	if err == nil {
 		p.leftOut = slices.Concat(part.LeftOut[vol.Name], p.mounts)
 	}

@@ -3,18 +3,16 @@ package volumeops
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
-	"syscall"
-	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
@@ -22,7 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file lists, restores and expires the copies of a node.
+// This file lists and restores the copies of a node.
 
 // Reasons of events.
 const (
@@ -31,13 +29,8 @@ const (
 	ReasonCopyEvicted       = "copy.evicted"
 )
 
-const (
-	sweepInterval = 10 * time.Second
-	// maxCopies limits the records of a node.
-	maxCopies = 1000
-	// copyEventOffset separates the keys of these events from those of plans, nodes and operations.
-	copyEventOffset = 8000
-)
+// copyEventOffset separates the keys of these events from those of plans, nodes and operations.
+const copyEventOffset = 8000
 
 func copyEvent(c *state.Copy, id, format string, args ...any) state.Event {
 	return state.Event{
@@ -77,73 +70,7 @@ func (k *keeper) publish(ctx context.Context, events ...state.Event) error {
 	return control.ProposeAll(ctx, k.State, "node/"+k.ID, items)
 }
 
-func (k *keeper) runSweeper(ctx context.Context, _ control.State) error {
-	for ctx.Err() == nil {
-		v := k.View()
-		if v.Format >= state.CopiesFormat {
-			k.dropWatches(v)
-			if err := k.publish(ctx, k.sweep(v)...); err != nil {
-				k.Logger.Debug("failed to report the copies of data; retrying", "err", err)
-			}
-		}
-		waiting, cancel := context.WithTimeout(ctx, sweepInterval)
-		seen := v.Index
-		control.Until(waiting, k.State, func(next *state.View) bool {
-			hasChanged := next.Index > seen && state.Copies.OnNode(k.ID).Changed(next, seen)
-			seen = next.Index
-			return hasChanged
-		})
-		cancel()
-	}
-	return nil
-}
-
-// sweep deletes the copies that are discarded, abandoned or expired, and the oldest ones on a disk at its reserve.
-func (k *keeper) sweep(v *state.View) (events []state.Event) {
-	all := k.store.List()
-	for i, listed := range all {
-		if !k.lockOf(listed.Stack).TryLock() { // a checkpoint is being taken
-			continue
-		}
-		e, exists := k.store.Get(listed.ID, listed.Volume)
-		isOver := k.isOver(v, &e)
-		isFull := e.Path != "" && errors.Is(checkSpace(filepath.Dir(e.Path), 0), syscall.ENOSPC)
-		if exists && (isOver || isFull || len(all)-i > maxCopies) && !isInUse(v, e.ID) {
-			k.drafts.Delete(copies.Name(&e.Copy))
-			if err := k.store.Remove(&e.Copy); err != nil {
-				k.Logger.Warn("failed to delete a copy; retrying", "path", e.Path, "err", err)
-			} else if !isOver {
-				_, _ = filetree.Flush(filepath.Dir(filepath.Dir(e.Path))) // btrfs frees the space only then
-				events = append(events, copyEvent(&e.Copy, ReasonCopyEvicted,
-					"copy %s of %s was deleted early, to make room on its node", e.ID, e.Volume.Name))
-			}
-		}
-		k.lockOf(listed.Stack).Unlock()
-	}
-	return events
-}
-
-func (k *keeper) isOver(v *state.View, e *copies.Entry) bool {
-	if e.IsPartial {
-		_, hasDraft := k.drafts.Load(copies.Name(&e.Copy))
-		return !hasDraft || !k.View().Tasks.Has(e.Task)
-	}
-	record, _ := state.Copies.OnNode(k.ID).Get(v, copies.Name(&e.Copy))
-	// Both clocks must agree, because either may jump: the node's when it is set, and the log's in another cluster.
-	hasExpired := time.Since(e.Taken) > copies.Lifetime && k.Now().Log.Sub(e.Created).Abs() > copies.Lifetime
-	return record.Value.IsDiscarded || hasExpired
-}
-
-// isInUse reports whether an operation is restoring a copy, or has not finished setting it aside.
-func isInUse(v *state.View, id string) bool {
-	return slices.ContainsFunc(workflow.All(v), func(e state.Entry[workflow.Operation]) bool {
-		op := &e.Value
-		isSource := slices.ContainsFunc(op.Parts, func(p workflow.Part) bool { return p.Copy == id })
-		return isSource && !op.IsDecided() || op.ID == id && op.Phase == workflow.Cleaning
-	})
-}
-
-// stageCopy duplicates a copy next to its volume, so that a restore that fails does not use it up.
+// stageCopy prepares the restore of a copy, which a failure does not use up.
 func (j *job) stageCopy(ctx context.Context, part workflow.Part) (workflow.Snapshot, error) {
 	staged := part.Snapshot
 	err := j.eachPlace(part, func(p *place) error {
@@ -154,18 +81,22 @@ func (j *job) stageCopy(ctx context.Context, part workflow.Part) (workflow.Snaps
 			return fmt.Errorf("copy %s no longer exists", part.Copy)
 		}
 		staged.ReplacesNothing = !exists(p.path)
-		disk := p.outside(p.work)
-		if err := cmp.Or(p.prepare(), checkSpace(disk, e.Bytes)); err != nil {
+		if p.staysInPlace(e.LeftOut) {
+			// The replaced data shares its unchanged files with the copy if they have one home.
+			isBeside := func(home string) bool { return hostpath.IsWithin(e.Path, filepath.Dir(p.outside(home))) }
+			if err := p.prepareIn(0, p.homes[max(0, slices.IndexFunc(p.homes, isBeside)):]...); err != nil {
+				return err
+			}
+			return j.planPatch(ctx, p, e.Path, e.LeftOut)
+		}
+		if err := cmp.Or(p.prepare(), checkSpace(p.work, e.Bytes)); err != nil {
 			return err
 		}
-		err := withReserve(ctx, disk, func(ctx context.Context) error {
+		err := withReserve(ctx, p.work, func(ctx context.Context) error {
 			return copies.WithPath(e.Path, func(data string) error {
 				return new(filetree.Mirror).Update(ctx, data, p.file(stagedName), filetree.Pass{})
 			})
 		})
-		if keepsDirectory := p.view != "" || len(e.LeftOut) > 0; err == nil && keepsDirectory {
-			err = p.store(gapsName, e.LeftOut)
-		}
 		if err == nil {
 			_, err = filetree.Flush(p.work)
 		}
@@ -174,16 +105,20 @@ func (j *job) stageCopy(ctx context.Context, part workflow.Part) (workflow.Snaps
 	return staged, err
 }
 
-// listOldData makes a copy of the data that a successful restore or move has replaced. What a lost node had is not
-// listed: it may have the only record of acknowledged writes, and stays until it is discarded.
+// listOldData makes a copy of the data that a restore or move has replaced. What a lost node had is not listed: it may
+// have the only record of acknowledged writes, and stays until it is discarded.
 func (j *job) listOldData(ctx context.Context, part workflow.Part) error {
 	keepsOldData := (j.op.To == j.ID) == (part.Destinations != nil) // a host path replaces its outdated original
-	if j.View().Format < state.CopiesFormat || j.op.Error != "" || len(j.op.Lost) > 0 || !keepsOldData {
+	isReverted := j.op.Error != "" && !j.op.IsAbandoned
+	if j.View().Format < state.CopiesFormat || isReverted || len(j.op.Lost) > 0 || !keepsOldData {
 		return nil
 	}
 	j.keeper.lockOf(j.op.Stack).Lock()
 	defer j.keeper.lockOf(j.op.Stack).Unlock()
 	err := j.eachPlace(part, func(p *place) error {
+		if exists(p.file(journalName)) { // an unfinished exchange has replaced only some entries
+			return nil
+		}
 		c := j.keeper.newCopy(state.CopyReplaced, j.localVolume(p))
 		c.ID = j.op.ID
 		c.Stack = j.op.Stack
@@ -191,7 +126,7 @@ func (j *job) listOldData(ctx context.Context, part workflow.Part) error {
 		c.Images = j.op.Images
 		c.IsInterim = j.op.Rollback == nil
 		c.Path = p.outside(p.file(replacedName))
-		_ = p.load(gapsName, &c.LeftOut) // only an exchange has them
+		_ = p.load(gapsName, &c.LeftOut) // only a patch has them
 		c.LeftOut = append(c.LeftOut, p.leftOut...)
 		if j.op.Kind == workflow.Move {
 			c.Kind = state.CopyMoved
@@ -226,7 +161,7 @@ func (j *job) localVolume(p *place) state.Volume {
 // markRestored keeps a later rollback from restoring a copy again. After a failed update, its data is of no further use.
 func (j *job) markRestored(part workflow.Part, vol state.Volume) error {
 	e, isKnown := j.keeper.store.Get(part.Copy, vol)
-	if !isKnown || e.Taken.After(part.Snapshot.Time) { // a retry has taken it again
+	if !isKnown || j.op.IsAbandoned || e.Taken.After(part.Snapshot.Time) { // a retry may have taken it again
 		return nil
 	}
 	if j.op.Undoes != "" && copies.RemoveData(&e.Copy) == nil {
@@ -278,6 +213,9 @@ func (s *service) recoverCopy(ctx context.Context, r feature.Request, ref api.Co
 	}
 	if selected[0].Kind == state.CopyContainer {
 		return s.requestFiles(ctx, r, selected[0])
+	}
+	if lacks := workflow.LackingParts(s.View(), ref.ID); len(lacks) > 0 && ref.Data == "" && !ref.Partial {
+		return api.Result{}, api.PartialRestoreError(lacks)
 	}
 	op, records, err := workflow.PlanCopyRestore(s.View(), selected)
 	if err != nil {

@@ -45,20 +45,33 @@ func isDatabaseFile(root *os.Root, name string, size int64) bool {
 	return slices.ContainsFunc(databaseNames, isNamed) || hasWholePages && hasDatabaseHeader(root, name)
 }
 
-func hasDatabaseHeader(root *os.Root, name string) bool {
+// readFirstPage returns zeros if the file is too short, or cannot be read.
+func readFirstPage(root *os.Root, name string) []byte {
+	page := make([]byte, minPageSize)
 	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a pipe
 	if err != nil {
-		return false
+		return page
 	}
 	defer f.Close()
-	page := make([]byte, minPageSize)
 	if _, err := f.ReadAt(page, 0); err != nil {
-		return false
+		clear(page)
 	}
+	return page
+}
+
+func hasDatabaseHeader(root *os.Root, name string) bool {
+	page := readFirstPage(root, name)
 	for _, header := range databaseHeaders {
 		if bytes.HasPrefix(page[header.offset:], []byte(header.magic)) {
 			return true
 		}
 	}
 	return false
+}
+
+// usesWriteAheadLog reports whether a file is a SQLite database whose last commits may be in another file.
+func usesWriteAheadLog(root *os.Root, name string) bool {
+	const writeVersionOffset, walVersion = 18, 2
+	page := readFirstPage(root, name)
+	return bytes.HasPrefix(page, []byte(databaseHeaders[0].magic)) && page[writeVersionOffset] == walVersion
 }

@@ -1,11 +1,7 @@
 package volumeops
 
 import (
-	"bytes"
-	"cmp"
-	"encoding/gob"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,21 +9,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/durable"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file swaps the entries of a directory instead of the directory itself. That works for a mount point, and leaves
-// the paths that are not restored where they are.
+// This file reverts an exchange of a directory's entries, which release 0.7.0 may have left unfinished.
 
-const (
-	// journalName exists from before the first rename of an exchange until the exchange is final or undone.
-	journalName = "journal"
-	// gapsName lists what the staged snapshot has left out.
-	gapsName = "left-out"
-)
+// journalName exists from before the first rename of an exchange until the exchange is final or undone.
+const journalName = "journal"
 
 // journal is the plan of an exchange. Its paths are relative to the place.
 type journal struct {
@@ -60,103 +48,6 @@ func (want permissions) apply(dir string) error {
 		return nil
 	}
 	return errors.Join(os.Lchown(dir, int(want.UID), int(want.GID)), unix.Chmod(dir, want.Mode))
-}
-
-// store durably writes a file of the work directory. Unlike JSON, gob keeps file names that are not UTF-8.
-func (p *place) store(name string, value any) error {
-	var encoded bytes.Buffer
-	if err := gob.NewEncoder(&encoded).Encode(value); err != nil {
-		return err
-	}
-	temporary := p.file(name + ".tmp")
-	if err := cmp.Or(os.WriteFile(temporary, encoded.Bytes(), 0o600), durable.Sync(temporary)); err != nil {
-		return err
-	}
-	return rename(temporary, p.file(name))
-}
-
-func (p *place) load(name string, value any) error {
-	f, err := os.OpenFile(p.file(name), os.O_RDONLY|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return gob.NewDecoder(f).Decode(value)
-}
-
-// guarded calls f where the paths inside the place follow no symbolic link. A host path is in its view already.
-func (p *place) guarded(f func() error) error {
-	if p.view != "" {
-		return f()
-	}
-	return withPlaces([]*place{p}, f)
-}
-
-// planExchange adds a path to the journal, or its entries if something in it must stay.
-func (p *place) planExchange(plan *journal, rel string) error {
-	live, staged := filepath.Join(p.path, rel), filepath.Join(p.file(stagedName), rel)
-	old, isDir := readPermissions(live)
-	next, isStagedDir := readPermissions(staged)
-	holdsGap := slices.ContainsFunc(p.leftOut, func(gap string) bool { return rel == "." || hostpath.IsWithin(gap, rel) })
-	stays := isDir && (holdsGap || rel == "." && isStagedDir)
-	switch {
-	case p.skips(rel) && exists(live): // the whole place
-		return nil
-	case !stays:
-		plan.Entries = append(plan.Entries, exchanged{rel, exists(staged)})
-		return nil
-	case !exists(staged):
-		next = old
-		if err := os.Mkdir(staged, 0o700); err != nil {
-			return err
-		}
-	case !isStagedDir:
-		return fmt.Errorf("%s contains data that is left out, but is no directory in the snapshot; move it away", live)
-	}
-	plan.Dirs = append(plan.Dirs, keptDir{rel, old, next})
-	names := map[string]bool{}
-	for _, dir := range []string{live, staged} {
-		entries, err := os.ReadDir(dir)
-		if err != nil {
-			return err
-		}
-		for _, entry := range entries {
-			names[filepath.Join(rel, entry.Name())] = true
-		}
-	}
-	for _, name := range slices.DeleteFunc(state.Keys(names), p.skips) {
-		if err := p.planExchange(plan, name); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// exchange makes the staged entries live and keeps the replaced ones.
-func (p *place) exchange() error {
-	var gaps []string
-	if err := p.load(gapsName, &gaps); err != nil {
-		return err
-	}
-	p.leftOut = slices.Concat(p.leftOut, gaps)
-	var plan journal
-	if err := p.planExchange(&plan, "."); err != nil {
-		return err
-	}
-	if err := p.store(journalName, plan); err != nil {
-		return err
-	}
-	for _, dir := range plan.Dirs {
-		kept := filepath.Join(p.file(replacedName), dir.Path)
-		err := cmp.Or(os.Mkdir(kept, 0o700), dir.Old.apply(kept), dir.New.apply(filepath.Join(p.path, dir.Path)))
-		if err != nil {
-			return err
-		}
-	}
-	if err := p.moveEntries(plan.Entries, p.path, p.file(replacedName)); err != nil {
-		return err
-	}
-	return p.moveEntries(plan.Entries, p.file(stagedName), p.path)
 }
 
 // undoExchange reverts an exchange from any point, including its own interruption.

@@ -35,7 +35,7 @@ func expectTree(t *testing.T, dir, want string) {
 	}
 }
 
-func TestExchangeSparesGapsAndIsUndoneFromAnyPoint(t *testing.T) {
+func TestExchangeOfAnEarlierReleaseIsUndoneFromAnyPoint(t *testing.T) {
 	// The renames of the exchange, last first. Taking some back gives the state after an interruption.
 	renames := [][3]string{
 		{"live", "new", "d/b"}, {"live", "new", "added"}, {"live", "new", "a"},
@@ -44,13 +44,15 @@ func TestExchangeSparesGapsAndIsUndoneFromAnyPoint(t *testing.T) {
 	for missing := range len(renames) + 1 {
 		work := t.TempDir()
 		p := &place{path: work + "/live", work: work, leftOut: []string{"d/cache"}}
-		writeTree(t, p.path, "live", "a d/b d/cache/c later media/m")
-		writeTree(t, p.file(stagedName), "saved", "a added d/b d/cache/c")
-		if err := cmp.Or(p.store(gapsName, []string{"media"}), p.exchange()); err != nil {
-			t.Fatal(err)
-		}
-		expectTree(t, p.path, "a=saved added=saved d/b=saved d/cache/c=live media/m=live")
-		expectTree(t, p.file(replacedName), "a=live d/b=live later=live")
+		writeTree(t, p.path, "live", "d/cache/c media/m")
+		writeTree(t, p.path, "saved", "a added d/b")
+		writeTree(t, p.file(stagedName), "saved", "d/cache/c")
+		writeTree(t, p.file(replacedName), "live", "a d/b later")
+		mode, _ := readPermissions(p.path)
+		must(t, p.store(journalName, journal{
+			Dirs:    []keptDir{{".", mode, mode}, {"d", mode, mode}},
+			Entries: []exchanged{{"a", true}, {"added", true}, {"d/b", true}, {"later", false}},
+		}))
 		for _, r := range renames[:missing] {
 			if err := os.Rename(filepath.Join(work, r[0], r[2]), filepath.Join(work, r[1], r[2])); err != nil {
 				t.Fatal(err)

@@ -31,13 +31,21 @@ func (s *service) locateIn(op *workflow.Operation, part workflow.Part, vol state
 	if host != "" && op.To == s.ID {
 		host = part.Destinations[vol.Name]
 	}
+	mounted := func() []string { return workflow.MountedPaths(s.View(), s.ID) }
 	if host == "" {
 		p, err = locate(s.cfg.DataRoot, part.DataRoot, op.ID, vol)
+		if err == nil && part.Copy != "" {
+			p.avoidTrees(s.cfg.DataRoot, mounted)
+		}
 	} else {
+		resolve := s.Worker.ResolveHostPath
+		if op.Kind == workflow.Backup && len(part.Policy.Include) > 0 {
+			resolve = s.Worker.ResolveReadableHostPath
+		}
 		var real string
-		real, err = s.Worker.ResolveHostPath(part.Source, op.Stack, part.Service, host)
+		real, err = resolve(part.Source, op.Stack, part.Service, host)
 		if isOwnWork := op.Phase == workflow.Discarding && real != ""; err == nil || isOwnWork {
-			p, err = locateHostPath(s.cfg.DataRoot, op.ID, vol, real)
+			p, err = locateHostPath(s.cfg.DataRoot, op.ID, vol, real, mounted)
 		}
 	}
 	if err != nil {
@@ -49,9 +57,41 @@ func (s *service) locateIn(op *workflow.Operation, part workflow.Part, vol state
 	return p, nil
 }
 
-// locateHostPath returns the place of a path without symbolic links. Its work directory is in the first of these from
-// which files can be renamed into it: the data root, its parent, and the path itself.
-func locateHostPath(nodeRoot, operation string, vol state.Volume, real string) (*place, error) {
+// isInTree reports whether containers see a directory. A mount that contains the data root, such as /, does not count.
+func isInTree(dir, nodeRoot string, mounted []string) bool {
+	return slices.ContainsFunc(mounted, func(tree string) bool {
+		return hostpath.IsWithin(dir, tree) && !hostpath.IsWithin(nodeRoot, tree)
+	})
+}
+
+// avoidTrees moves the work directory of a place below a stack's data root to the node's, if containers would see it.
+func (p *place) avoidTrees(nodeRoot string, mounted func() []string) {
+	nodeRoot, err := filepath.EvalSymlinks(nodeRoot)
+	if err != nil || !p.isForeign {
+		return
+	}
+	other := filepath.Join(nodeRoot, volume.WorkDir, filepath.Base(p.work)+"-"+manifest.Hash(p.base)[:8])
+	p.homes = append(p.homes, other)
+	if isInTree(p.base, nodeRoot, mounted()) {
+		p.homes = []string{other}
+	}
+	p.findWork(p.nearby, other)
+}
+
+// findWork selects the work directory that an earlier phase has created, or else the best one.
+func (p *place) findWork(others ...string) {
+	p.work = p.homes[0]
+	for _, dir := range slices.Concat(p.homes, others) {
+		if _, err := os.Lstat(p.outside(dir)); err == nil {
+			p.work = dir
+			return
+		}
+	}
+}
+
+// locateHostPath returns the place of a path without symbolic links. Its homes are the top of its disk and the data root.
+// mounted returns the host paths that containers mount.
+func locateHostPath(nodeRoot, operation string, vol state.Volume, real string, mounted func() []string) (*place, error) {
 	device := deviceOf(real) // first, because it triggers an automount
 	nodeRoot, err := filepath.EvalSymlinks(nodeRoot)
 	if err != nil {
@@ -67,17 +107,36 @@ func locateHostPath(nodeRoot, operation string, vol state.Volume, real string) (
 		}
 		return name
 	}
-	home := real
-	for _, dir := range []string{filepath.Dir(real), nodeRoot} {
-		if mountOf(dir) == mountOf(real) && deviceOf(dir) == device {
-			home = dir
-		}
-	}
+	isNear := func(dir string) bool { return mountOf(dir) == mountOf(real) && deviceOf(dir) == device }
 	id := manifest.Hash(vol.Name)[:8]
-	p := &place{vol: vol, view: filepath.Join(nodeRoot, viewsDir, id)}
+	p := &place{vol: vol, view: filepath.Join(nodeRoot, viewsDir, id), isForeign: true}
 	p.base = filepath.Join(p.view, mountOf(real))
 	p.path = filepath.Join(p.view, real)
-	p.work = filepath.Join(p.view, home, volume.WorkDir, fmt.Sprintf("%s-%s-%.40s", operation, id, filepath.Base(real)))
+	p.isOnDisk = func(path string) bool { return mountOf(path) == mountOf(real) }
+	workIn := func(dir string) string {
+		if p.isOnDisk(dir) {
+			dir = filepath.Join(p.view, dir)
+		}
+		return filepath.Join(dir, volume.WorkDir, fmt.Sprintf("%s-%s-%.40s", operation, id, filepath.Base(real)))
+	}
+	top := real
+	for top != "/" && isNear(filepath.Dir(top)) {
+		top = filepath.Dir(top)
+	}
+	beside := real
+	if top != real {
+		beside = filepath.Dir(real)
+	}
+	p.homes = []string{workIn(nodeRoot)}
+	p.nearby = workIn(beside)
+	switch {
+	case isNear(nodeRoot):
+		p.nearby = workIn(nodeRoot)
+	case top != real && top != "/" && !isInTree(top, nodeRoot, mounted()):
+		p.homes = []string{workIn(top), workIn(nodeRoot)}
+		p.nearby = workIn(top)
+	}
+	p.findWork(workIn(top), workIn(beside))
 	slices.Sort(mounts)
 	for _, mount := range mounts {
 		if rel, isInside := hostpath.Inside(mount, real); isInside && !hostpath.IsWithinAny(rel, p.mounts) {

@@ -205,7 +205,7 @@ func (j *job) destinationOf(p *place) string {
 
 // pull receives one pass and makes it durable.
 func (j *job) pull(ctx context.Context, p *place) error {
-	if err := p.prepare(); err != nil {
+	if err := p.prepareIn(0, p.nearby); err != nil { // the stop must not include another copy
 		return err
 	}
 	client, err := j.Peers.Client(p.vol.Node)
@@ -235,12 +235,15 @@ func (j *job) install(ctx context.Context, p *place) error {
 	if workflow.IsTracked(j.View(), j.ID, j.op.Arrived(p.vol)) {
 		return api.Conflictf("the destination already has this volume")
 	}
-	if p.view != "" { // it may be a mount point, so only its entries are replaced
+	if p.view != "" { // it may be a mount point
 		if err := cmp.Or(j.checkVacant(ctx, p), p.store(gapsName, []string{})); err != nil {
 			return err
 		}
 	}
-	return p.swap()
+	if err := j.saveChanges(ctx, p); err != nil {
+		return err
+	}
+	return j.swap(ctx, p)
 }
 
 // isEmptyTree reports whether a path is certainly a directory with nothing but directories in it.
@@ -254,7 +257,7 @@ func isEmptyTree(top string) bool {
 }
 
 // finishMove leaves a managed volume's path only on the node that has its record.
-func (j *job) finishMove(p *place) (err error) {
+func (j *job) finishMove(ctx context.Context, p *place) (err error) {
 	j.senders.Delete(senderKey{j.op.ID, workflow.Key(p.vol)})
 	moved, arrived := j.op.Error == "", j.ID == j.op.To
 	vol := p.vol
@@ -263,7 +266,7 @@ func (j *job) finishMove(p *place) (err error) {
 	}
 	switch tracked := workflow.IsTracked(j.View(), j.ID, vol); {
 	case moved && arrived && p.view != "":
-		if name := p.file(replacedName); isEmptyTree(name) {
+		if name := p.file(savedName); isEmptyTree(name) {
 			err = os.RemoveAll(name)
 		}
 	case moved && arrived:
@@ -275,7 +278,7 @@ func (j *job) finishMove(p *place) (err error) {
 	case moved:
 		err = p.retire()
 	default:
-		err = p.revert()
+		err = j.revert(ctx, p)
 	}
 	if err != nil {
 		return err

@@ -1,15 +1,18 @@
 package volumeops
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -25,12 +28,20 @@ const (
 	markerName = "swapping"
 )
 
-// place is the location of a volume on this node, with one operation's work directory for it. Data is
-// exchanged by renames only, and only discard deletes data that was ever live.
+// place is the location of a volume on this node, with one operation's work directory for it. Its data is swapped by
+// renames or patched, and only discard deletes data that was ever live.
 type place struct {
 	vol        state.Volume
 	base, path string
 	work       string
+	// homes are the possible work directories outside the trees that containers mount, best first. nearby is one on the
+	// disk of the place, wherever that must be.
+	homes  []string
+	nearby string
+	// isOnDisk reports whether a real path can be reached through the mount of the place.
+	isOnDisk func(path string) bool
+	// isForeign is set if the place is outside the node's data root, so that other programs may use it.
+	isForeign bool
 	// view is set for a host path. It is a prefix of the other paths, which exist only within [withPlaces].
 	view string
 	// leftOut has the relative paths that are neither saved nor restored, and mounts those of them that are left out
@@ -46,7 +57,8 @@ func locate(nodeRoot, stackRoot, operation string, vol state.Volume) (*place, er
 	if err != nil || !filepath.IsLocal(rel) || !volume.ValidName(first) {
 		return nil, fmt.Errorf("it is not a path inside %s; mount a subdirectory instead", base)
 	}
-	if base == volume.Base(nodeRoot, "", vol) { // only an admin can link the node's own directories
+	isForeign := base != volume.Base(nodeRoot, "", vol)
+	if !isForeign { // only an admin can link the node's own directories
 		if err := os.MkdirAll(base, 0o755); err != nil {
 			return nil, err
 		}
@@ -54,9 +66,12 @@ func locate(nodeRoot, stackRoot, operation string, vol state.Volume) (*place, er
 			return nil, err
 		}
 	}
-	p := &place{vol: vol, base: base, path: filepath.Join(base, rel)}
+	p := &place{vol: vol, base: base, path: filepath.Join(base, rel), isForeign: isForeign}
+	p.isOnDisk = func(path string) bool { return hostpath.IsWithin(path, base) }
 	name := fmt.Sprintf("%s-%.8s-%.40s", operation, manifest.Hash(rel), filepath.Base(rel))
 	p.work = filepath.Join(base, volume.WorkDir, name)
+	p.homes = []string{p.work}
+	p.nearby = p.work
 	for _, path := range []string{p.path, p.work} {
 		for ; path != filepath.Dir(path); path = filepath.Dir(path) {
 			if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSymlink != 0 {
@@ -76,8 +91,26 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// prepare creates the work directory, and checks that the volume can be renamed.
-func (p *place) prepare() error {
+// nearestExisting returns a path, or the nearest of its parents that exists.
+func nearestExisting(path string) string {
+	for !exists(path) {
+		path = filepath.Dir(path)
+	}
+	return path
+}
+
+// prepare creates the parent of the volume and the work directory, and checks that the volume can be renamed.
+func (p *place) prepare() error { return p.prepareIn(0, p.work) }
+
+// prepareIn is prepare with a choice of work directories. See [place.useWork].
+func (p *place) prepareIn(bytes int64, dirs ...string) error {
+	if err := p.prepareParent(); err != nil {
+		return err
+	}
+	return p.useWork(bytes, dirs...)
+}
+
+func (p *place) prepareParent() error {
 	if err := volume.CheckUnmounted(p.path); err != nil {
 		return err
 	}
@@ -90,7 +123,29 @@ func (p *place) prepare() error {
 	}
 	defer root.Close()
 	rel, err := filepath.Rel(p.base, p.path) // a host path may be the base itself
-	return errors.Join(err, root.MkdirAll(filepath.Dir(rel), 0o755), os.MkdirAll(p.work, 0o700))
+	return errors.Join(err, root.MkdirAll(filepath.Dir(rel), 0o755))
+}
+
+// useWork creates the first of some work directories whose disk has room, unless the place already has one.
+func (p *place) useWork(bytes int64, dirs ...string) (failure error) {
+	if exists(p.work) {
+		dirs = []string{p.work}
+	}
+	for _, dir := range dirs {
+		var err error
+		if bytes > 0 {
+			err = checkSpace(nearestExisting(p.outside(dir)), bytes)
+		}
+		if err == nil {
+			err = os.MkdirAll(dir, 0o700)
+		}
+		if err == nil {
+			p.work = dir
+			return nil
+		}
+		failure = cmp.Or(failure, err)
+	}
+	return failure
 }
 
 // withLive calls f with a path to the volume that stays valid if a parent is replaced by a link.
@@ -117,15 +172,16 @@ func rename(from, to string) error {
 	return errors.Join(durable.Sync(filepath.Dir(to)), durable.Sync(filepath.Dir(from)))
 }
 
-// swap makes the staged data live and keeps the replaced data.
+// swap makes the staged data live and keeps the replaced data. It can be repeated until it is final.
 func (p *place) swap() error {
-	if !exists(p.file(stagedName)) {
+	hasBegun := exists(p.file(markerName))
+	switch isStaged := exists(p.file(stagedName)); {
+	case !isStaged && hasBegun:
+		return nil
+	case !isStaged:
 		return errors.New("the staged copy is missing")
 	}
-	if exists(p.file(gapsName)) {
-		return p.guarded(p.exchange)
-	}
-	if err := errors.Join(os.Mkdir(p.file(markerName), 0o700), durable.Sync(p.work)); err != nil {
+	if err := errors.Join(os.MkdirAll(p.file(markerName), 0o700), durable.Sync(p.work)); err != nil {
 		return err
 	}
 	return p.withLive(func(live string) error {
@@ -157,8 +213,11 @@ func (p *place) revert() error {
 	})
 }
 
+// markerNames are the entries of a work directory that exist while the place may be half restored.
+var markerNames = []string{markerName, journalName, patchingName}
+
 func (p *place) removeMarker() error {
-	for _, name := range []string{markerName, journalName} {
+	for _, name := range markerNames {
 		if exists(p.file(name)) {
 			return errors.Join(os.Remove(p.file(name)), durable.Sync(p.work))
 		}
@@ -168,10 +227,17 @@ func (p *place) removeMarker() error {
 
 // dropStaged deletes the temporary data, unless revert may need it to recognize its state.
 func (p *place) dropStaged() error {
-	if exists(p.file(markerName)) || exists(p.file(journalName)) {
+	if slices.ContainsFunc(markerNames, func(name string) bool { return exists(p.file(name)) }) {
 		return nil
 	}
-	err := errors.Join(os.RemoveAll(p.file(stagedName)), os.RemoveAll(p.file(scratchName)), os.RemoveAll(p.file(gapsName)))
+	names := []string{stagedName, scratchName, savedName, changesName, planName}
+	if !exists(p.file(replacedName)) { // the replaced data lacks the same paths
+		names = append(names, gapsName)
+	}
+	var err error
+	for _, name := range names {
+		err = errors.Join(err, os.RemoveAll(p.file(name)))
+	}
 	p.removeEmptyWork()
 	return err
 }
@@ -186,6 +252,11 @@ func (p *place) removeEmptyWork() {
 
 // finish makes the current state final.
 func (p *place) finish() error {
+	if exists(p.file(patchingName)) {
+		if err := rename(p.file(savedName), p.file(replacedName)); err != nil {
+			return err
+		}
+	}
 	if err := p.removeMarker(); err != nil {
 		return err
 	}

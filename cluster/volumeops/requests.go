@@ -2,12 +2,16 @@ package volumeops
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file handles the requests that start, change and list operations.
@@ -34,6 +38,9 @@ func (s *service) start(ctx context.Context, r feature.Request, op workflow.Oper
 }
 
 func (s *service) startBackup(ctx context.Context, r feature.Request, in api.VolumeSelection) (api.Result, error) {
+	if err := s.recordVolumes(ctx, r); err != nil {
+		return api.Result{}, err
+	}
 	isSelected := func(vol state.Volume) bool {
 		return len(in.Volumes) == 0 || slices.Contains(in.Volumes, workflow.Key(vol))
 	}
@@ -48,6 +55,20 @@ func (s *service) startBackup(ctx context.Context, r feature.Request, in api.Vol
 	return s.enqueue(ctx, r, r.Stack, "backup of "+r.Stack, workflow.CreateBackups(base, parts, s.ID, s.Now())...)
 }
 
+// recordVolumes records the host paths of a stack that would get their records only seconds after a deployment.
+func (s *service) recordVolumes(ctx context.Context, r feature.Request) error {
+	var items []state.Item
+	for _, vol := range reconcile.UnrecordedVolumes(s.View()) {
+		if vol.Stack == r.Stack && vol.Kind == manifest.MountBind {
+			items = append(items, state.Item{state.Put(workflow.Key(vol), 0, vol)})
+		}
+	}
+	if err := control.ProposeAll(ctx, r.Leader, "leader", items); !errors.Is(err, control.ErrConflict) {
+		return err
+	}
+	return nil
+}
+
 // useSnapshots starts a verification or restore. The node checks who owns the snapshots.
 func (s *service) useSnapshots(ctx context.Context, r feature.Request, in api.SnapshotSelection) (api.Result, error) {
 	parts, err := workflow.SelectParts(s.View(), r.Stack, in)
@@ -58,6 +79,9 @@ func (s *service) useSnapshots(ctx context.Context, r feature.Request, in api.Sn
 	op.Foreign = r.Kind == api.ImportVolumes.Kind
 	if r.Kind == api.VerifyVolumes.Kind {
 		op.Kind = workflow.Verify
+	}
+	if err := op.CheckWritable(s.View()); err != nil {
+		return api.Result{}, err
 	}
 	return s.start(ctx, r, op)
 }
@@ -99,6 +123,9 @@ func (s *service) startRollback(ctx context.Context, r feature.Request, in api.V
 	if err != nil {
 		return api.Result{}, err
 	}
+	if len(plan.Lacks) > 0 && !in.Partial {
+		return api.Result{}, api.PartialRestoreError(plan.Lacks)
+	}
 	if plan.Backup != in.ID {
 		return api.Result{}, api.Conflictf("the snapshot to restore is not the one that was confirmed; try again")
 	}
@@ -123,18 +150,14 @@ func (s *service) startMove(ctx context.Context, r feature.Request, in api.Volum
 func (s *service) cancel(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {
 	e, ok := workflow.Operations.Get(s.View(), in.ID)
 	op := e.Value
-	switch {
-	case !ok || (r.Stack != "" && r.Stack != op.Stack):
+	if !ok || (r.Stack != "" && r.Stack != op.Stack) {
 		return api.Result{}, api.NotFoundf("volume operation", in.ID, nil)
-	case op.IsApplyingRetention():
-		op.Abort = "canceled by " + r.Actor
-		return r.Commit(ctx, "canceled the retention after the "+op.Summary(s.View())+"; the snapshot is kept",
-			workflow.Operations.Put(op.ID, e.Version, op))
-	case op.IsDecided() || op.Error != "" || op.Phase == workflow.RollingBack:
-		return api.Result{}, api.Conflictf("operation %s is %s and can no longer be canceled", op.ID, op.Phase)
 	}
-	op.Abort = "canceled by " + r.Actor
-	return r.Commit(ctx, "canceled the "+op.Summary(s.View()), workflow.Operations.Put(op.ID, e.Version, op))
+	summary, err := op.Cancel(s.View(), s.Now(), r.Actor, r.Force)
+	if err != nil {
+		return api.Result{}, err
+	}
+	return r.Commit(ctx, summary, workflow.Operations.Put(op.ID, e.Version, op))
 }
 
 func (s *service) discard(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 	"github.com/gitopsd/gitopsd/cluster/internal/restic"
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/volume"
@@ -101,32 +102,23 @@ func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflo
 	if staged.Suspect, err = j.stageValues(ctx, repo, s, index); err != nil {
 		return staged, err
 	}
+	kept, err := j.findSurvivors(ctx, repo, s, part)
+	if err != nil {
+		return staged, err
+	}
+	staged.Kept = strings.Join(kept, ", ")
+	staged.Dump = staged.Dump && len(kept) == 0
 	var replaced int64
 	err = j.eachPlace(part, func(p *place) error {
-		err := p.prepare()
+		if slices.Contains(kept, p.vol.Name) {
+			return cmp.Or(p.prepare(), p.store(gapsName, []string{"."}))
+		}
 		staged.ReplacesNothing = staged.ReplacesNothing && !exists(p.path)
-		switch {
-		case err != nil:
-		case staged.Dump:
-			err, replaced = stageEmpty(p), replaced+p.survey(ctx, false).bytes
-		default:
-			err = j.stageFiles(ctx, repo, s, p, p.file(stagedName))
+		if staged.Dump {
+			replaced += p.survey(ctx, false).bytes
+			return stageEmpty(p)
 		}
-		gaps := s.LeftOut[s.NameOf(p.vol)]
-		if errors.Is(err, errNotInParent) {
-			gaps, err = []string{"."}, os.Mkdir(p.file(stagedName), 0o755)
-			staged.Suspect = joinWarnings(staged.Suspect, p.vol.Name+" is newer than the snapshot, and is not restored")
-		}
-		if keepsDirectory := p.view != "" || len(gaps)+len(p.leftOut) > 0; err == nil && keepsDirectory && !staged.Dump {
-			err = p.store(gapsName, gaps)
-		}
-		if p.view != "" && exists(p.path) && !slices.Contains(gaps, ".") {
-			staged.OldPaths = strings.TrimPrefix(staged.OldPaths+", "+p.outside(p.file(replacedName)), ", ")
-		}
-		if err == nil {
-			_, err = filetree.Flush(p.work)
-		}
-		return err
+		return j.stageVolume(ctx, repo, s, p, &staged)
 	})
 	if err != nil || !staged.Dump {
 		return staged, err
@@ -140,6 +132,32 @@ func (j *job) stage(ctx context.Context, index int, part workflow.Part) (workflo
 		err = j.stageDump(ctx, repo, s, p.file(scratchName))
 	}
 	return staged, err
+}
+
+// stageVolume stages the files of one volume, and adds to staged what the user must know about them.
+func (j *job) stageVolume(ctx context.Context, repo *restic.Repository, s api.Snapshot, p *place, staged *workflow.Snapshot) error {
+	name := s.NameOf(p.vol)
+	gaps := s.LeftOut[name]
+	err := p.prepareIn(s.DiskBytes[name], append(p.homes, p.nearby)...)
+	if err == nil {
+		err = j.stageFiles(ctx, repo, s, p, p.file(stagedName))
+	}
+	if errors.Is(err, errNotInParent) {
+		gaps = []string{"."}
+		err = os.Mkdir(p.file(stagedName), 0o755)
+		staged.Suspect = joinWarnings(staged.Suspect, p.vol.Name+" is newer than the snapshot, and is not restored")
+	}
+	if err == nil && p.staysInPlace(gaps) {
+		err = j.planPatch(ctx, p, "", gaps)
+	}
+	if err != nil {
+		return err
+	}
+	if p.view != "" && exists(p.path) && !slices.Contains(gaps, ".") {
+		staged.OldPaths = strings.TrimPrefix(staged.OldPaths+", "+p.outside(p.file(replacedName)), ", ")
+	}
+	_, err = filetree.Flush(p.work)
+	return err
 }
 
 // errNotInParent is for a host path that did not exist when the directory around it was saved.
@@ -185,16 +203,19 @@ func (j *job) stageFiles(
 // stageEmpty creates an empty directory with the owner and mode of the volume. If there is none yet, the
 // directory gets them from the image, like any new volume.
 func stageEmpty(p *place) error {
+	if err := p.prepare(); err != nil {
+		return err
+	}
 	dir := p.file(stagedName)
 	if !exists(p.path) {
-		return os.Mkdir(dir, 0o755)
+		return errors.Join(os.Mkdir(dir, 0o755), durable.Sync(p.work))
 	}
 	var st syscall.Stat_t
 	if err := syscall.Lstat(p.path, &st); err != nil || st.Mode&syscall.S_IFMT != syscall.S_IFDIR {
 		return fmt.Errorf("%s is not a directory; list its mount under backup.exclude", p.path)
 	}
 	return errors.Join(os.Mkdir(dir, 0o700), os.Chown(dir, int(st.Uid), int(st.Gid)),
-		syscall.Chmod(dir, st.Mode&0o7777))
+		syscall.Chmod(dir, st.Mode&0o7777), durable.Sync(dir), durable.Sync(p.work))
 }
 
 // stageDump downloads a dump into a new file.
@@ -250,7 +271,7 @@ func (j *job) load(ctx context.Context, part workflow.Part) error {
 }
 
 // finishRestore deletes the temporary data of a restore, and keeps the data that it replaced.
-func (j *job) finishRestore(part workflow.Part) error {
+func (j *job) finishRestore(ctx context.Context, part workflow.Part) error {
 	if part.InPlace {
 		p, err := j.firstPlace(part)
 		if err != nil {
@@ -264,9 +285,12 @@ func (j *job) finishRestore(part workflow.Part) error {
 				return err
 			}
 		}
+		if j.op.IsAbandoned && exists(p.file(journalName)) { // only the journal explains the replaced entries
+			return fmt.Errorf("some of its files are in %s", p.file(replacedName))
+		}
 		// The node was lost before it could revert, and the volume has gone to another one.
-		if j.op.Error != "" && !workflow.IsTracked(j.View(), j.ID, p.vol) {
-			if err := p.revert(); err != nil {
+		if j.op.Error != "" && !j.op.IsAbandoned && !workflow.IsTracked(j.View(), j.ID, p.vol) {
+			if err := j.revert(ctx, p); err != nil {
 				return err
 			}
 		}

@@ -73,6 +73,7 @@ func (s *service) measureVolume(
 	_ = p.walk(ctx, func(f walkedFile) error { // restic reports what cannot be read
 		if !f.IsDir() {
 			size.Bytes += f.Size()
+			size.LacksLog = f.rel == "." && usesWriteAheadLog(f.root, f.name)
 		} else if slices.Contains(names, f.Name()) && isRepository(f) {
 			size.Repositories = append(size.Repositories, f.rel)
 			return fs.SkipDir

@@ -25,12 +25,12 @@ const (
 
 // checkSpace returns an error if writing more bytes below dir would leave less than the reserve.
 func checkSpace(dir string, bytes int64) error {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
-		return &os.PathError{Op: "statfs", Path: dir, Err: err}
+	size, free, err := diskSpace(dir)
+	if err != nil {
+		return err
 	}
-	free, reserve := int64(fs.Bavail)*fs.Bsize, min(maxReserve, int64(fs.Blocks)*fs.Bsize/reserveDivisor)
-	if fs.Blocks == 0 || free-bytes >= reserve { // some network file systems report no size
+	reserve := min(maxReserve, size/reserveDivisor)
+	if size == 0 || free-bytes >= reserve { // some network file systems report no size
 		return nil
 	}
 	needed := ""
@@ -39,6 +39,15 @@ func checkSpace(dir string, bytes int64) error {
 	}
 	return reserveError(fmt.Sprintf("no space left on the disk of %s: %s%d MiB are free, and %d MiB stay reserved for "+
 		"running services", dir, needed, free>>20, reserve>>20))
+}
+
+// diskSpace returns the total and the available bytes of the file system of dir.
+func diskSpace(dir string) (size, free int64, err error) {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil {
+		return 0, 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
+	}
+	return int64(fs.Blocks) * fs.Bsize, int64(fs.Bavail) * fs.Bsize, nil
 }
 
 // reserveError is an ENOSPC that explains the reserve.

@@ -136,6 +136,9 @@ func (j *job) checkUndo(ctx context.Context) error {
 	if j.op.Undoes == "" || j.op.Phase != workflow.Preparing && j.op.Phase != workflow.Swapping {
 		return nil
 	}
+	if j.interrupted && j.hasBegunPatch() { // an earlier agent has made these checks
+		return nil
+	}
 	undo, _ := state.Undos.Get(j.View(), j.op.Undoes)
 	w := j.keeper.watchOf(undo.Value.Task)
 	if w == nil {

@@ -54,6 +54,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			control.OnNode("volume agent", s.runAgent),
 			control.OnNode("snapshot presence", s.runPresenceLoop),
 			control.OnNode("copies of data", s.keeper.runSweeper),
+			control.OnNode("links of host paths", s.keeper.runLinkSurvey),
 		},
 		Operations: []feature.Operation{
 			feature.On(api.AddRepository, s.addRepository),
@@ -63,6 +64,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			feature.On(api.RehearseRestore, s.startRehearsal),
 			feature.On(api.RecoverVolumes, s.startRecovery),
 			feature.On(api.RestoreVolumes, s.useSnapshots),
+			feature.On(api.RestorePath, s.startExtraction),
 			feature.On(api.ImportVolumes, s.useSnapshots),
 			feature.On(api.RollBackWithData, s.startRollback),
 			feature.On(api.MoveVolume, s.startMove),

@@ -31,7 +31,23 @@ type DataKeeper interface {
 }
 
 // UseDataKeeper sets the keeper. Call it before Run.
-func (w *Worker) UseDataKeeper(keeper DataKeeper) { w.dataKeeper = keeper }
+func (w *Worker) UseDataKeeper(keeper DataKeeper) {
+	w.dataKeeper = keeper
+	freer, canFree := keeper.(spaceFreer)
+	if runtime, needsSpace := w.cfg.Runtime.(spaceUser); canFree && needsSpace {
+		runtime.UseSpaceFreer(freer.FreeSpace)
+	}
+}
+
+// spaceFreer is the optional part of a [DataKeeper] that makes room for images, and spaceUser that of a [Runtime].
+type (
+	spaceFreer interface {
+		FreeSpace(ctx context.Context, dir string) bool
+	}
+	spaceUser interface {
+		UseSpaceFreer(free func(ctx context.Context, dir string) bool)
+	}
+)
 
 // contactWatcher is the optional part of [Network] that notices data for a task.
 type contactWatcher interface {

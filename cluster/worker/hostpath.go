@@ -19,6 +19,16 @@ import (
 // ResolveHostPath returns a host path without symbolic links, if policy lets a service write there. The leader must have
 // reviewed the path as it is written. The service need not be deployed.
 func (w *Worker) ResolveHostPath(source, stack, service, path string) (string, error) {
+	return w.jobOf(source, stack, service).resolveHostPath(path, false)
+}
+
+// ResolveReadableHostPath is [Worker.ResolveHostPath] for a path that is only read.
+func (w *Worker) ResolveReadableHostPath(source, stack, service, path string) (string, error) {
+	return w.jobOf(source, stack, service).resolveHostPath(path, true)
+}
+
+// jobOf returns a job that can check the mounts of a service.
+func (w *Worker) jobOf(source, stack, service string) *job {
 	view := w.cfg.Log.View()
 	j := job{Worker: w, source: source, stack: manifest.Stack{Name: stack}}
 	j.task.Task = state.Task{Stack: stack, Service: service}
@@ -30,7 +40,7 @@ func (w *Worker) ResolveHostPath(source, stack, service, path string) (string, e
 		j.task.Spec = *spec
 		j.stack = view.ReleaseOf(&st.Value, service, svc.Value.Target).Stack
 	}
-	return j.resolveHostPath(path, false)
+	return &j
 }
 
 // CheckHostPaths returns why a task with a spec would wait for the disk of a host path, or for a read-only one.

@@ -8,7 +8,7 @@ import (
 
 func (c *cli) rollbackCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpRollback}
-	var withData, yes, wait bool
+	var withData, yes, wait, partial bool
 	cmd := &cobra.Command{
 		Use:   "rollback STACK [REVISION]",
 		Short: "Roll a stack back and pin it",
@@ -38,7 +38,7 @@ The command states which writes it gives up, sets them aside, and stops the stac
 				op.Revision = args[1]
 			}
 			if withData {
-				if err := c.rollBackWithData(cmd.Context(), op, yes); err != nil || !wait {
+				if err := c.rollBackWithData(cmd.Context(), op, yes, partial); err != nil || !wait {
 					return err
 				}
 				return c.waitForDeployment(cmd.Context(), op.Stack, api.Result{})
@@ -50,6 +50,7 @@ The command states which writes it gives up, sets them aside, and stops the stac
 	cmd.Flags().BoolVar(&op.Force, "force", false, "go ahead although the change would need approval as a commit")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait for the outcome")
 	cmd.Flags().BoolVar(&withData, "with-data", false, "also restore the data from before the update")
+	cmd.Flags().BoolVar(&partial, "partial", false, "with --with-data, go ahead without a database or a deleted part of the checkpoint")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt of --with-data")
 	return cmd
 }

@@ -175,6 +175,9 @@ func (choice *snapshotChoice) volumesIn(s api.Snapshot, b api.VolumeBackup) []st
 
 func (choice *snapshotChoice) describeLoss() string {
 	loss := strings.Join(choice.described, ", ") + "; later writes are discarded"
+	if choice.nodeLost && choice.selection.Existing != api.ReplaceExisting {
+		loss += ", but a host path that still has its files keeps them"
+	}
 	if choice.inPlace {
 		loss += ", and no copy of the current data on the host path is kept"
 	}
@@ -361,103 +364,6 @@ func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
 		return args[:at], args[at:]
 	}
 	return args, nil
-}
-
-func (c *cli) volumeRestoreCmd() *cobra.Command {
-	var choice snapshotChoice
-	var op api.Operation
-	var yes, all bool
-	cmd := &cobra.Command{
-		Use:   "restore TARGET [SNAPSHOT]",
-		Short: "Restore volumes from a snapshot",
-		Long: `Download a snapshot, by default the newest one that is not suspect, into a new directory. Then stop
-the services that use the volumes, swap the directories, and start the services. The old data is kept
-for seven days; see volume copies. A dump of a host path is loaded over the current data instead.
-
-With --node-lost, an admin restores the volumes of a lost node on another node. The services start
-only after their data is in place. --all instead of TARGET does so for every stack.` + backupTargetHelp,
-		Example: "  gitopsctl volume restore shop/db 4f9a01c2\n" +
-			"  gitopsctl volume restore shop --node-lost\n" +
-			"  gitopsctl volume restore staging/db --from shop",
-		Args: func(cmd *cobra.Command, args []string) error {
-			if !all {
-				return cobra.RangeArgs(1, 2)(cmd, args)
-			}
-			if len(args) > 0 || !choice.nodeLost || choice.from != "" {
-				return errors.New("--all needs --node-lost, and takes neither a target nor --from")
-			}
-			return nil
-		},
-		ValidArgsFunction: c.complete(oneOf(stackNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if !choice.nodeLost && (op.Node != "" || op.Force) {
-				return errors.New("--to and --force need --node-lost")
-			}
-			if all {
-				return c.recoverAll(cmd.Context(), op, choice.repository, yes)
-			}
-			if err := c.chooseSnapshots(cmd.Context(), args, &choice); err != nil {
-				return err
-			}
-			if err := c.confirmDataLoss(cmd.Context(), choice.describeLoss(), yes); err != nil {
-				return err
-			}
-			action := api.RestoreVolumes
-			if choice.nodeLost {
-				action = api.RecoverVolumes
-			} else if choice.selection.Repository != "" {
-				action = api.ImportVolumes
-			}
-			op.Stack = choice.stack
-			return c.runVolumeOperation(cmd.Context(), action.With(op, choice.selection))
-		},
-	}
-	cmd.Flags().StringVar(&choice.from, "from", "", "use the snapshots of this `stack`, from any source (admin only)")
-	cmd.Flags().StringVar(&choice.repository, "repository", "", "use the repository of this `name` (admin only)")
-	cmd.Flags().BoolVar(&choice.nodeLost, "node-lost", false,
-		"restore the volumes of a lost node on another node (admin only)")
-	cmd.Flags().BoolVar(&all, "all", false, "with --node-lost, restore every stack")
-	cmd.Flags().StringVar(&op.Node, "to", "", "with --node-lost, use this `node` (default: one that fits)")
-	cmd.Flags().BoolVar(&op.Force, "force", false, "with --node-lost, let volumes without a snapshot start empty")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
-	return cmd
-}
-
-// confirmDataLoss states the loss even if it is already confirmed.
-func (c *cli) confirmDataLoss(ctx context.Context, loss string, yes bool) error {
-	if !yes {
-		return c.ask(ctx, loss, "--yes")
-	}
-	c.note("%s", loss)
-	return nil
-}
-
-func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes bool) error {
-	limited, cancel := c.limit(ctx, readLimit)
-	defer cancel()
-	plan, err := api.PlanDataRollback.Call(limited, c.daemon(),
-		api.DataRollbackQuery{Stack: op.Stack, Revision: op.Revision})
-	if err != nil {
-		return err
-	}
-	loss := fmt.Sprintf("rolling back to %s discards all writes to %s since %s",
-		plan.Revision, strings.Join(plan.Volumes, ", "), plan.Time.UTC().Format(time.RFC3339))
-	if len(plan.Untouched) > 0 {
-		loss += ", and does not restore " + strings.Join(plan.Untouched, ", ")
-	}
-	if err := c.confirmDataLoss(ctx, loss, yes); err != nil {
-		return err
-	}
-	op.Revision = plan.Revision.Commit
-	if err := c.runVolumeOperation(ctx,
-		api.RollBackWithData.With(op, api.VolumeOperationRef{ID: plan.Backup})); err != nil {
-		return err
-	}
-	c.note("%s stays pinned until you run `gitopsctl unpin %[1]s`", op.Stack)
-	if plan.From.Commit != "" {
-		c.note("to undo this rollback, run `gitopsctl rollback %s %.8s --with-data`", op.Stack, plan.From.Commit)
-	}
-	return nil
 }
 
 // writeBackups adds the age of backups to the status. An older daemon has none to show.

@@ -72,7 +72,7 @@ func namesOfCopies(all []api.DataCopy) string {
 }
 
 func (c *cli) volumeRecoverCmd() *cobra.Command {
-	var yes bool
+	var yes, partial bool
 	cmd := &cobra.Command{
 		Use:   "recover COPY [DATA]",
 		Short: "Bring back a checkpoint or data that was set aside",
@@ -84,9 +84,10 @@ Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl volume recover 7c01d2e94b3a",
 		Args:    cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.recoverCopy(cmd.Context(), api.CopyRef{ID: args[0], Data: strings.Join(args[1:], "")}, yes)
+			return c.recoverCopy(cmd.Context(), api.CopyRef{ID: args[0], Data: strings.Join(args[1:], ""), Partial: partial}, yes)
 		},
 	}
+	cmd.Flags().BoolVar(&partial, "partial", false, "go ahead without a database or a deleted part of the checkpoint")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	return cmd
 }

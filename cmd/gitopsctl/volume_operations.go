@@ -69,11 +69,15 @@ func (c *cli) findVolumeOperation(ctx context.Context, id string) (op api.Volume
 }
 
 func (c *cli) volumeCancelCmd() *cobra.Command {
-	return &cobra.Command{
+	var force bool
+	cmd := &cobra.Command{
 		Use:   "cancel OPERATION",
 		Short: "Cancel a backup, restore or move",
 		Long: `Cancel a volume operation. Stopped services start again with the data that they had. For a backup
 that is already deleting old snapshots, only that is canceled.
+
+If a failed restore cannot put the previous data back, --force starts the services on the files as
+they are. Those may be half restored; volume copies lists the previous data.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl volume cancel 7c01d2e94b3a",
@@ -83,10 +87,12 @@ Exit codes: 0 success, 2 error.`,
 			if err != nil {
 				return err
 			}
-			request := api.CancelVolumeOperation.With(api.Operation{Stack: op.Stack}, api.VolumeOperationRef{ID: op.ID})
+			request := api.CancelVolumeOperation.With(api.Operation{Stack: op.Stack, Force: force}, api.VolumeOperationRef{ID: op.ID})
 			return c.operate(cmd.Context(), request)
 		},
 	}
+	cmd.Flags().BoolVar(&force, "force", false, "give up putting back the data from before a failed restore")
+	return cmd
 }
 
 func (c *cli) volumeDiscardCmd() *cobra.Command {
@@ -198,6 +204,12 @@ func describeVolumeResult(op api.VolumeOperation) string {
 	}
 	if op.Downtime > 0 {
 		parts = append(parts, "stopped for "+op.Downtime.Std().Round(10*time.Millisecond).String())
+	}
+	if op.RestoredTo != "" {
+		parts = append(parts, "it is in "+op.RestoredTo)
+	}
+	if op.Kept != "" {
+		parts = append(parts, "kept the files that "+op.Kept+" already had")
 	}
 	if op.OldPaths != "" {
 		parts = append(parts, "the replaced files are in "+op.OldPaths)

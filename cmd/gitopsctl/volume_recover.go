@@ -13,18 +13,18 @@ import (
 )
 
 // recoverAll restores the backed-up volumes of all lost nodes. A stack that fails does not hold up the others.
-func (c *cli) recoverAll(ctx context.Context, op api.Operation, repository string, yes bool) error {
+func (c *cli) recoverAll(ctx context.Context, op api.Operation, base snapshotChoice, yes bool) error {
 	if err := c.only(); err != nil {
 		return err
 	}
 	if c.request != "" {
 		return errors.New("--all takes no --request-id; repeat the command to restore what is left")
 	}
-	choices, failed := c.chooseRecoveries(ctx, repository)
+	choices, failed := c.chooseRecoveries(ctx, base)
 	if len(choices) == 0 {
 		return failed
 	}
-	var total snapshotChoice
+	total := base
 	lost := map[string]bool{}
 	for _, choice := range choices {
 		total.described = append(total.described, choice.described...)
@@ -55,7 +55,7 @@ func (c *cli) recoverAll(ctx context.Context, op api.Operation, repository strin
 }
 
 // chooseRecoveries returns a choice for each stack and lost node, and the errors of those that have none.
-func (c *cli) chooseRecoveries(ctx context.Context, repository string) (choices []snapshotChoice, failed error) {
+func (c *cli) chooseRecoveries(ctx context.Context, base snapshotChoice) (choices []snapshotChoice, failed error) {
 	limited, cancel := c.limit(ctx, readLimit)
 	defer cancel()
 	backups, err := api.ListVolumeBackups.Call(limited, c.daemon(), api.StackQuery{})
@@ -70,7 +70,8 @@ func (c *cli) chooseRecoveries(ctx context.Context, repository string) (choices 
 			continue
 		}
 		seen[key] = true
-		choice := snapshotChoice{repository: repository, nodeLost: true, node: node}
+		choice := base
+		choice.node = node
 		if err := c.chooseSnapshots(ctx, []string{b.Stack}, &choice); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", b.Stack, err))
 			continue

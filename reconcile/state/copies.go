@@ -70,6 +70,9 @@ type Copy struct {
 // SkippedSystemPath is why a path such as /etc/localtime has no checkpoint.
 const SkippedSystemPath = "belongs to the system"
 
+// SkippedEvicted marks a part of a checkpoint that its node has deleted. The other nodes then delete theirs.
+const SkippedEvicted = "was deleted to make room"
+
 // IsGap reports whether the record stands for data that a checkpoint lacks, and that is worth a mention.
 func (c *Copy) IsGap() bool { return c.Skipped != "" && c.Skipped != SkippedSystemPath }
 

@@ -1,6 +1,9 @@
 package manifest
 
-import "regexp"
+import (
+	"regexp"
+	"slices"
+)
 
 // Backup is the backup policy for a service's local data (x-gitops: backup).
 type Backup struct {
@@ -48,3 +51,12 @@ var repositoryName = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]*$`)
 
 // IsRepositoryName reports whether name is valid for a backup repository.
 func IsRepositoryName(name string) bool { return len(name) <= 63 && repositoryName.MatchString(name) }
+
+// IncludesReadOnly reports whether a mount is a read-only host path whose files a policy saves. The policy may be nil.
+func (b *Backup) IncludesReadOnly(m Mount) bool {
+	if b == nil || m.Kind != MountBind || !m.ReadOnly || b.Consistency == ConsistencyDump {
+		return false
+	}
+	m.ReadOnly = false
+	return m.Local() && slices.Contains(b.Include, m.Target)
+}

@@ -51,6 +51,7 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 	problems = append(problems, checkDataOfOtherStacks(b)...)
 	problems = append(problems, checkTemplateServices(b)...)
 	problems = append(problems, l.checkHiddenNodeVariables()...)
+	problems = append(problems, l.checkBackupIncludes(b)...)
 	orderWaves(b, plans, rendered, kept)
 	problems = append(problems, checkDependencies(b)...)
 	problems = append(problems, l.settings.AddAutomation(b, l.hostCluster(), func(file string) ([]byte, error) {

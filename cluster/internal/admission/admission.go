@@ -53,6 +53,8 @@ type Config struct {
 	Logger     *slog.Logger
 	// UndoNotes returns [api.Preview.Checkpoints]. It may be nil.
 	UndoNotes func(context.Context, *manifest.Bundle, []reconcile.Step) []string
+	// BackupWarnings names the data that a revision would no longer back up. It may be nil.
+	BackupWarnings func(*state.View, *manifest.Bundle) []manifest.Problem
 	// AskNodes brings the records of what a source's tasks have written up to date. It may be nil.
 	AskNodes func(ctx context.Context, source string)
 	// LookAtDisks returns [reconcile.Intake.KeepsFiles] for a revision. It may be nil.

@@ -144,6 +144,9 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	if rv.cfg.UndoNotes != nil {
 		out.Checkpoints = rv.cfg.UndoNotes(ctx, b, plan.Steps)
 	}
+	if rv.cfg.BackupWarnings != nil {
+		out.Problems = slices.Concat(out.Problems, rv.cfg.BackupWarnings(v, b))
+	}
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
 		out.Problems = append(slices.Concat(out.Problems, unsetSecretWarnings(v, st)), networkChangeWarnings(v, st)...)

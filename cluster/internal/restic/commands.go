@@ -219,6 +219,24 @@ func (r *Repository) HasPath(ctx context.Context, id, path string) (found bool, 
 	return found, err
 }
 
+// Walk calls visit for the directories and regular files of a snapshot at and below a path, with their relative names.
+func (r *Repository) Walk(ctx context.Context, id, path string, visit func(rel string, isFile bool, modified time.Time)) error {
+	out := &lineWriter{handle: func(line []byte) {
+		var node struct {
+			Path     string    `json:"path"`
+			Type     string    `json:"type"`
+			Modified time.Time `json:"mtime"`
+		}
+		if json.Unmarshal(line, &node) != nil || node.Type != "file" && node.Type != "dir" {
+			return
+		}
+		if rel, err := filepath.Rel(path, node.Path); err == nil && filepath.IsLocal(rel) {
+			visit(rel, node.Type == "file", node.Modified)
+		}
+	}}
+	return r.run(ctx, nil, out, "ls", "--json", "--no-lock", "--recursive", id, path)
+}
+
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
 // Restore writes one path of a snapshot into dir, under its base name, and verifies the files.

@@ -16,7 +16,7 @@ import (
 
 // This file decides when a checkpoint is due, and of which data.
 
-// keptCheckpoints is how many checkpoints a volume has at most.
+// keptCheckpoints is how many checkpoints of working versions a volume has for each service that causes them.
 const keptCheckpoints = 2
 
 // CheckpointTarget is one volume that a new image may migrate.
@@ -29,6 +29,8 @@ type CheckpointTarget struct {
 	Writers []string
 	// IsShared is set if another service can write to it.
 	IsShared bool
+
+	sharers []string // the keys of those services
 }
 
 // CheckpointFor returns the request for a task that has not started, or false if it brings no new image.
@@ -197,21 +199,23 @@ func (c *coverage) targetOf(m member, vol state.Volume) CheckpointTarget {
 	}}
 	t.Part = CopyPart(c.v, &t.Copy)
 	host := t.Part.HostPaths[vol.Name]
+	hasForeignWriter := slices.ContainsFunc(c.writersOf(vol), func(w member) bool { return w.stack.Name != m.stack.Name })
 	for _, key := range (&Operation{Kind: Restore}).usersIn(c.v, t.Part, vol) {
 		svc, _ := c.v.Services.Get(key)
 		name, _, _ := strings.Cut(key, "/")
 		stack, rel := applied(c.v, name)
-		mayWrite := func(hash string) bool { return member{stack, rel, c.v.ServiceSpec(hash)}.mayWrite(vol, host) }
+		mayWrite := func(hash string) bool { return member{stack, rel, c.v.ServiceSpec(hash)}.mayWrite(c.v, vol, host) }
 		if key != m.key() && !mayWrite(svc.Value.Target) && !mayWrite(svc.Value.Stable) {
 			continue
 		}
-		t.IsShared = t.IsShared || key != m.key()
+		if key != m.key() {
+			t.IsShared = true
+			t.sharers = append(t.sharers, key)
+		}
 		if name == t.Stack {
 			t.Writers = append(t.Writers, key)
 		}
 	}
-	writers := c.writersOf(vol)
-	foreign := slices.IndexFunc(writers, func(w member) bool { return w.stack.Name != m.stack.Name })
 	switch {
 	case strings.HasPrefix(host, "/tmp/"):
 		t.Skipped = "is in /tmp"
@@ -219,7 +223,7 @@ func (c *coverage) targetOf(m member, vol state.Volume) CheckpointTarget {
 		t.Skipped = state.SkippedSystemPath
 	case host == "" && !reconcile.IsPortable(&m.rel.Stack, vol):
 		t.Skipped = "is provided by a volume driver"
-	case foreign >= 0:
+	case hasForeignWriter:
 		t.Skipped = "is also written by another stack"
 	case m.spec.SkipsCheckpoints:
 		t.Skipped = "has checkpoint: false"
@@ -228,10 +232,11 @@ func (c *coverage) targetOf(m member, vol state.Volume) CheckpointTarget {
 }
 
 // mayWrite reports whether a service that mounts a volume, or a path in or around it, may do more than read.
-func (m member) mayWrite(vol state.Volume, host string) bool {
+func (m member) mayWrite(v *state.View, vol state.Volume, host string) bool {
+	host = realPath(v, vol.Node, host)
 	for container, mount := range mountsOf(m.spec) {
 		own := state.Volume{Kind: mount.VolumeKind(), Name: reconcile.VolumeName(m.stack.Name, container, vol.Slot, mount)}
-		path := m.rel.Stack.HostPathOf(mount.Kind, mount.Source)
+		path := realPath(v, vol.Node, m.rel.Stack.HostPathOf(mount.Kind, mount.Source))
 		isOnPath := host != "" && path != "" && (hostpath.IsWithin(path, host) || hostpath.IsWithin(host, path))
 		if !mount.ReadOnly && (isOnPath || Contains(own, vol) || Contains(vol, own)) {
 			return true
@@ -250,18 +255,15 @@ func CopyPart(v *state.View, c *state.Copy) Part {
 	part.Snapshot.Time = c.Taken
 	if host := HostPathOf(v, vol); host != "" {
 		part.HostPaths = map[string]string{vol.Name: host}
-		cover := &coverage{v: v}
-		for _, e := range v.Volumes.Below(vol.Node + "/") {
-			if inner, isInside := hostpath.Inside(cover.locationOf(e.Value), host); isInside && len(cover.writersOf(e.Value)) > 0 {
-				part.leaveOut(vol, []string{inner})
-			}
-		}
+		part.leaveOut(vol, (&coverage{v: v}).innerData(vol.Node, host))
 	}
 	return part
 }
 
 // ObsoleteCheckpoints returns those of a volume's checkpoints that give way to a new one. They are oldest first. The
 // last one of a version that worked stays, however many fail after it.
+//
+// Deprecated: Use [SupersededCheckpoints], which keeps the parts of a checkpoint together.
 func ObsoleteCheckpoints(all []state.Copy) []state.Copy {
 	rank := func(c state.Copy) int {
 		if c.IsInterim || !c.IsUsable() {
@@ -304,6 +306,9 @@ func UndoNotes(
 				"To take the data back too, first run `%s`.", key, rollbackCommandFor(v, old)))
 		case len(gaps) > 0:
 			notes = append(notes, fmt.Sprintf("No checkpoint can undo all changes of %s: %s.", key, state.ListSome(gaps)))
+		case len(sharingOf(targets[key])) > 0:
+			notes = append(notes, fmt.Sprintf("A checkpoint can undo %s with its data, but only `gitopsctl rollback %s --with-data` "+
+				"restores changes to a shared directory: %s.", key, stack, state.ListSome(sharingOf(targets[key]))))
 		case len(targets[key]) > 0:
 			covered = append(covered, key)
 		}
@@ -312,6 +317,18 @@ func UndoNotes(
 		notes = append(notes, "A checkpoint can undo these with their data: "+state.ListSome(covered)+".")
 	}
 	return notes
+}
+
+// sharingOf describes the directories of a service to which services of other stacks can write.
+func sharingOf(targets []CheckpointTarget) (texts []string) {
+	for _, t := range targets {
+		for _, key := range t.sharers {
+			if !t.IsIndirect && !strings.HasPrefix(key, t.Stack+"/") {
+				texts = append(texts, key+" can also write to "+t.Volume.Name)
+			}
+		}
+	}
+	return texts
 }
 
 // bumpedSpec returns the next spec of a step's service if that has other images, or nil.

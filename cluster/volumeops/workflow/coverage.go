@@ -67,10 +67,15 @@ func (m member) mountsUnexcluded(vol state.Volume) bool {
 	return reconcile.IsInBackupPolicy(m.stack.Name, &byPath, vol)
 }
 
+// includes reports whether the policy of the service lists a mount of a volume, which may be a read-only host path.
 func (m member) includes(vol state.Volume) bool {
-	return slices.ContainsFunc(m.writableTargets(vol), func(target string) bool {
-		return slices.Contains(m.spec.Backup.Include, target)
-	})
+	for container, mount := range mountsOf(m.spec) {
+		isMounted := mount.VolumeKind() == vol.Kind && reconcile.VolumeName(m.stack.Name, container, vol.Slot, mount) == vol.Name
+		if isMounted && slices.Contains(m.spec.Backup.Include, mount.Target) {
+			return true
+		}
+	}
+	return false
 }
 
 // HostPathOf returns the host path that holds a volume's data, or "" if gitopsd or a driver manages it.
@@ -85,6 +90,8 @@ type coverage struct {
 	// writers has the services of all stacks that can write to a named volume or host path, by its name. It is built
 	// on first use.
 	writers map[string][]member
+	// readers has those that include a read-only host path in their backups. It is built with writers.
+	readers map[string][]member
 }
 
 // writersOf returns the services that can write to a volume through a mount of exactly that volume.
@@ -96,12 +103,16 @@ func (c *coverage) writersOf(vol state.Volume) []member {
 	}
 	if c.writers == nil {
 		c.writers = map[string][]member{}
+		c.readers = map[string][]member{}
 		for stack := range c.v.Stacks.All() {
 			for _, m := range membersOf(c.v, stack) {
 				for _, mount := range mountsOf(m.spec) {
 					isNamed := mount.Kind == manifest.MountBind || mount.Kind == manifest.MountVolume
 					if isNamed && !mount.ReadOnly && !slices.Contains(c.writers[mount.Source], m) {
 						c.writers[mount.Source] = append(c.writers[mount.Source], m)
+					}
+					if m.spec.Backup.IncludesReadOnly(mount) {
+						c.readers[mount.Source] = append(c.readers[mount.Source], m)
 					}
 				}
 			}
@@ -138,7 +149,7 @@ func (c *coverage) selects(m member, vol state.Volume) bool {
 	if vol.Kind == manifest.MountVolume {
 		return vol.Stack == m.stack.Name && m.writes(vol)
 	}
-	return m.writes(vol) && c.usesCopy(m, vol)
+	return (m.writes(vol) || m.includes(vol)) && c.usesCopy(m, vol)
 }
 
 // answersFor reports whether the default policy of a service applies to a volume that it mounts. A reader stands in
@@ -157,6 +168,7 @@ func (c *coverage) claimants(source string, vol state.Volume) []member {
 	var all []member
 	if vol.Kind == manifest.MountBind {
 		all = c.writersOf(vol)
+		all = append(all, c.readers[vol.Name]...)
 	} else {
 		all = membersOf(c.v, vol.Stack)
 	}
@@ -167,6 +179,8 @@ func (c *coverage) claimants(source string, vol state.Volume) []member {
 		switch {
 		case !isPlainDefault(m.spec.Backup):
 			return 0
+		case vol.Kind == manifest.MountBind && !m.writes(vol):
+			return 4
 		case m.spec.Job() || !m.mountsUnexcluded(vol): // the latter writes through a parent directory
 			return 3
 		case m.stack.Name != vol.Stack:
@@ -221,12 +235,7 @@ func (c *coverage) declaredGaps(stack string, part Part, vol state.Volume) (gaps
 		})
 	})
 	if host := part.HostPaths[vol.Name]; host != "" {
-		for _, e := range c.v.Volumes.Below(vol.Node + "/") {
-			rel, isInside := hostpath.Inside(c.locationOf(e.Value), host)
-			if isInside && len(c.writersOf(e.Value)) > 0 {
-				gaps = append(gaps, rel)
-			}
-		}
+		gaps = append(gaps, c.innerData(vol.Node, host)...)
 	}
 	slices.Sort(gaps)
 	var outermost []string
@@ -236,6 +245,17 @@ func (c *coverage) declaredGaps(stack string, part Part, vol state.Volume) (gaps
 		}
 	}
 	return outermost
+}
+
+// innerData returns the relative paths in a host path that have a record of their own, and a writer.
+func (c *coverage) innerData(node, host string) (paths []string) {
+	for _, e := range c.v.Volumes.Below(node + "/") {
+		rel, isInside := hostpath.Inside(realPath(c.v, node, c.locationOf(e.Value)), realPath(c.v, node, host))
+		if isInside && len(c.writersOf(e.Value)) > 0 {
+			paths = append(paths, rel)
+		}
+	}
+	return paths
 }
 
 // locationOf is [HostPathOf], and also returns the place of a data directory below the data root of its stack.
@@ -302,18 +322,19 @@ func (p Part) has(vol state.Volume) bool {
 
 // hostPathUsers returns the keys of the services that must stop for an operation on a host path of a part: those that
 // can write to it, also through its parent, and for a restore those that would keep seeing the replaced files. A mount
-// of a system directory such as / is taken for that of a monitor.
+// of a system directory such as / is taken for that of a monitor. See also [unstoppedWriters].
 func hostPathUsers(v *state.View, op *Operation, part Part, vol state.Volume) []string {
-	host := part.HostPaths[vol.Name]
+	host := realPath(v, vol.Node, part.HostPaths[vol.Name])
+	sparesParents := op.sparesParents() && v.Format >= state.MachinesFormat
 	isAffected := func(declarations *manifest.Stack, spec *manifest.Service) bool {
 		for _, m := range mountsOf(spec) {
-			other := declarations.HostPathOf(m.Kind, m.Source)
+			other := realPath(v, vol.Node, declarations.HostPathOf(m.Kind, m.Source))
 			if other == "" {
 				continue
 			}
 			rel, isInside := hostpath.Inside(other, host)
 			isSaved := other == host || isInside && !hostpath.IsWithinAny(rel, part.LeftOut[vol.Name])
-			isAround := hostpath.IsWithin(host, other) && !hostpath.IsSystem(other)
+			isAround := hostpath.IsWithin(host, other) && !hostpath.IsSystem(other) && (!sparesParents || declarations.Name == op.Stack)
 			if isSaved && op.Kind == Restore || (isSaved || isAround) && !m.ReadOnly {
 				return true
 			}
@@ -342,6 +363,28 @@ func hostPathUsers(v *state.View, op *Operation, part Part, vol state.Volume) []
 		}
 	}
 	return state.Keys(keys)
+}
+
+// sparesParents reports whether the operation leaves the services of other stacks running that mount a parent of its
+// data. A file browser would otherwise stop for the backup of each stack.
+func (op *Operation) sparesParents() bool {
+	return op.Kind == Backup && (op.Trigger == Scheduled || op.Trigger == Manual)
+}
+
+// unstoppedWriters returns the keys of those services for a part.
+func unstoppedWriters(v *state.View, op *Operation, part Part) (keys []string) {
+	for _, vol := range part.Volumes {
+		if part.HostPaths[vol.Name] == "" || !op.sparesParents() || !op.stops(part) {
+			continue
+		}
+		stopped := hostPathUsers(v, op, part, vol)
+		for _, key := range hostPathUsers(v, &Operation{Kind: Backup}, part, vol) {
+			if !slices.Contains(stopped, key) && !slices.Contains(keys, key) {
+				keys = append(keys, key)
+			}
+		}
+	}
+	return keys
 }
 
 // isOnOtherMachine reports whether the host paths of a service are those of another node than the given one.

@@ -145,7 +145,7 @@ func syncHolds(v *state.View, op *Operation) (item state.Item) {
 		return nil
 	}
 	owner, want := "volume-"+op.ID, map[string]state.Hold{}
-	if !op.IsDecided() && op.Phase != Uploading {
+	if op.isHolding() {
 		want = holdsOf(v, op)
 	}
 	for name, e := range state.Holds.All(v) {

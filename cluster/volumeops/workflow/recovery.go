@@ -31,7 +31,10 @@ func PlanRecovery(v *state.View, now reconcile.Now, stack string, in Recovery) (
 	if err := CheckFormat(v, "--node-lost"); err != nil {
 		return op, err
 	}
-	op = Operation{Kind: Restore, Trigger: Manual, Stack: stack, Foreign: in.Repository != ""}
+	op = Operation{Kind: Restore, Trigger: Manual, Stack: stack, Foreign: in.Repository != "", Existing: in.Existing}
+	if in.Existing != "" && v.Format < state.MachinesFormat {
+		return op, api.Conflictf("--keep and --replace need every node to be upgraded first")
+	}
 	if op.Parts, err = SelectParts(v, stack, in.SnapshotSelection); err != nil {
 		return op, err
 	}

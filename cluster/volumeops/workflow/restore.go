@@ -64,6 +64,12 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 			"an image, or see `gitopsctl history %[1]s`", name)
 	}
 	point := findPoint(v, name, target)
+	for i := range point.Parts { // no update has changed what is only read
+		part := &point.Parts[i]
+		part.Volumes = slices.DeleteFunc(part.Volumes, func(vol state.Volume) bool {
+			return len(part.Policy.Include) > 0 && isOnlyRead(v, vol)
+		})
+	}
 	parts := withoutDuplicates(slices.DeleteFunc(point.Parts, func(p Part) bool { return p.Snapshot.ID == "" }))
 	relocate(v, parts)
 	if parts = withCopies(v, parts, copiesFor(v, stack, target)); len(parts) == 0 {
@@ -73,6 +79,7 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 	op.Rollback = &state.Applied{Revision: target.Revision, Release: target.Release}
 	oldest := slices.MinFunc(parts, func(a, b Part) int { return a.Snapshot.Time.Compare(b.Snapshot.Time) })
 	plan = api.DataRollback{Backup: cmp.Or(oldest.Copy, point.ID), Revision: target.Revision, Time: oldest.Snapshot.Time}
+	plan.Lacks = findLacks(v, &op, target)
 	changesImages := !hasImages(v, &v.Releases.Ref(target.Release).Value, op.Images)
 	runsApplied := hasImages(v, v.AppliedRelease(stack), op.Images)
 	if v.Format >= state.CopiesFormat && changesImages && runsApplied {

@@ -26,6 +26,8 @@ type Size struct {
 	Partial bool  `json:"partial,omitempty"` // the node stopped counting
 	// NoData says why the path cannot hold a program's data, as for a socket.
 	NoData string `json:"noData,omitempty"`
+	// LacksLog is set for a single file that is a SQLite database with a write-ahead log.
+	LacksLog bool `json:"lacksLog,omitempty" since:"11"`
 	// The relative paths of other file systems and of backup repositories. They are neither counted nor saved.
 	Mounts       []string `json:"mounts,omitempty"`
 	Repositories []string `json:"repositories,omitempty"`
@@ -161,10 +163,18 @@ func (c *coverage) explainGap(stack string, part Part, vol state.Volume, size si
 		if size.Partial {
 			problem = strings.Replace(problem, "has", "has at least", 1)
 		}
-		if host := part.HostPaths[vol.Name]; host != "" && part.Policy.Default {
+		host := part.HostPaths[vol.Name]
+		if host != "" && part.Policy.Default && len(c.innerData(vol.Node, host)) == 0 { // which would be excluded too
 			return problem, fmt.Sprintf("add `include: [%s]` or `exclude: [%[1]s]` to defaults.backup in gitops.yaml", host)
 		}
-		return problem, "list its container path under include or exclude in x-gitops: backup of " + part.Service
+		st, rel := applied(c.v, stack)
+		targets := member{st, rel, c.v.ServiceSpec(rel.Services[part.Service])}.writableTargets(vol)
+		return problem, fmt.Sprintf("list its container path %s under include or exclude in x-gitops: backup of %s",
+			strings.Join(targets, " and "), part.Service)
+	}
+	if size.LacksLog && !slices.ContainsFunc(part.Volumes, func(o state.Volume) bool { return o.Name == vol.Name+"-wal" }) {
+		return "it is a SQLite database whose write-ahead log, with its last commits, is not mounted",
+			"mount its directory instead of the file in " + part.Service
 	}
 	if len(size.Mounts) > 0 {
 		return "another file system is mounted in it at " + state.ListSome(size.Mounts),

@@ -20,6 +20,9 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 		Phase: string(op.Phase), Finished: op.isFinished(v), Error: op.Error, Warning: op.Warning,
 		Started: op.Started, Downtime: manifest.Duration(op.Downtime), OldData: op.OldData,
 	}
+	if op.Extract != "" {
+		st.Kind = string(Restore)
+	}
 	st.SetAside = op.OldData && len(op.Lost) == 0 && slices.ContainsFunc(state.CopiesOf(v, op.Stack), op.hasSetAside)
 	if op.Phase != Queued && !op.IsDecided() {
 		st.Nodes = op.Nodes()
@@ -42,6 +45,8 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 		if p.Snapshot.ID != "" {
 			st.Snapshots = append(st.Snapshots, p.Snapshot.ID)
 		}
+		st.Kept = strings.Trim(st.Kept+", "+p.Snapshot.Kept, ", ")
+		st.RestoredTo = cmp.Or(st.RestoredTo, p.Snapshot.Extracted)
 		if op.OldData {
 			st.OldPaths = strings.Trim(st.OldPaths+", "+p.Snapshot.OldPaths, ", ")
 		}
@@ -140,7 +145,8 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 			notices = append(notices, api.Notice{Reason: *e.Value.Stuck})
 		}
 	}
-	return slices.Concat(blockedUpdates(v), notices, strandedNotices(v), retiredNotices(v), failedRestores(v, now))
+	return slices.Concat(blockedUpdates(v), notices, strandedNotices(v), stuckNotices(v, now), retiredNotices(v),
+		failedRestores(v, now), lapseNotices(v, now))
 }
 
 // blockedUpdates reports the updates that wait for a snapshot of data on a lost node.

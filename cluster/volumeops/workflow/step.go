@@ -60,6 +60,7 @@ func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (ite
 	p.followCopies()
 	p.collectOperations()
 	p.collectRecords()
+	p.trackLapses()
 	p.collectHistories()
 	p.collectStagedValues()
 	return p.items, p.wake
@@ -84,7 +85,7 @@ func (p *planner) advance(e state.Entry[Operation], position int) {
 		relocate(p.v, op.Parts)
 	}
 	item, reassigned := p.reassignStateBackup(&op)
-	yielded := p.yield(&op)
+	yielded := p.yield(&op) || op.endIfAbandoned()
 	failure := p.findFailure(&op)
 	if failure == "" && !reassigned && !yielded && p.isPhaseComplete(&op, position) {
 		item, failure = p.completePhase(&op)
@@ -337,6 +338,7 @@ func (p *planner) admit(op *Operation) string {
 			part.Policy.Consistency = manifest.ConsistencyStopped
 		}
 		addGaps(p.v, op, part)
+		part.Unstopped = unstoppedWriters(p.v, op, *part)
 	}
 	if unlisted := unlistedService(p.v, runningTasks(p.v, op)); unlisted != "" && op.Trigger == Update {
 		op.Warning = "the snapshot was taken live, because " + unlisted +
@@ -380,6 +382,9 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	}
 	replaces := slices.ContainsFunc(op.Parts, func(p Part) bool { return !p.Snapshot.ReplacesNothing })
 	op.OldData = op.Error == "" && (op.Kind == Restore || op.Kind == Move) && replaces
+	if op.IsAbandoned {
+		op.Warning = "the previous data was not put back; see `gitopsctl volume copies " + op.Stack + "`"
+	}
 	op.Unretired = op.Error == "" && len(op.Lost) > 0 && p.v.Format >= state.CausesFormat
 	for _, part := range op.Parts {
 		if op.Error == "" {

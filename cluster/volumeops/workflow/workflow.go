@@ -10,6 +10,7 @@ package workflow
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -117,6 +118,9 @@ type Part struct {
 	// LeftOut has the relative paths that are neither saved nor restored, by the name of their volume.
 	LeftOut map[string][]string `json:"leftOut,omitempty"`
 
+	// Unstopped has the keys of the services that can write to the host paths through a parent, and keep running.
+	Unstopped []string `json:"unstopped,omitempty" since:"11"`
+
 	tooLarge      []string // the names of the volumes that new backups leave out
 	isUnreachable bool     // its node was, when the part was planned; its failure must not be that of others
 }
@@ -135,6 +139,10 @@ type Snapshot struct {
 	IsPending bool `json:"pending,omitempty"`
 	// OldPaths says where a restore keeps the replaced files of host paths.
 	OldPaths string `json:"oldPaths,omitempty"`
+	// Kept names the volumes whose files a recovery has found on the new node, and does not restore.
+	Kept string `json:"kept,omitempty" since:"11"`
+	// Extracted is where [Operation.Extract] was written.
+	Extracted string `json:"extracted,omitempty" since:"11"`
 }
 
 // Operation is a backup, verification, restore or move.
@@ -163,6 +171,10 @@ type Operation struct {
 	Rehearse bool `json:"rehearse,omitempty"`
 	// Lost lists the volumes of a lost node that a restore takes over. Its parts are on the new node.
 	Lost []state.Volume `json:"lost,omitempty"`
+	// Existing is the user's choice for the files that such a restore finds on the new node.
+	Existing api.ExistingFiles `json:"existing,omitempty" since:"11"`
+	// Extract makes a verification write this relative path of its one volume beside the live data.
+	Extract string `json:"extract,omitempty" since:"11"`
 
 	Phase    Phase         `json:"phase"`
 	Started  time.Time     `json:"started"` // wall time; the others are log times
@@ -175,6 +187,8 @@ type Operation struct {
 	Error    string        `json:"error,omitempty"`
 	Warning  string        `json:"warning,omitempty"`
 	OldData  bool          `json:"oldData,omitempty"`
+	// IsAbandoned is set once an operator has given up reverting a failed restore.
+	IsAbandoned bool `json:"abandoned,omitempty" since:"11"`
 	// IsListed is set while the old data is among [state.Copies].
 	IsListed bool `json:"listed,omitempty"`
 	// Unretired is set from the success of a recovery until its lost node has looked for its data. Retired is set if
@@ -353,6 +367,8 @@ func (op *Operation) Summary(v *state.View) string {
 	switch {
 	case op.Kind == Move:
 		return what + " to " + nodeName(v, op.To)
+	case op.Extract != "":
+		return "restore of " + path.Join(names[0], op.Extract)
 	case op.Rehearse:
 		return "rehearsed restore of " + strings.Join(names, ", ")
 	case op.Retired:

@@ -121,6 +121,7 @@ func (w *world) runTasks() {
 			r.Images = map[string]string{spec.Name: "sha256:" + spec.Main().Image}
 		}
 		switch {
+		case e.Value.Desired == state.DesiredStop && w.isInHangingPhase():
 		case e.Value.Desired == state.DesiredStop:
 			r.Phase = state.PhaseGone
 		case e.Value.Desired == state.DesiredReady:
@@ -136,10 +137,16 @@ func (w *world) runTasks() {
 	}
 }
 
+// isInHangingPhase reports whether an operation waits for stops that the test withholds.
+func (w *world) isInHangingPhase() bool {
+	isAwaited := func(e state.Entry[Operation]) bool { return e.Value.Phase == w.hangs }
+	return (w.hangs == Stopping || w.hangs == Aborting) && slices.ContainsFunc(All(w.view()), isAwaited)
+}
+
 func (w *world) runAgents() {
 	for id, e := range Operations.All(w.view()) {
 		op := &e.Value
-		if op.Phase == RollingBack && !op.IsRolledBack(w.view()) {
+		if op.Phase == RollingBack && w.hangs != RollingBack && !op.IsRolledBack(w.view()) {
 			st, _ := w.view().Stacks.Get("shop")
 			reconcile.Follow(&st.Value, *op.Rollback, w.now.Log)
 			st.Value.Pinned = &state.Reason{ID: reconcile.ReasonPinned}

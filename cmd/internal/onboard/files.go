@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -59,8 +60,7 @@ func settingsText(entries []compose.ProposedStack, otherFormats string) string {
 defaults:
   order: start-first
   ## Back up all data each night, after: gitopsctl volume repository add offsite URL
-  # backup: {repository: offsite, schedule: "30 2 * * *", keepWithin: 30d}
-`)
+` + backupProposal)
 	if len(entries) > 0 || otherFormats != "" {
 		b.WriteString("\nstacks:\n")
 	}
@@ -100,6 +100,37 @@ defaults:
 		fmt.Fprintf(&b, "  - %s\n", yamlList(file))
 	}
 	return b.String()
+}
+
+const backupProposal = `  # backup: {repository: offsite, schedule: "30 2 * * *", keepWithin: 30d}` + "\n"
+
+// proposeIncludes adds to the proposed backup of a gitops.yaml the host paths that services only read. They are not saved
+// unasked, because they may hold keys.
+func proposeIncludes(settings string, stacks []compose.StackSurvey) string {
+	var read, written []string
+	for i := range stacks {
+		for c := range containersOf(&stacks[i]) {
+			for _, m := range c.Mounts {
+				isData := m.Kind == manifest.MountBind && manifest.Mount{Kind: m.Kind, Source: m.Source}.Local() &&
+					!m.Shared && !reconcile.IsSystemPath(m.Source)
+				if isData && m.ReadOnly {
+					read = append(read, m.Source)
+				} else if isData {
+					written = append(written, m.Source)
+				}
+			}
+		}
+	}
+	read = slices.DeleteFunc(read, func(name string) bool {
+		return slices.ContainsFunc(written, func(dir string) bool { return strings.HasPrefix(name+"/", dir+"/") })
+	})
+	if len(read) == 0 {
+		return settings
+	}
+	slices.Sort(read)
+	proposal := "  ## Read-only host paths may hold keys, so they are saved only if you add this key to backup:\n" +
+		"  ## include: [" + yamlList(slices.Compact(read)...) + "]\n"
+	return strings.Replace(settings, backupProposal, backupProposal+proposal, 1)
 }
 
 func exemptionsText(denials [][]policy.Finding) string {

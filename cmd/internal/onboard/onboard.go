@@ -73,7 +73,8 @@ func Inspect(ctx context.Context, o compose.Options, now time.Time, nodes ...str
 	manifest.SortProblems(problems)
 	updates := proposeUpdates(stacks)
 	if len(r.Files) > 0 {
-		r.Files[0].Content, updates = r.Files[0].Content+updates, ""
+		r.Files[0].Content = proposeIncludes(r.Files[0].Content, stacks) + updates
+		updates = ""
 	}
 	docker := proposeForDockerWriters(stacks, updates)
 	values := valueList{source: o.Source, base: o.Path}

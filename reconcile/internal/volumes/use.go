@@ -78,6 +78,11 @@ func volumesOfTask(
 	}
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
+		for _, m := range c.Mounts {
+			if spec.Backup.IncludesReadOnly(m) { // a backup needs a record
+				volumes = append(volumes, data.VolumeOf(stack, t, c.Name, m))
+			}
+		}
 		for _, target := range imageVolumes[c.Name] {
 			if data.MountAt(c, target) == nil && len(c.VolumesFrom) == 0 { // otherwise it may be another task's
 				volumes = append(volumes, data.VolumeOf(stack, t, c.Name, manifest.Mount{Kind: manifest.MountAnonymous, Target: target}))

@@ -2,6 +2,7 @@ package extension
 
 import (
 	"cmp"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -19,7 +20,7 @@ type DefaultBackup struct {
 	KeepWithin   string   `yaml:"keepWithin" doc:"Keep snapshots up to this age, such as 36h or 30d."`
 	MaxDowntime  string   `yaml:"maxDowntime" doc:"Longest time that a backup may stop a service. Default 1h."`
 	MaxSize      string   `yaml:"maxSize" doc:"Leave out a larger host path or data directory unless it is included. Default 10g."`
-	Include      []string `yaml:"include" doc:"Host paths to back up whatever their size."`
+	Include      []string `yaml:"include" doc:"Host paths to back up whatever their size, even if they are mounted read-only."`
 	Exclude      []string `yaml:"exclude" doc:"Host paths, or directories in them, that are not backed up."`
 	BeforeUpdate bool     `yaml:"beforeUpdate" doc:"Take a snapshot before a new image or a job runs in a stack."`
 	ClusterState bool     `yaml:"clusterState" doc:"Fail unless the cluster state is backed up too. By default it is if the repository has a key for it."`
@@ -87,37 +88,91 @@ func (c *Converter) ApplyDefaultBackup() {
 	}
 }
 
-// selectIn adds the included and excluded host paths that a mount shows to a policy, as container paths.
+// selectIn adds the included and excluded host paths that a mount shows to a policy, as container paths. Of the entries
+// around the mount, the innermost one decides.
 func (d *DefaultBackup) selectIn(policy *manifest.Backup, m manifest.Mount, host string) {
-	if host == "" || m.ReadOnly {
+	if host == "" {
 		return
 	}
 	host = path.Join(host, m.Subpath)
+	included := innermostAround(host, d.Include)
+	excluded := innermostAround(host, d.Exclude)
 	isIncludedByService := slices.Contains(policy.Include, m.Target)
+	isIncluded := len(included) > len(excluded)
+	if m.ReadOnly && (m.Kind != manifest.MountBind || !isIncluded && !isIncludedByService) {
+		return
+	}
 	for _, dir := range d.Exclude {
 		if rest, isInside := strings.CutPrefix(path.Clean(dir), host+"/"); isInside {
 			policy.Exclude = append(policy.Exclude, path.Join(m.Target, rest))
-		} else if checkout.IsWithin(host, path.Clean(dir)) && !isIncludedByService {
-			policy.Exclude = append(policy.Exclude, m.Target)
 		}
 	}
-	if slices.ContainsFunc(d.Include, func(dir string) bool { return checkout.IsWithin(host, path.Clean(dir)) }) {
+	if isIncluded {
 		policy.Include = append(policy.Include, m.Target)
+	} else if excluded != "" && !isIncludedByService {
+		policy.Exclude = append(policy.Exclude, m.Target)
 	}
+}
+
+// innermostAround returns the longest of some directories that is a path or contains it, or "".
+func innermostAround(name string, dirs []string) (innermost string) {
+	for _, dir := range dirs {
+		if dir = path.Clean(dir); checkout.IsWithin(name, dir) && len(dir) > len(innermost) {
+			innermost = dir
+		}
+	}
+	return innermost
+}
+
+// ExplainIneffective says why an entry of Include does not make the stacks of its source save that path, or returns "".
+func ExplainIneffective(entry string, stacks []manifest.Stack) string {
+	entry = path.Clean(entry)
+	why := "no service mounts it; correct the path, or remove it"
+	for i := range stacks {
+		for k := range stacks[i].Services {
+			s := &stacks[i].Services[k]
+			for _, m := range mountsOf(s) {
+				host := stacks[i].HostPathOf(m.Kind, m.Source)
+				if host == "" {
+					continue
+				}
+				host = path.Join(host, m.Subpath)
+				target := path.Join(m.Target, strings.TrimPrefix(entry, host))
+				isSaved := s.Backup != nil && slices.Contains(s.Backup.Include, m.Target) && !slices.Contains(s.Backup.Exclude, m.Target) &&
+					s.Backup.Consistency != manifest.ConsistencyDump
+				switch name := stacks[i].Name + "/" + s.Name; {
+				case checkout.IsWithin(host, entry) && isSaved:
+					return ""
+				case checkout.IsWithin(host, entry):
+					why = name + " mounts it, but excludes it, has a dump or has a policy of its own; change that in its x-gitops: backup"
+				case !checkout.IsWithin(entry, host):
+				case isSaved && innermostAround(target, s.Backup.Exclude) == "":
+					return ""
+				default:
+					why = fmt.Sprintf("it is only a part of what %s mounts; add the mount %s:%s there", name, entry, target)
+				}
+			}
+		}
+	}
+	return why
+}
+
+func mountsOf(s *manifest.Service) (mounts []manifest.Mount) {
+	for i := range s.Containers {
+		mounts = append(mounts, s.Containers[i].Mounts...)
+	}
+	return mounts
 }
 
 // checkBackupPaths reports the entries of include and exclude that cannot have the intended effect.
 func (c *Converter) checkBackupPaths(s *manifest.Service) {
-	var mounts []manifest.Mount
-	for i := range s.Containers {
-		mounts = append(mounts, s.Containers[i].Mounts...)
-	}
+	mounts := mountsOf(s)
 	for _, target := range s.Backup.Include {
 		isMounted := slices.ContainsFunc(mounts, func(m manifest.Mount) bool {
-			return m.Target == target && (!m.ReadOnly || m.Kind == manifest.MountContent)
+			return m.Target == target && (!m.ReadOnly || m.Kind == manifest.MountContent || s.Backup.IncludesReadOnly(m))
 		})
 		if !isMounted {
-			c.backupProblem(manifest.Error, s, "include", "has %s; use the container path of a writable mount", target)
+			c.backupProblem(manifest.Error, s, "include", "has %s; use the container path of a writable mount or a host path", target)
 		}
 	}
 	for _, target := range s.Backup.Exclude {

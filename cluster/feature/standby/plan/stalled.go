@@ -2,6 +2,7 @@ package plan
 
 import (
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
@@ -13,6 +14,24 @@ import (
 
 func (s *Standby) isStalled(v *state.View) bool {
 	return s.Phase == Installing && (reconcile.IsNodeLost(v, s.To) || s.Progress(v).Error != "")
+}
+
+// stuckTime is how long a failover may keep its services stopped before that is critical.
+const stuckTime = 40 * time.Second
+
+// escalate makes the notice of a failover critical that has held its services for too long.
+func (s *Standby) escalate(n api.Notice, now reconcile.Now) api.Notice {
+	isHolding := s.Phase == Installing || s.Phase == Preparing && !s.Failover.FromLost
+	if !isHolding || n.ID != ReasonHeld || n.Severity == api.SeverityCritical || now.Log.Sub(s.Since) < stuckTime {
+		return n
+	}
+	n.Severity = api.SeverityCritical
+	n.Message += ", and has been stopped for over " + stuckTime.String()
+	n.Action = "check both nodes; it starts where it was if this step takes " + prepareTimeout.String()
+	if s.Phase == Installing {
+		n.Action = "check the new node, or give up the copy with " + forgetCommands(s.Volumes.On(s.To))
+	}
+	return n
 }
 
 func (s *Standby) stalledNotice(v *state.View) api.Notice {

@@ -94,7 +94,7 @@ func Notices(v *state.View, now reconcile.Now) (all []api.Notice) {
 				covered[key] = true
 			}
 		}
-		if n := s.notice(v, now); n.ID != "" {
+		if n := s.escalate(s.notice(v, now), now); n.ID != "" {
 			if v.Stacks.Ref(s.Stack) != nil { // old data outlives its stack
 				n.Stack, n.Service = s.Stack, s.Service
 			}

@@ -1,0 +1,51 @@
+package workflow
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func TestDataThatIsNoLongerSavedIsNamed(t *testing.T) {
+	const text = "shop\n  db db:1 bind=/srv/shop volume=data"
+	w := newWorld(t, defaultPolicy, text)
+	w.run(24 * time.Hour)
+	w.expectNotice("")
+	for i := range 2 {
+		target := w.view().ServiceSpec(w.view().Services.Ref("shop/db").Value.Target).Main().Mounts[i].Target
+		w.policy.Exclude = []string{target}
+		w.push(fmt.Sprint("exclude", i), text)
+		w.expectNotice(ReasonLapsed)
+		w.run(24 * time.Hour) // the next backup forgets the volume
+		w.expectNotice(ReasonLapsed)
+		if i == 0 {
+			w.policy.Exclude = nil
+			w.push("include", text)
+			w.run(24 * time.Hour)
+		} else {
+			w.run(lapseTime)
+		}
+		w.expectNotice("")
+	}
+}
+
+func TestParentMountOfAnotherStackStopsOnlyForItsOwnBackup(t *testing.T) {
+	w := newWorld(t, defaultPolicy, "shop\n  db db:1 bind=/srv/shop\nwiki\n  browser browser:1 bind=/srv")
+	w.run(24 * time.Hour)
+	if got := strings.Join(w.trace, " "); strings.Count(got, "browser:1") != 1 || strings.Count(got, "db:1") != 1 {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestSecondNameOfADirectoryStopsForItsRestore(t *testing.T) {
+	w := newWorld(t, defaultPolicy, "shop\n  db db:1 bind=/srv/shop\nwiki\n  wiki wiki:1 bind=/link/shop")
+	w.apply(state.Item{HostLinks.OnNode("n1").Set("/link/shop", "/srv/shop")})
+	w.start(Operation{Kind: Restore, Trigger: Manual})
+	if !slices.Contains(w.trace, "wiki:1") {
+		t.Errorf("got %q", w.trace)
+	}
+}
