@@ -56,7 +56,7 @@ var (
 		api.DiscardOldData.Kind, api.AddressAdd.Kind, api.AddressRemove.Kind, api.AddressMove.Kind, api.AddressSet.Kind,
 		api.HookSet.Kind, api.HookRemove.Kind, api.ShowGenerated.Kind, api.IngressSet.Kind, api.IngressRenew.Kind,
 		api.IdentitySet.Kind, api.IdentityRemove.Kind, api.DiscardStandby.Kind, api.DismissUndoneJob.Kind,
-		api.DiscardCopy.Kind,
+		api.DiscardCopy.Kind, api.RestorePath.Kind,
 		api.CheckSites.Kind,
 	}
 )
