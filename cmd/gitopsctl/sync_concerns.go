@@ -81,7 +81,7 @@ func areFailuresStarting(st api.Status, stacks []string) bool {
 func isStartingAfterLoss(t reconcile.TaskStatus) bool {
 	r := t.Report
 	wasLost := r.Reason.ID == converge.ReasonLost || r.Ended.ID == converge.ReasonLost
-	hasObstacle := r.Reason.ID != "" && !r.Reason.Is(state.ClassWaiting)
+	hasObstacle := r.Reason.ID != "" && r.Reason.ID != converge.ReasonOrder && !r.Reason.Is(state.ClassWaiting)
 	return wasLost && !hasObstacle && !r.Ready() && t.Desired == state.DesiredRun
 }
 
