@@ -114,6 +114,10 @@ func (p *place) prepareParent() error {
 	if err := volume.CheckUnmounted(p.path); err != nil {
 		return err
 	}
+	return p.createParent()
+}
+
+func (p *place) createParent() error {
 	if err := os.MkdirAll(p.base, 0o755); err != nil {
 		return err
 	}
