@@ -84,7 +84,8 @@ func (s *serviceRun) predecessors(node string, svc *state.Service, target *manif
 	}
 	mounts := change.NewlyMounted(s.declarations, s.ix.spec(svc.Stable), target)
 	for _, r := range s.outgoingTasks() {
-		if change.BlocksStart(s.v, &r.task, target, svc.Stable == "", mounts, node) {
+		maySucceed := svc.Stable == "" && !change.HasOtherSuccessor(s.v, r.task.Stack, r.Spec, s.name)
+		if change.BlocksStart(s.v, &r.task, target, maySucceed, mounts, node) {
 			out = append(out, r)
 		}
 	}

@@ -145,6 +145,31 @@ func HasDeployedHeir(v *state.View, stack *state.Stack, e state.Entry[state.Serv
 	return false
 }
 
+// successorsOf returns the stacks of Git to which an earlier commit has moved a service under its own name.
+func successorsOf(v *state.View, stack string, old *manifest.Service) []string {
+	return slices.DeleteFunc(slices.Clone(lookup.Ties(lookup.Stack(v, stack)).Awaits), func(name string) bool {
+		other := lookup.Stack(v, name)
+		next := v.FindSpec(lookup.Applied(v, name).Services[old.Name])
+		takesOver := next != nil && slices.Contains(lookup.Ties(other).Takes, stack) && linkSpecs(old, next).keepsRepository()
+		return !takesOver || other.Unlisted
+	})
+}
+
+// HasOtherSuccessor reports whether a leaving service already has its successor, in another stack than the candidate. The
+// same name and image then say nothing about the candidate.
+func HasOtherSuccessor(v *state.View, stack string, old *manifest.Service, candidate string) bool {
+	names := successorsOf(v, stack, old)
+	return len(names) > 0 && !slices.Contains(names, candidate)
+}
+
+// keepsSuccessor reports whether the revision still has the successor that a leaving service got earlier.
+func (r *Revision) keepsSuccessor(old data.User) bool {
+	return slices.ContainsFunc(successorsOf(r.View, old.Stack, old.Spec), func(name string) bool {
+		next := r.Rendered(name)
+		return next != nil && next.Service(old.Spec.Name) != nil
+	})
+}
+
 // StableSpec returns the hash of a service in the stable release of its stack, or "".
 func StableSpec(v *state.View, stack *state.Stack, service string) string {
 	return lookup.Release(v, stack.Stable).Services[service]

@@ -109,14 +109,16 @@ func (l link) isExclusive() bool {
 // needsStop reports whether the old tasks must stop before the new ones start. Jobs are exempt, because they may exist
 // to work on the data of a running service.
 func (l link) needsStop(v *state.View) bool {
-	if l.from.Spec.Job() || l.to.Spec.Job() {
-		return false
-	}
+	return !l.from.Spec.Job() && !l.to.Spec.Job() && (l.passesResource(v) || l.isExclusive())
+}
+
+// passesResource reports whether both need data, a port or an address that only one can have.
+func (l link) passesResource(v *state.View) bool {
 	hasMounts := len(l.from.Spec.Main().Mounts) > 0 || len(l.from.Spec.Containers) > 1
 	passesData := hasMounts && !l.to.Spec.ShareData &&
 		WouldShareData(mountsOf(l.to), mountsOf(l.from), l.mayShareMachine())
 	passesPort := len(l.from.Spec.Ports) > 0 && l.passesPort() && !l.canOverlap()
-	return passesData || passesPort || l.passesAddress(v) || l.isExclusive()
+	return passesData || passesPort || l.passesAddress(v)
 }
 
 // isCopy reports whether both are the same program with the same settings, on a common network.

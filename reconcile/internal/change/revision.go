@@ -132,7 +132,7 @@ func (r *Revision) Predecessors(next data.User) []data.User {
 	if r.predecessors == nil {
 		r.predecessors = map[string][]data.User{}
 		added := data.GroupBy(r.addedServices(), func(spec *manifest.Service) []string { return []string{RepositoryOf(spec)} })
-		for _, old := range r.removedServices() {
+		for _, old := range slices.DeleteFunc(r.removedServices(), r.keepsSuccessor) {
 			for _, key := range r.likeliestSuccessors(old, added[RepositoryOf(old.Spec)]) {
 				r.predecessors[key] = append(r.predecessors[key], old)
 			}

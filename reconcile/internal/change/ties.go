@@ -305,7 +305,11 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 	if l.next != nil {
 		return nil
 	}
-	for _, to := range t.newServices {
+	isTaken := t.keepsSuccessor(l.old)
+	candidates := slices.DeleteFunc(slices.Clone(t.newServices), func(to holder) bool {
+		return isTaken && HasOtherSuccessor(t.View, giver, l.old.Spec, to.Stack) && !(link{l.old, to.User}).passesResource(t.View)
+	})
+	for _, to := range candidates {
 		pair := link{l.old, to.User}
 		needsStop := pair.needsStop(t.View)
 		if needsStop {
@@ -315,10 +319,10 @@ func (t *tying) tieSuccessors(l loss) (stoppers []string) {
 			tie(to)
 		}
 	}
-	for i := 0; !hasSuccessor && i < len(t.newServices); i++ { // it moves to another machine, and serves until then
-		pair := link{l.old, t.newServices[i].User}
+	for i := 0; !hasSuccessor && i < len(candidates); i++ { // it moves to another machine, and serves until then
+		pair := link{l.old, candidates[i].User}
 		if pair.passesName() && pair.keepsRepository() {
-			tie(t.newServices[i])
+			tie(candidates[i])
 		}
 	}
 	if !hasSuccessor {

@@ -47,7 +47,9 @@ func StaysBehind(v *state.View, stack string, vol state.Volume) bool {
 		isOtherWriter := func(key string) bool {
 			svc, _ := v.Services.Get(key)
 			name := lookup.StackName(key)
-			isStaying := name != stack && !lookup.Stack(v, name).Wanted.Removal()
+			other := lookup.Stack(v, name)
+			isRemovalHeld := other.Unlisted && other.Wanted.Decision == state.DecisionBlocked
+			isStaying := name != stack && !other.Wanted.Removal() && !isRemovalHeld
 			return isStaying && writesTo(v.ServiceSpec(svc.Value.Target), e.Value)
 		}
 		if isWithin(e.Value.Name, vol.Name) && slices.ContainsFunc(ServicesUsing(v, e.Value), isOtherWriter) {
