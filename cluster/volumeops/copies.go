@@ -126,6 +126,9 @@ func (j *job) listOldData(ctx context.Context, part workflow.Part) error {
 		c.Images = j.op.Images
 		c.IsInterim = j.op.Rollback == nil
 		c.Path = p.outside(p.file(replacedName))
+		if j.op.IsAbandoned && !exists(c.Path) { // its disk may refuse the rename too
+			c.Path = p.outside(p.file(savedName))
+		}
 		_ = p.load(gapsName, &c.LeftOut) // only a patch has them
 		c.LeftOut = append(c.LeftOut, p.leftOut...)
 		if j.op.Kind == workflow.Move {
@@ -172,9 +175,25 @@ func (j *job) markRestored(part workflow.Part, vol state.Volume) error {
 			return err
 		}
 	}
+	isOfRollback := e.Kind == state.CopyReplaced && !e.IsInterim && !e.IsRestored
 	e.IsRestored = true
 	e.IsExclusive = false
-	return j.keeper.store.Put(e)
+	if err := j.keeper.store.Put(e); err != nil || !isOfRollback {
+		return err
+	}
+	return j.reverseCheckpoint(e.Copy)
+}
+
+// reverseCheckpoint follows the undo of a rollback, or the undo of that: its checkpoint is unused again, or used.
+func (j *job) reverseCheckpoint(replaced state.Copy) error {
+	for _, e := range slices.Backward(j.keeper.store.List()) {
+		isOfVolume := e.Kind == state.CopyCheckpoint && e.Volume.Kind == replaced.Volume.Kind && e.Volume.Name == replaced.Volume.Name
+		if isOfVolume && !e.IsInterim && !e.IsPartial && e.Created.Before(replaced.Created) {
+			e.IsRestored = !e.IsRestored || !e.IsUsable()
+			return j.keeper.store.Put(e)
+		}
+	}
+	return nil
 }
 
 func sizeOf(ctx context.Context, path string) int64 {

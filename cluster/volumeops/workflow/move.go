@@ -41,6 +41,26 @@ func groupOf(v *state.View, first state.Volume) []state.Volume {
 	return groupBy(v, first, func(vol state.Volume) []string { return usersOf(v, vol) })
 }
 
+// movingGroupOf is groupOf without the host paths that have a record only because a backup includes them.
+func movingGroupOf(v *state.View, first state.Volume) []state.Volume {
+	return slices.DeleteFunc(groupOf(v, first), func(vol state.Volume) bool { return vol != first && isMountedReadOnly(v, vol) })
+}
+
+// isMountedReadOnly reports whether a volume is a host path that its users mount read-only. It stays behind in a move.
+func isMountedReadOnly(v *state.View, vol state.Volume) bool {
+	if vol.Kind != manifest.MountBind {
+		return false
+	}
+	writes := func(service string) bool {
+		svc, _ := v.Services.Get(service)
+		return slices.ContainsFunc(v.ServiceSpec(svc.Value.Target).Containers, func(c manifest.Container) bool {
+			return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool { return m.Source == vol.Name && !m.ReadOnly })
+		})
+	}
+	users := usersOf(v, vol)
+	return len(users) > 0 && !slices.ContainsFunc(users, writes)
+}
+
 // groupBy is groupOf with a function that lists the services through which a volume is tied to others.
 func groupBy(v *state.View, first state.Volume, tiedBy func(state.Volume) []string) []state.Volume {
 	var rest []state.Volume
@@ -78,7 +98,7 @@ func PlanMove(v *state.View, now reconcile.Now, key, to string) (Operation, erro
 		return planRelocation(v, now, stack, e.Value, to)
 	}
 	op := Operation{Kind: Move, Trigger: Manual, Stack: e.Value.Stack}
-	for _, vol := range groupOf(v, e.Value) {
+	for _, vol := range movingGroupOf(v, e.Value) {
 		_, rel := applied(v, vol.Stack)
 		if !reconcile.IsPortable(&rel.Stack, vol) || (vol.Orphan && !vol.Own) {
 			return op, api.Invalidf("volume %s cannot move: gitopsd does not manage %s; host paths move once "+
@@ -200,7 +220,7 @@ func commitMove(v *state.View, op *Operation) (state.Item, string) {
 	isLeftBehind := func(vol state.Volume) bool {
 		return !slices.ContainsFunc(moved, func(m state.Volume) bool { return Key(m) == Key(vol) })
 	}
-	group := groupOf(v, moved[0])
+	group := movingGroupOf(v, moved[0])
 	hasChanged := false
 	if op.Release != "" {
 		stack, _ := applied(v, op.Stack)

@@ -34,8 +34,8 @@ func isLeaving(v *state.View, key, node string) bool {
 func leavingStack(v *state.View, vol state.Volume) string {
 	for _, key := range usersOf(v, vol) {
 		stack, _, _ := strings.Cut(key, "/")
-		isOnlyReader := vol.Kind == manifest.MountBind && reconcile.StaysBehind(v, stack, vol)
-		if isLeaving(v, key, vol.Node) && !isOnlyReader {
+		isMountedReadOnlyer := vol.Kind == manifest.MountBind && reconcile.StaysBehind(v, stack, vol)
+		if isLeaving(v, key, vol.Node) && !isMountedReadOnlyer {
 			return stack
 		}
 	}
@@ -59,7 +59,7 @@ func leavingVolumes(v *state.View, stack, node string) (group []state.Volume) {
 			continue
 		}
 		for _, vol := range groupBy(v, e.Value, tiedBy) {
-			if !slices.Contains(group, vol) {
+			if !slices.Contains(group, vol) && !isMountedReadOnly(v, vol) {
 				group = append(group, vol)
 			}
 		}

@@ -129,6 +129,7 @@ func (op *Operation) endIfAbandoned() bool {
 	if !op.IsAbandoned || !op.isUndoing() {
 		return false
 	}
+	op.Error += "; the files may be half restored, and `gitopsctl volume recover " + op.ID + "` brings back the previous ones"
 	op.Phase = Cleaning
 	return true
 }
