@@ -278,7 +278,7 @@ func TestLayerThatFillsTheDisk(t *testing.T) {
 }
 
 func TestPullContinuesOnceSpaceIsFreed(t *testing.T) {
-	ref, d := hostile{zeros: 1 << 20}.registry(t)
+	ref, d := (&hostile{zeros: 1 << 20}).registry(t)
 	n := newNode(t)
 	n.reserve = math.MaxUint64
 	n.UseSpaceFreer(func(_ context.Context, dir string) bool {

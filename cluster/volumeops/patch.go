@@ -149,6 +149,9 @@ func (j *job) swap(ctx context.Context, p *place) error {
 		if err := cmp.Or(rename(p.file(changesName), p.file(patchingName)), p.load(patchingName, &journal)); err != nil {
 			return err
 		}
+		if _, err := filetree.Flush(p.work); err != nil { // FUSE may ignore the sync of a directory
+			return err
+		}
 		if err := p.createParent(); err != nil { // the patch of a place around this one may have removed it
 			return err
 		}

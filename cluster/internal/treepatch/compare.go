@@ -46,6 +46,13 @@ type Diff struct {
 	Settled time.Time
 }
 
+// spaceOf returns the space that the copy of a file needs. It has no holes filled, and lacks the blocks that XFS reserves
+// beyond the end of a growing file.
+func spaceOf(blocks, size int64) int64 {
+	const page = 4096
+	return min(blocks*512, (size+page-1)/page*page)
+}
+
 type inode struct{ device, number uint64 }
 
 // entry is a path of one tree. It has the kind 0 if it does not exist.
@@ -133,8 +140,8 @@ func (p *Patch) Compare(ctx context.Context, earlier Diff) (diff Diff, err error
 		isSettled := !wasDifferent[name] && time.Unix(have.Ctim.Unix()).Before(earlier.Settled)
 		if !hasSameMetadata(want, have) || !isSettled && !p.hasSameContent(ctx, want, have) {
 			diff.Paths = append(diff.Paths, name)
-			diff.SourceBytes += want.Blocks * 512
-			diff.LiveBytes += have.Blocks * 512
+			diff.SourceBytes += spaceOf(want.Blocks, want.Size)
+			diff.LiveBytes += spaceOf(have.Blocks, have.Size)
 		}
 		children, err := p.children(name, want, have)
 		for _, child := range children {

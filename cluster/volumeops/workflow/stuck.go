@@ -13,7 +13,7 @@ import (
 // This file raises the alarm for an operation that keeps services stopped and does not advance, and ends it on request.
 
 // ReasonStuck is the reason of that alarm.
-const ReasonStuck = "volume.stuck"
+const ReasonStuck = "volume.holding"
 
 const (
 	// stuckTime is how long an operation may hold services without progress.

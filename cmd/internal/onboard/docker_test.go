@@ -104,3 +104,15 @@ func TestEarlierWatchtowerRuleGetsWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestReadOnlyHostPathsAreOnlyProposedForBackups(t *testing.T) {
+	o := compose.Options{Root: t.TempDir(), Source: "home"}
+	check(t, os.CopyFS(o.Root, fstest.MapFS{"app/compose.yaml": {Data: []byte(`services:
+  web: {image: nginx:1, volumes: ["/srv/photos:/a:ro", "/srv/data:/b", "/srv/data/keys:/c:ro", "/etc/localtime:/d:ro"]}
+`)}}))
+	result, err := Inspect(t.Context(), o, time.Time{})
+	check(t, err)
+	if text := result.Files[0].Content; !strings.Contains(text, "  ## include: [/srv/photos]\n") {
+		t.Errorf("gitops.yaml lacks the proposal:\n%s", text)
+	}
+}
