@@ -115,6 +115,14 @@ func (l *leader) retry(ctx context.Context, op api.Operation) (api.Result, error
 	if err := l.permit(ctx, op.Stack, starts); err != nil {
 		return api.Result{}, err
 	}
+	for _, name := range r.Companions {
+		other, err := reconcile.Retry(v, reconcile.RetryRequest{Stack: name, ID: originalID(op), Why: requestedBy(op)}, l.Now().Log)
+		if err == nil && len(other.Changes) > 0 && len(other.Jobs)+len(other.Restarted) == 0 { // only Git's version starts
+			r.Changes = append(r.Changes, other.Changes...)
+			r.Message += "; " + other.Message
+			r.FollowsGit = r.FollowsGit || other.FollowsGit
+		}
+	}
 	res, err := l.commitRevision(ctx, op, r.Revision, r.Message, r.Changes)
 	res.Source = st.Value.Source
 	res.Revision = r.Revision

@@ -75,7 +75,7 @@ func ranksOf(runs []*stackRun) []int {
 
 // prepare loads the applied release and orders its services. It loads nothing if they are left to the next plan.
 func (s *stackRun) prepare() {
-	if s.next.Removing || s.cancelVolumeRemovals() || s.passGate() || s.awaitsBaseline() {
+	if s.next.Removing || s.cancelVolumeRemovals() || s.resumeStarted() || s.passGate() || s.awaitsBaseline() {
 		return
 	}
 	rel := s.ix.applied(s.next)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -43,6 +44,30 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 			*item = append(*item, s.stopTask(t, e.Version, CausePerson, holds[at].Reason))
 		}
 	}
+	return true
+}
+
+// resumeStarted opens a deployment again that has ended without a stopped service, once that is to start. The update
+// thus gets its checks. It reports whether it did, which leaves the services to the next plan.
+func (s *stackRun) resumeStarted() bool {
+	if s.next.Outcome.Kind != state.Deployed || s.next.Applied == nil || s.dry != nil {
+		return false
+	}
+	if !lookup.HasService(s.v, s.name, func(svc *state.Service) bool { return svc.Hold == state.HoldStopped }) {
+		return false
+	}
+	applied := lookup.Release(s.v, s.next.Applied)
+	isDue := func(name string) bool {
+		svc := lookup.Service(s.v, state.ServiceKey(s.name, name))
+		want := applied.Services[name]
+		isOutdated := svc.Bad != want && (svc.Target != want || svc.Stable != want && svc.Step != state.StepDone)
+		isStarted := svc.Hold == state.HoldStopped && len(deployment.HoldsOn(s.v, s.name, name)) == 0
+		return isStarted && isOutdated && !deployment.IsFailureHook(applied, name)
+	}
+	if !slices.ContainsFunc(applied.Names(), isDue) {
+		return false
+	}
+	deployment.Follow(&s.next, *s.next.Applied, s.now.Log)
 	return true
 }
 

@@ -2,9 +2,7 @@ package reconcile
 
 import (
 	"slices"
-	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -21,42 +19,15 @@ func (s *stackRun) checkTies() {
 	s.next.Delay = state.Reason{}
 	isLettingGo := s.next.Ties != nil && len(s.keptNames()) == 0
 	s.tie = s.ties.Check(&s.next, isLettingGo)
-	if t := s.next.Ties; t != nil && !t.Withdrawn.IsZero() && !s.tie.MayRelease {
-		s.updateTies(func(t *state.Ties) { t.Withdrawn = time.Time{} })
-	}
-}
-
-// withdrawalDelay is the time that nodes and proxies get to stop sending traffic to a kept service.
-const withdrawalDelay = 2 * time.Second
-
-// isTryingWithout finds out whether the old version of a failed stack needs what is kept: that gets no traffic until
-// each site has answered. If one fails, it stays. It reports whether the removal has to wait.
-func (s *stackRun) isTryingWithout() bool {
-	if !s.tie.IsDoubtful || !s.hasSites() {
-		return false
-	}
-	asked := s.next.Ties.Withdrawn
-	isPending, hasBroken := answers.CheckWithdrawal(s.sites.SitesOf(s.name), asked, withdrawalDelay)
-	switch {
-	case asked.IsZero() && !isPending:
-		s.updateTies(func(t *state.Ties) { t.Withdrawn = s.now.Log.Add(withdrawalDelay) })
-	case hasBroken:
-		s.updateTies(func(t *state.Ties) {
-			t.Withdrawn = time.Time{}
-			t.IsTentative = false
-		})
-	}
-	return asked.IsZero() || isPending || hasBroken
 }
 
 // keptNames lists the services that have left Git and may still be needed, and what the others keep.
 func (s *stackRun) keptNames() (names []string) {
-	hold, isHeld := state.Holds.Get(s.v, state.HoldName(s.name, "user"))
 	applied := s.ix.applied(s.next)
 	for key, e := range s.v.Services.Below(s.name + "/") {
 		name := key[len(s.name)+1:]
 		isLeaving := change.DepartureOf(&s.next, applied, name).WillBeRemoved() || s.next.Wanted.Removal()
-		isStopped := isHeld && hold.Value.Covers(name)
+		isStopped := deployment.IsStopped(s.v, s.name, name)
 		isServer := !e.Value.Removing && !s.v.ServiceSpec(e.Value.Target).Job()
 		if isLeaving && !isStopped && isServer && !change.HasDeployedHeir(s.v, &s.next, e) {
 			names = append(names, key)
@@ -80,7 +51,7 @@ func (s *stackRun) letGo() (mayPrune, hasBegun bool) {
 	}
 	t := s.next.Ties
 	isAlone := len(t.Awaits)+len(t.Follows) == 0
-	if !isAlone && (!t.IsReady || !s.tie.MayRelease || s.isTryingWithout()) {
+	if !isAlone && (!t.IsReady || !s.tie.MayRelease) {
 		return false, false
 	}
 	s.updateTies(func(t *state.Ties) { t.IsReleased = true })
@@ -126,10 +97,8 @@ func (s *stackRun) keepStack() bool {
 	s.updateTies(func(t *state.Ties) { t.IsReady = true })
 	s.checkTies()
 	switch {
-	case isOverridden:
+	case isOverridden, s.tie.MayRelease:
 		return false
-	case s.tie.MayRelease:
-		return s.isTryingWithout()
 	case s.tie.Culprit == "":
 		st.Waits = nil
 		st.Delay = ties.ExplainWait(s.tie.Pending, []string{s.name})

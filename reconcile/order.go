@@ -59,11 +59,6 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 		s.next.Delay = ties.ExplainWait(s.tie.Pending, nil)
 		return turnWaits
 	}
-	if job, until := s.ties.RunningJob(&s.next, spec, s.now.Log); job != "" {
-		s.plan.WakeAt(s.name, s.now.Log.Add(min(time.Second, until.Sub(s.now.Log))))
-		s.next.Delay = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s has run", spec.Name, job)
-		return turnWaits
-	}
 	why := s.awaitedUpdate(spec)
 	if why.ID == "" {
 		return turnNow
@@ -72,21 +67,19 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 	return turnWaits
 }
 
-// awaitedUpdate returns why a service waits for another one of its commit, or the zero reason.
+// awaitedUpdate returns why a service waits for another one, or the zero reason.
 func (s *stackRun) awaitedUpdate(spec *manifest.Service) state.Reason {
-	awaited := ""
-	if ties.RunsOnce(spec) {
-		awaited = s.ties.AwaitedServer(&s.next, data.User{Stack: s.name, Declarations: &s.release.Stack, Spec: spec})
-	} else if e := s.v.Services.Ref(state.ServiceKey(s.name, spec.Name)); e != nil {
+	why, until := s.ties.JobWait(&s.next, data.User{Stack: s.name, Declarations: &s.release.Stack, Spec: spec}, s.now.Log)
+	e := s.v.Services.Ref(state.ServiceKey(s.name, spec.Name))
+	if why.ID == "" && e != nil && !ties.RunsOnce(spec) && s.now.Log.Before(until) {
 		if newcomer := s.ties.AwaitedNewcomer(&s.next, spec, s.now.Log); newcomer != "" && s.isUpdate(&e.Value, spec) {
-			awaited = newcomer
+			why = plan.Reasonf(plan.ReasonWaiting, "%s waits until %s is deployed", spec.Name, newcomer)
 		}
 	}
-	if awaited == "" || !s.now.Log.Before(s.next.Outcome.Started.Add(spec.Update.Deadline.Std())) {
-		return state.Reason{}
+	if why.ID != "" {
+		s.plan.WakeAt(s.name, plan.Earlier(until, s.now.Log.Add(time.Second)))
 	}
-	s.plan.WakeAt(s.name, s.now.Log.Add(time.Second))
-	return plan.Reasonf(plan.ReasonWaiting, "%s waits until %s is deployed", spec.Name, awaited)
+	return why
 }
 
 // holdRerun returns why a job that has its spec, but no task for this run, must wait. A retry takes no turn.

@@ -10,7 +10,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -39,6 +38,9 @@ func (s *stackRun) collectResults() (r serviceResults) {
 	denied, wasStalled := deployment.PolicyDenial(&s.next).ID != "", s.next.Outcome.Kind == state.Stalled
 	isHeldBack := false // a service does not start because of a failure
 	for _, name := range s.names {
+		if deployment.IsStopped(s.v, s.name, name) && s.dry == nil { // see resumeStarted
+			continue
+		}
 		svc, want := s.plannedService(name), s.release.Services[name]
 		notStarted := svc.Target != want && svc.Bad != want
 		unfinished := s.services[name] == nil || svc.Step != state.StepDone
@@ -224,12 +226,7 @@ func (s *stackRun) resultOf(r serviceResults, routes *answers.Result) deployment
 	case r.rolledBack != nil:
 		return s.rollbackResult(r.rolledBack)
 	}
-	result := s.resultOfTies()
-	if result.Kind == state.Deployed && routes.Giver != "" {
-		s.next.Delay = ties.ExplainWait(routes.Giver, nil)
-		return deployment.Result{}
-	}
-	return result
+	return s.resultOfTies()
 }
 
 func (s *stackRun) rollbackResult(svc *state.Service) deployment.Result {
@@ -299,10 +296,15 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 			why.Message += "; not rolled back, because " + obstacle + migration.OfferData(s.v, s.name, "")
 		}
 	}
+	if len(routes.Rivals) > 0 {
+		why.Message += "; nothing was rolled back, because the change of " + state.ListSome(routes.Rivals) + " may be the cause too"
+		return why.Advise("see `gitopsctl status %s`, and revert or fix the change that has broken it; this stack is Deployed "+
+			"once that site answers", routes.Site.Stack)
+	}
 	if routes.MustUndo && why.Cause.Code == state.CauseOtherStack {
 		return why.Advise("see `gitopsctl status %s`, and push a fix; this stack is Deployed once that site answers", routes.Site.Stack)
 	}
-	return why.Advise("%s%s", deployment.AdviseOnErrors(&s.next), deployment.AdviseAccepting(why))
+	return why.Advise("%s%s", deployment.AdviseOnErrors(&s.next), deployment.AdviseAccepting(s.name, why))
 }
 
 // explainKeptRename adds why a failed, renamed service was not replaced by its predecessor.

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
+	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -26,7 +27,7 @@ type SiteRequest = sites.Request
 
 // AcceptAnswers returns the changes that make the failing answers of a stack's sites count as working, and those sites.
 func AcceptAnswers(v *state.View, stack string) (state.Item, []state.Site) {
-	return sites.Accept(v, stack)
+	return sites.Accept(v, stack, ties.UndoneFor(v, stack))
 }
 
 // UncheckedServices returns the services that a plan starts or replaces, and whose answers nothing checks.
@@ -40,11 +41,6 @@ func (s *stackRun) awaitsBaseline() bool {
 		return false
 	}
 	until := answers.AwaitedBaseline(&s.sites, &s.entry, s.now.Log)
-	if until.IsZero() {
-		var why state.Reason
-		why, until = answers.AwaitedRecovery(&s.sites, &s.next, s.now.Log)
-		s.next.Delay = cmp.Or(why, s.next.Delay)
-	}
 	s.plan.WakeAt(s.name, until)
 	return !until.IsZero()
 }

@@ -8,34 +8,6 @@ import (
 
 const newJob = "tools\n  migrate done:1 job net=site@site"
 
-func TestCommitWithAJobWaitsOutABriefOutage(t *testing.T) {
-	for name, c := range map[string]struct {
-		recovers bool
-		within   time.Duration
-	}{
-		"it ends":  {true, 8 * time.Second},
-		"it lasts": {false, 25 * time.Second},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w, run := idleSite(t)
-			w.setAnswer("502", "shop/web")
-			w.put() // a commit gets the time of the last entry
-			run("commit c2", siteStacks(map[string]string{"blog": "on-80:2", "new": newJob}))
-			w.settleFor(10*time.Second, false)
-			status := run("status", "")
-			if w.failures() != "blog open, tools open" || !strings.Contains(status, "tools/migrate waits until") {
-				t.Fatalf("during the outage:\n%s", status)
-			}
-			if c.recovers {
-				w.setAnswer("", "shop/web")
-			}
-			if w.settleFor(c.within, false); w.failures() != "" {
-				t.Errorf("afterwards:\n%s", run("status", ""))
-			}
-		})
-	}
-}
-
 // The job may be the repair.
 func TestKnownOutageHoldsNoJob(t *testing.T) {
 	w, run := idleSite(t)

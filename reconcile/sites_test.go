@@ -93,21 +93,26 @@ func TestIdleSitesDecideDeployments(t *testing.T) {
 		within  time.Duration
 		want    string
 	}{
-		"correct bumps":            {"", edits{"blog": bump, "shop": bump, "api": bump, "wiki": bump}, 6 * time.Second, ""},
-		"one bad bump":             {"", edits{"blog": bad, "shop": bump, "api": bump, "wiki": bump}, 25 * time.Second, "blog RolledBack"},
-		"one bad bump on data":     {"", edits{"blog": bump, "api": bump, "wiki": bad}, 25 * time.Second, "wiki Stalled"},
-		"a crash on data":          {"", edits{"blog": bump, "wiki": "crash:2"}, time.Minute, "wiki Stalled"},
-		"a backend":                {"", edits{"api": bad}, 35 * time.Second, "api RolledBack"},
-		"a backend and its caller": {"", edits{"api": bad, "shop": bump}, time.Minute, "api RolledBack, shop RolledBack"},
-		"data beside a backend":    {"", edits{"api": bad, "wiki": bump}, time.Minute, "api RolledBack"},
-		"a lost page":              {"", edits{"blog": bump + " env.ANSWER=404"}, 25 * time.Second, "blog RolledBack"},
-		"a redirect loop":          {"", edits{"blog": bump + " env.ANSWER=loop"}, 25 * time.Second, "blog RolledBack"},
-		"a login":                  {"", edits{"blog": bump + " env.ANSWER=401"}, 6 * time.Second, ""},
-		"a migration":              {"", edits{"blog": bump + " env.ANSWER=503"}, 4 * time.Minute, "blog open"},
-		"a slow import":            {"", edits{"blog": bump + " env.ANSWER=timeout"}, 4 * time.Minute, "blog open"},
-		"an endless migration":     {"", edits{"blog": bump + " env.ANSWER=503"}, 6 * time.Minute, "blog RolledBack"},
-		"an older outage":          {"blog/web", edits{"api": bump, "shop": bump}, 6 * time.Second, ""},
-		"its own older outage":     {"blog/web", edits{"blog": bump}, time.Minute, "blog Stalled"},
+		"correct bumps":                {"", edits{"blog": bump, "shop": bump, "api": bump, "wiki": bump}, 6 * time.Second, ""},
+		"one bad bump":                 {"", edits{"blog": bad, "shop": bump, "api": bump, "wiki": bump}, 25 * time.Second, "blog RolledBack"},
+		"one bad bump on data":         {"", edits{"blog": bump, "api": bump, "wiki": bad}, 25 * time.Second, "wiki Stalled"},
+		"a crash on data":              {"", edits{"blog": bump, "wiki": "crash:2"}, time.Minute, "wiki Stalled"},
+		"a backend":                    {"", edits{"api": bad}, 35 * time.Second, "api RolledBack"},
+		"a backend and its caller":     {"", edits{"api": bad, "shop": bump}, time.Minute, "api RolledBack, shop RolledBack"},
+		"two candidates":               {"", edits{"api": bad, "wiki": bump}, time.Minute, "api Stalled, wiki Stalled"},
+		"a lost page":                  {"", edits{"blog": "on-80:1 env.ANSWER=404"}, 25 * time.Second, "blog RolledBack"},
+		"a new image warms up":         {"", edits{"blog": bump + " env.ANSWER=404"}, 40 * time.Second, "blog open"},
+		"a new image without the page": {"", edits{"blog": bump + " env.ANSWER=404"}, time.Minute, "blog RolledBack"},
+		"a bad request":                {"", edits{"blog": bump + " env.ANSWER=400"}, 6 * time.Second, ""},
+		"a client certificate":         {"", edits{"blog": bump + " env.ANSWER=certificate"}, 6 * time.Second, ""},
+		"a task that drops requests":   {"", edits{"blog": bump + " env.ANSWER=dropped"}, time.Minute, "blog RolledBack"},
+		"a redirect loop":              {"", edits{"blog": bump + " env.ANSWER=loop"}, 25 * time.Second, "blog RolledBack"},
+		"a login":                      {"", edits{"blog": bump + " env.ANSWER=401"}, 6 * time.Second, ""},
+		"a migration":                  {"", edits{"blog": bump + " env.ANSWER=503"}, 4 * time.Minute, "blog open"},
+		"a slow import":                {"", edits{"blog": bump + " env.ANSWER=timeout"}, 4 * time.Minute, "blog open"},
+		"an endless migration":         {"", edits{"blog": bump + " env.ANSWER=503"}, 6 * time.Minute, "blog RolledBack"},
+		"an older outage":              {"blog/web", edits{"api": bump, "shop": bump}, 6 * time.Second, ""},
+		"its own older outage":         {"blog/web", edits{"blog": bump}, time.Minute, ""},
 		"a new site": {
 			"", edits{"blog": bump, "new": "news\n  web " + bad + " net=site@site route=80"}, 20 * time.Second, "news Stalled",
 		},
@@ -211,14 +216,7 @@ func TestWorkingImageOnASharedDatabaseStays(t *testing.T) {
 	run("commit c2", siteStacks(edits))
 	w.settleFor(time.Minute, false)
 	edits["blog"] = "on-80:2 env.DB_HOST=pg"
-	edits["api"] = "on-80:2 env.ANSWER=500"
 	run("commit c3", siteStacks(edits))
-	if w.settleFor(2*time.Minute, false); w.failures() != "api RolledBack" {
-		t.Errorf("got %q:\n%s", w.failures(), run("status", ""))
-	}
-
-	edits["blog"] = "on-80:3 env.DB_HOST=pg"
-	run("commit c4", siteStacks(edits))
 	w.settleFor(2*time.Second, false)
 	w.setAnswer("500", "shop/web")
 	w.settleFor(2*time.Minute, false)
@@ -227,7 +225,7 @@ func TestWorkingImageOnASharedDatabaseStays(t *testing.T) {
 		t.Errorf("with a cause elsewhere:\n%s", status)
 	}
 	w.setAnswer("", "shop/web")
-	if w.settleFor(2*time.Minute, false); w.failures() != "api RolledBack" {
+	if w.settleFor(2*time.Minute, false); w.failures() != "" {
 		t.Errorf("after the repair:\n%s", run("status", ""))
 	}
 }

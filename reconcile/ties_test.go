@@ -146,7 +146,6 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 			repaired:     []string{"shop\n web" + app, proxyTo("on-80:1", "web")},
 			afterFailure: "proxy RolledBack [nginx], shop Stalled [web app]",
 			afterRepair:  "proxy Deployed [nginx], shop Deployed [web]",
-			mayInterrupt: true, // while it is tried without the old service
 		},
 		"renamed service, proxy does not render": {
 			before:       []string{"shop\n app" + app, proxy},
@@ -230,7 +229,6 @@ func TestCommitLandsWholeOrTheOldSiteServes(t *testing.T) {
 			repaired:     []string{"mall\n web" + app, proxyTo("on-80:1", "web")},
 			afterFailure: "mall Deployed [web], proxy RolledBack [nginx], shop Kept [app]",
 			afterRepair:  "mall Deployed [web], proxy Deployed [nginx]",
-			mayInterrupt: true, // while it is tried without the old service
 		},
 		"alias moves to a service that crashes": {
 			before:       []string{"shop\n blue" + app + " alias=app", "mall\n b b:1", proxy},
@@ -378,19 +376,19 @@ func TestJobWaitsForWhatChangesWithIt(t *testing.T) {
 func TestJobWaitsForAVolumeOperation(t *testing.T) {
 	const stacks = "data\n db db:1 net=n@shared env.V=%d volume=v\nshop\n migrate done:1 job net=n@shared env.V=%d"
 	for _, c := range []struct {
-		why      string
-		database int
-		waits    bool
-	}{{"volume.held", 1, true}, {"volume.held", 2, true}, {"service.stopped", 2, false}} {
+		hold, why string
+		database  int
+		waits     bool
+	}{{"data/1", "volume.held", 1, true}, {"data/1", "volume.held", 2, true}, {"data/user", "service.stopped", 2, false}} {
 		w := newPlanWorld(t)
 		w.pushAndWatch(site(fmt.Sprintf(stacks, 1, 1)), func() {})
-		w.put(state.Holds.Set("data/1", state.Hold{Reason: state.Reason{ID: c.why}}))
+		w.put(state.Holds.Set(c.hold, state.Hold{Reason: state.Reason{ID: c.why}}))
 		w.pushAndWatch(site(fmt.Sprintf(stacks, c.database, 2)), func() {})
 		if waits := w.outcomeOf("shop").Kind == ""; waits != c.waits {
 			t.Errorf("%+v: the site is %s", c, w.summary())
 		}
-		e, _ := state.Holds.Get(w.view(), "data/1")
-		w.put(state.Holds.Delete("data/1", e.Version))
+		e, _ := state.Holds.Get(w.view(), c.hold)
+		w.put(state.Holds.Delete(c.hold, e.Version))
 		w.pushAndWatch(site(fmt.Sprintf(stacks, c.database, 2)), func() {})
 		if w.outcomeOf("shop").Kind != state.Deployed {
 			t.Errorf("%+v: after the hold, the site is %s", c, w.summary())

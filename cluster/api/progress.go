@@ -220,9 +220,6 @@ func (j *journey) progress(v *state.View, src state.Source, name string, st reco
 			isUp := svc.Step == state.StepDone || svc.Step == state.StepMonitoring && svc.Ready >= desired && servesTarget(v, svc)
 			p.IsWatched = p.IsWatched && (begun && isUp || svc.Reason.ID == reconcile.ReasonPruned)
 			p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
-			if svc.Reason.ID == ReasonStopped && (!begun || svc.Step != state.StepDone) {
-				p.End, p.Reason = EndSuspended, svc.Reason // the rollout cannot finish before a start
-			}
 			if begun && svc.Reason.Is(state.ClassStep) { // otherwise an older revision's rollout is waiting, and this one ends it
 				p.End, p.Reason = EndBlocked, svc.Reason
 			}

@@ -295,7 +295,7 @@ type Preview struct {
 	Compose []string `json:"compose,omitempty"`
 	// IsPolicy is set for a revision of the policy. Its steps are the stacks that it would block or release.
 	IsPolicy bool `json:"policy,omitempty"`
-	// Unchecked lists the changed services that have neither a health check nor a site in their stack.
+	// Unchecked lists the changed services that have neither a health check nor a site.
 	Unchecked []string `json:"unchecked,omitempty"`
 	// Checkpoints has sentences that say whether the new images can be undone with their data.
 	Checkpoints []string `json:"checkpoints,omitempty"`

@@ -133,7 +133,7 @@ func olderProgress(s reconcile.StackStatus) Progress {
 // OfService returns the ending of one service's part in the deployment, and why, if the service does not say so itself.
 // It is empty while the service rolls out, and while the stack has yet to show that it answers.
 func (v Verdict) OfService(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (Ending, state.Reason) {
-	isRollingOut := func(s reconcile.ServiceStatus) bool { return s.Step != state.StepDone }
+	isRollingOut := func(s reconcile.ServiceStatus) bool { return s.Step != state.StepDone && s.Reason.ID != ReasonStopped }
 	hasOwnFailure := func(s reconcile.ServiceStatus) bool { return s.Step == state.StepPaused || s.Bad.Commit != "" }
 	hasLeftGit := func(s reconcile.ServiceStatus) bool { return s.Reason.ID == reconcile.ReasonPruned }
 	if hasLeftGit(svc) { // its own failures belong to earlier revisions

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -97,6 +98,24 @@ func (w *Worker) MaskOutput(spec *manifest.Service, text string) string {
 		return "its output cannot be masked: " + err.Error()
 	}
 	return spec.MaskValues(maskSealed(values, text))
+}
+
+var variableUse = regexp.MustCompile(`\{\$\w+\}`)
+
+// ExpandVariables replaces each {$NAME} in a host name with that variable of a service, whatever its case. The result may
+// have secret values, and must not be stored or shown.
+func (w *Worker) ExpandVariables(spec *manifest.Service, host string) string {
+	values, err := w.sealedValues(&converge.Assignment{Spec: *spec})
+	return variableUse.ReplaceAllStringFunc(host, func(use string) string {
+		for i := range spec.Containers {
+			for name, value := range spec.Containers[i].Env {
+				if err == nil && strings.EqualFold(use, "{$"+name+"}") {
+					return strings.ToLower(values.Reveal(value))
+				}
+			}
+		}
+		return use
+	})
 }
 
 // maskedError has the identity of an error without its sealed values.

@@ -58,10 +58,10 @@ func (c *cli) checkSites(ctx context.Context, stack string, options api.SiteChec
 	}
 	var sites []state.Site
 	for _, s := range status.Stacks {
-		if options.Accept && status.VerdictOf(s.Name).End == api.EndRolledBack {
-			return c.operate(ctx, api.Operation{Kind: api.OpRetry, Stack: stack})
-		}
 		sites = append(sites, s.Sites...)
+	}
+	if undone := c.findUndoneFor(limited, stack, sites, options); undone != "" {
+		return c.operate(ctx, api.Operation{Kind: api.OpRetry, Stack: undone})
 	}
 	if len(sites) == 0 && c.isTable() {
 		c.note("no site was found; declare one with `x-gitops: {check: URL}`")
@@ -74,6 +74,23 @@ func (c *cli) checkSites(ctx context.Context, stack string, options api.SiteChec
 		return exit(exitDifferent)
 	}
 	return nil
+}
+
+// findUndoneFor returns the stack whose answers were accepted if it was rolled back, or else another one that was for
+// one of its sites, or "".
+func (c *cli) findUndoneFor(ctx context.Context, stack string, sites []state.Site, options api.SiteCheck) (undone string) {
+	if !options.Accept {
+		return ""
+	}
+	all, _ := c.statusOf(ctx, "") // the answers are accepted in any case
+	for _, s := range all.Stacks {
+		verdict := all.VerdictOf(s.Name)
+		isCause := func(site state.Site) bool { return site.URL == verdict.Reason.Cause.Site }
+		if verdict.End == api.EndRolledBack && (s.Name == stack || undone == "" && slices.ContainsFunc(sites, isCause)) {
+			undone = s.Name
+		}
+	}
+	return undone
 }
 
 func (c *cli) siteTable(sites []state.Site) *table {

@@ -41,7 +41,8 @@ func (c *cli) execCmd() *cobra.Command {
 		Long: `Run a command in a task's container. The audit trail records the user and the task, but not the
 command.
 
-Standard input is forwarded only with -i, -t or -T.
+If standard input and output are a terminal, the command gets one. Otherwise, input is forwarded only
+with -i or -T.
 
 ` + sessionHelp + `
 

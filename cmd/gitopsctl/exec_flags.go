@@ -44,7 +44,7 @@ func (o *execOptions) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.SetInterspersed(false)
 	f.BoolVarP(&o.stdin, "interactive", "i", false, "forward standard input (implied by -t and -T)")
-	f.BoolVarP(&o.req.TTY, "tty", "t", false, "allocate a terminal")
+	f.BoolVarP(&o.req.TTY, "tty", "t", false, "allocate a terminal (default: if input and output are one)")
 	f.BoolVarP(&o.noTTY, "no-tty", "T", false, "forward standard input without a terminal")
 	f.BoolVar(&o.noTTY, "no-TTY", false, "the spelling of older versions of Docker Compose")
 	f.Lookup("no-TTY").Hidden = true
@@ -91,7 +91,7 @@ func (c *cli) resolveExecFlags(cmd *cobra.Command, o *execOptions) error {
 		}
 	}
 	if !isSet("interactive") {
-		o.stdin = o.req.Run || o.noTTY
+		o.stdin = o.req.Run || o.noTTY || c.inTTY && c.outTTY
 		o.ignoresInput = !o.stdin || o.req.Detach
 	}
 	switch {
@@ -102,7 +102,7 @@ func (c *cli) resolveExecFlags(cmd *cobra.Command, o *execOptions) error {
 		o.req.TTY = false
 	case o.req.TTY && !c.inTTY:
 		return errNoTerminal
-	case o.req.Run && o.stdin && !o.noTTY && !isSet("tty"):
+	case o.stdin && !o.noTTY && !isSet("tty"):
 		o.req.TTY = c.inTTY && c.outTTY
 	}
 	if isSet("entrypoint") {

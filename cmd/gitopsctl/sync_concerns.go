@@ -9,7 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -41,6 +40,11 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress, untouche
 		if failure := st.VerdictOf(stack).Failure; failure != nil {
 			down[stack] = *failure
 			p.Reason = failure.AsReason()
+		}
+	}
+	for _, concern := range st.Concerns { // a stopped service was left out, and so is not known to work
+		if concern.Reason == api.ReasonStopped && deployed[concern.Stack] != nil && !slices.Contains(untouched, concern.Stack) {
+			c.note("%s", concern.Message)
 		}
 	}
 	concerns := slices.DeleteFunc(concernsFrom(st.Concerns, api.SeverityWarning), func(concern api.Concern) bool {
@@ -79,9 +83,10 @@ func areFailuresStarting(st api.Status, stacks []string) bool {
 // isStartingAfterLoss reports whether a task is at any step between its node's reboot and its readiness, and has met no
 // obstacle.
 func isStartingAfterLoss(t reconcile.TaskStatus) bool {
+	const reasonLost, reasonOrder = "task.lost", "task.order"
 	r := t.Report
-	wasLost := r.Reason.ID == converge.ReasonLost || r.Ended.ID == converge.ReasonLost
-	hasObstacle := r.Reason.ID != "" && r.Reason.ID != converge.ReasonOrder && !r.Reason.Is(state.ClassWaiting)
+	wasLost := r.Reason.ID == reasonLost || r.Ended.ID == reasonLost
+	hasObstacle := r.Reason.ID != "" && r.Reason.ID != reasonOrder && !r.Reason.Is(state.ClassWaiting)
 	return wasLost && !hasObstacle && !r.Ready() && t.Desired == state.DesiredRun
 }
 

@@ -120,11 +120,6 @@ func (p *taskPlanner) planStart(rep state.Report) state.Report {
 		rep.Reason = plan.Reasonf(ReasonLease, "waits for the leader to grant its exclusive lease")
 		return rep
 	}
-	if why := p.awaitedAfterReboot(); why.ID != "" {
-		rep.Phase = state.PhaseWaiting
-		rep.Reason = why
-		return rep
-	}
 	begin, why := p.startable()
 	if len(begin) > 0 {
 		p.emit(Start, Action{Attempt: p.cur[0].Attempt, Containers: begin})

@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -130,7 +129,6 @@ func Find(v *state.View, o Observer, key string) Service {
 	s.addFormer(v)
 	s.IsReplaced = change.WasHandedOver(s.Service) && s.isLeaving(v)
 	s.withhold(v)
-	s.withdraw(v)
 	hasListener := slices.ContainsFunc(s.Tasks, func(t Task) bool { return t.fitness == ready && !t.listensNowhere })
 	for i, t := range s.Tasks {
 		if t.fitness == ready && t.listensNowhere && t.Done.IsZero() && hasListener {
@@ -138,17 +136,6 @@ func Find(v *state.View, o Observer, key string) Service {
 		}
 	}
 	return s
-}
-
-// withdraw takes the traffic from a service whose removal is being tried; see [state.Ties.Withdrawn].
-func (s Service) withdraw(v *state.View) {
-	stack, _, _ := strings.Cut(s.Key, "/")
-	if e := v.Stacks.Ref(stack); e == nil || e.Value.Ties == nil || e.Value.Ties.Withdrawn.IsZero() || !s.isLeaving(v) {
-		return
-	}
-	for i := range s.Tasks {
-		s.Tasks[i].fitness = excluded
-	}
 }
 
 // withhold keeps traffic from the new tasks that have not answered, unless their rollout has stalled and no other serves.

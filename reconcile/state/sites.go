@@ -47,6 +47,10 @@ type Site struct {
 	Confirmed time.Time `json:"confirmed,omitzero"`
 	// IsDown is set once the failure is worth an alarm.
 	IsDown bool `json:"down,omitempty"`
+	// ChangedBy is the stack of the proxy, if only that was being deployed when the site became doubted.
+	ChangedBy string `json:"changedBy,omitempty" since:"11"`
+	// IsOutside is set while the site fails because of an upstream outside the source, which no commit has changed.
+	IsOutside bool `json:"outside,omitempty" since:"11"`
 	// IsUnrelated is set if no open deployment has caused the failure: it is older, or a node is lost.
 	IsUnrelated bool `json:"unrelated,omitempty"`
 }
@@ -57,7 +61,7 @@ type SiteGrade string
 // The grades. A site without one is not known to work or fail.
 const (
 	SiteWorking SiteGrade = "working"
-	SiteDoubted SiteGrade = "doubted" // it has never worked, and its answer decides nothing
+	SiteDoubted SiteGrade = "doubted" // it has never worked or may be meant to answer so, and decides nothing
 	SiteFailing SiteGrade = "failing"
 )
 
@@ -66,33 +70,37 @@ type SiteAnswer string
 
 // The answers that are not a status.
 const (
-	AnswerIdle      SiteAnswer = "idle"       // not requested, as for a service that sleeps or is stopped
-	AnswerUnknown   SiteAnswer = "unknown"    // the leader does not reach the task's node
-	AnswerNoTask    SiteAnswer = "no-task"    // no task is ready
-	AnswerRefused   SiteAnswer = "refused"    // the connection
-	AnswerTimeout   SiteAnswer = "timeout"    // before the header
-	AnswerStalled   SiteAnswer = "stalled"    // after a header that announces a page
-	AnswerInvalid   SiteAnswer = "invalid"    // it is not HTTP, or breaks off
-	AnswerLoop      SiteAnswer = "loop"       // of redirects
-	AnswerNoRoute   SiteAnswer = "no-route"   // the 404 page of Traefik itself
-	AnswerCutOff    SiteAnswer = "cut-off"    // a login or an error of a proxy that cannot reach the task
-	AnswerWrongText SiteAnswer = "wrong-text" // the page lacks the declared text
-	AnswerErrors    SiteAnswer = "errors"     // of clients; see [RouteFault]
+	AnswerIdle        SiteAnswer = "idle"        // not requested, as for a service that sleeps or is stopped
+	AnswerUnknown     SiteAnswer = "unknown"     // the leader does not reach the task's node
+	AnswerNoTask      SiteAnswer = "no-task"     // no task is ready
+	AnswerRefused     SiteAnswer = "refused"     // the connection
+	AnswerTimeout     SiteAnswer = "timeout"     // before the header
+	AnswerStalled     SiteAnswer = "stalled"     // after a header that announces a page
+	AnswerInvalid     SiteAnswer = "invalid"     // it is not HTTP, or breaks off
+	AnswerDropped     SiteAnswer = "dropped"     // the connection, or the TLS handshake
+	AnswerCertificate SiteAnswer = "certificate" // it demands one of the client
+	AnswerLoop        SiteAnswer = "loop"        // of redirects
+	AnswerNoRoute     SiteAnswer = "no-route"    // the 404 page of Traefik itself
+	AnswerCutOff      SiteAnswer = "cut-off"     // a login or an error of a proxy that cannot reach the task
+	AnswerWrongText   SiteAnswer = "wrong-text"  // the page lacks the declared text
+	AnswerErrors      SiteAnswer = "errors"      // of clients; see [RouteFault]
 )
 
 var answerTexts = map[SiteAnswer]string{
-	"":              "has not been requested yet",
-	AnswerIdle:      "is not requested now",
-	AnswerUnknown:   "cannot be requested, because the leader does not reach its node",
-	AnswerNoTask:    "has no ready task",
-	AnswerRefused:   "refuses connections",
-	AnswerTimeout:   "does not answer in time",
-	AnswerStalled:   "stalls after its header",
-	AnswerInvalid:   "gives no valid answer",
-	AnswerLoop:      "redirects in a loop",
-	AnswerNoRoute:   "gets the proxy's own 404 page",
-	AnswerCutOff:    "is unreachable, because the proxy is not on the network of its task",
-	AnswerWrongText: "lacks the expected text",
+	"":                "has not been requested yet",
+	AnswerIdle:        "is not requested now",
+	AnswerUnknown:     "cannot be requested, because the leader does not reach its node",
+	AnswerNoTask:      "has no ready task",
+	AnswerRefused:     "refuses connections",
+	AnswerTimeout:     "does not answer in time",
+	AnswerStalled:     "stalls after its header",
+	AnswerInvalid:     "gives no valid answer",
+	AnswerDropped:     "closes the connection without an answer",
+	AnswerCertificate: "demands a client certificate",
+	AnswerLoop:        "redirects in a loop",
+	AnswerNoRoute:     "gets the proxy's own 404 page",
+	AnswerCutOff:      "is unreachable, because the proxy is not on the network of its task",
+	AnswerWrongText:   "lacks the expected text",
 }
 
 // Describe returns the last answer as a sentence about the site. It quotes nothing of the response.

@@ -23,10 +23,9 @@ type Ties struct {
 	IsReady bool `json:"ready,omitempty"`
 	// IsReleased is set once it has begun to give up what it kept.
 	IsReleased bool `json:"released,omitempty"`
-	// IsTentative is set until a site has shown that it needs what is kept. Only then does a failed stack hold that.
-	IsTentative bool `json:"tentative,omitempty" since:"10"`
-	// Withdrawn is set while the kept services get no traffic, to find that out. Sites are requested after this log time.
-	Withdrawn time.Time `json:"withdrawn,omitzero" since:"10"`
+	// IsTentative and Withdrawn were written by 0.7.0.
+	IsTentative bool      `json:"tentative,omitempty" since:"10"`
+	Withdrawn   time.Time `json:"withdrawn,omitzero" since:"10"`
 }
 
 // LostName is a name that has left a network, with a service that may still call it.

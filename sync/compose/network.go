@@ -355,6 +355,9 @@ func (c *converter) absorb(host, side *part) {
 	in := side.compose
 	s.Containers[0].InitContainer = side.extension.Init
 	h.Containers = append(h.Containers, s.Containers...)
+	if host.extension.RestartUnhealthy == nil && !side.extension.Init && h.Containers[0].Probe == nil {
+		h.KeepUnhealthy = true // a restart would take the sidecars down, and a VPN client reconnects by itself
+	}
 	h.DependsOn = append(h.DependsOn, s.DependsOn...)
 	h.StopGrace = max(h.StopGrace, s.StopGrace)
 	counted := in.Scale != nil || in.Deploy != nil && (in.Deploy.Replicas != nil || in.Deploy.Mode != "")

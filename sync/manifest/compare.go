@@ -44,7 +44,7 @@ var inPlacePaths = []string{
 	"replicas", "update", "rollback", "canary", "blueGreen", "restart", "placement", "labels", "stopGrace", "dependsOn",
 	"ports", "endpoint", "disconnect", "jobLimit", "stateful", "partition", "autoscale", "disruption", "drain",
 	"rolloutDeadline", "checks", "appProtocols", "containers[].reloadCheck", "node", "clusterWide", "project",
-	"shareData", "containerFiles", "keepUnhealthy", "ignoresAnswers", "sensitive", "networks[].aliases",
+	"shareData", "containerFiles", "keepUnhealthy", "ignoresAnswers", "ignoredHosts", "sensitive", "networks[].aliases",
 	"containers[].health.interval", "containers[].health.timeout", "containers[].health.startPeriod",
 	"containers[].health.startInterval", "containers[].health.retries",
 	"frontends", "routes", "sleep", "containers[].probe.timing", "containers[].readiness.timing", "containers[].pullPolicy",

@@ -7,11 +7,13 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/cookiejar"
 	"net/netip"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -39,20 +41,25 @@ var errLoop = errors.New("too many redirects")
 type fetcher struct {
 	reconcile.SiteRequest
 	addr netip.Addr
+	// wantsCertificate is set once a server has asked for one.
+	wantsCertificate *atomic.Bool
 }
 
 // fetch returns the answer of a task. A proxy may serve a host with only one of its two schemes.
 func fetch(ctx context.Context, addr netip.Addr, request reconcile.SiteRequest) state.SiteAnswer {
-	f := fetcher{request, addr}
+	f := fetcher{request, addr, new(atomic.Bool)}
 	if f.Scheme != "" || f.TLSPort == 0 {
 		return f.get(ctx, cmp.Or(f.Scheme, "http"))
 	}
-	isUnserved := func(a state.SiteAnswer) bool { return a == state.AnswerRefused || a == state.AnswerInvalid }
+	isUnserved := func(a state.SiteAnswer) bool {
+		return a == state.AnswerRefused || a == state.AnswerInvalid || a == state.AnswerDropped
+	}
 	secure := f.get(ctx, "https")
 	if f.Port == 0 || !isUnserved(secure) && secure != state.AnswerNoRoute {
 		return secure
 	}
-	if plain := f.get(ctx, "http"); !isUnserved(plain) {
+	plain := f.get(ctx, "http")
+	if !isUnserved(plain) || secure == state.AnswerRefused && plain == state.AnswerDropped {
 		return plain
 	}
 	return secure
@@ -85,6 +92,10 @@ func (f fetcher) RoundTrip(in *http.Request) (*http.Response, error) {
 	}
 	// Answers are compared, and nothing secret is sent, so a private authority or a pending certificate does not matter.
 	config := &tls.Config{ServerName: in.URL.Hostname(), InsecureSkipVerify: true}
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		f.wantsCertificate.Store(true)
+		return new(tls.Certificate), nil
+	}
 	transport := outbound.NewTransport(outbound.Options{TLS: config, Direct: true, Dial: network.DialCheck})
 	transport.MaxResponseHeaderBytes = maxHeader
 	if f.H2C {
@@ -126,8 +137,19 @@ func (f fetcher) get(ctx context.Context, scheme string) state.SiteAnswer {
 		return state.AnswerRefused
 	case ctx.Err() != nil:
 		return state.AnswerTimeout
+	case f.wantsCertificate.Swap(false):
+		return state.AnswerCertificate
+	case isDropped(err):
+		return state.AnswerDropped
 	}
 	return state.AnswerInvalid
+}
+
+// isDropped reports whether a server has ended a connection or a TLS handshake, and sent nothing else.
+func isDropped(err error) bool {
+	var failure *net.OpError
+	isAlert := errors.As(err, &failure) && failure.Op == "remote error"
+	return isAlert || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // read reads as little of a page as it can, because that may be a stream.

@@ -1,6 +1,7 @@
 package sitecheck
 
 import (
+	"crypto/tls"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -19,6 +20,7 @@ func TestFetch(t *testing.T) {
 	mux.HandleFunc("/broken", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
 	mux.HandleFunc("/short", func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "9") })
 	mux.HandleFunc("/{$}", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Host, " ", r.UserAgent()) })
+	mux.HandleFunc("/drop", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	mux.HandleFunc("/stall", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "9")
 		_ = http.NewResponseController(w).Flush()
@@ -35,6 +37,9 @@ func TestFetch(t *testing.T) {
 		return netip.MustParseAddrPort(server.Listener.Addr().String()).Port()
 	}
 	plain, secure := portOf(httptest.NewServer(mux)), portOf(httptest.NewTLSServer(mux))
+	strict := httptest.NewUnstartedServer(mux)
+	strict.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert}
+	strict.StartTLS()
 	for request, want := range map[reconcile.SiteRequest]state.SiteAnswer{
 		{Path: "/", Text: "a.test gitopsd-check"}: "200",
 		{Path: "/", Text: "welcome"}:              state.AnswerWrongText,
@@ -47,6 +52,8 @@ func TestFetch(t *testing.T) {
 		{Path: "/secure", TLSPort: secure}:        "500",
 		{Path: "/secure", Scheme: "https"}:        "500",
 		{Path: "/short"}:                          state.AnswerInvalid,
+		{Path: "/drop"}:                           state.AnswerDropped,
+		{Path: "/", TLSPort: portOf(strict)}:      state.AnswerCertificate,
 		{Path: "/stall"}:                          state.AnswerStalled,
 		{Path: "/missing"}:                        state.AnswerNoRoute,
 	} {

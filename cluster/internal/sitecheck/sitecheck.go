@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const (
@@ -137,6 +138,11 @@ func (s *service) send(ctx context.Context, request reconcile.SiteRequest) state
 	spec := v.FindSpec(task.Value.Spec)
 	if task.Value.Node != s.ID || spec == nil {
 		return state.AnswerUnknown
+	}
+	if strings.Contains(request.Host, "{$") {
+		if request.Host = s.Worker.ExpandVariables(spec, request.Host); !manifest.IsRouteHost(request.Host) {
+			return state.AnswerIdle
+		}
 	}
 	if spec.NetworkMode == "host" {
 		return fetch(ctx, netip.MustParseAddr("127.0.0.1"), request)

@@ -148,7 +148,13 @@ func lastBump(v *state.View, stack *state.Stack) (state.Outcome, bool) {
 func deployedBefore(v *state.View, c *state.Copy) (state.Outcome, bool) {
 	stack, _ := applied(v, c.Stack)
 	for _, o := range stack.History {
-		if o.Kind == state.Deployed && o.Started.Before(c.Created) && v.Releases.Has(o.Release) {
+		rel, exists := v.Releases.Get(o.Release)
+		ran := func(name string) bool { // a deployment leaves out a stopped service
+			hash := rel.Value.Services[name]
+			return hash == "" || strings.HasPrefix(c.Images[name], imagesOf(v.ServiceSpec(hash)))
+		}
+		service, _, _ := strings.Cut(strings.TrimPrefix(c.Task, c.Stack+"/"), ".")
+		if o.Kind == state.Deployed && o.Started.Before(c.Created) && exists && (c.IsInterim || c.Images[service] == "" || ran(service)) {
 			return o, true
 		}
 	}

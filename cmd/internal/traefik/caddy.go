@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/proxyrule"
 )
 
 // This file reads the labels of caddy-docker-proxy. Any directive that it does not know may refuse requests.
@@ -16,10 +17,8 @@ import (
 var (
 	inertForCaddy = regexp.MustCompile(`docker\.sock$|^/(data|config)(/caddy)?$|^/etc/(localtime|timezone)$|^/var/log|` +
 		`^(TZ|DOCKER_HOST|CADDY_INGRESS_NETWORKS|CADDY_DOCKER_(NO_SCOPE|POLLING_INTERVAL)|\w+_(TOKEN|KEY))$`)
-	caddyBlock = regexp.MustCompile(`^caddy(_\d+)?$`)
 	// caddyOrder matches the numbers that order or isolate a directive.
 	caddyOrder       = regexp.MustCompile(`^\d+_|_\d+$`)
-	caddyUpstreams   = regexp.MustCompile(`^(/\S*\s+|\*\s+)?\{\{\s*upstreams(?:\s+(https?|h2c))?(?:\s+(\d+|\$\S+?))?\s*\}\}$`)
 	inertCaddyGlobal = regexp.MustCompile(`^(email|acme_ca|acme_dns|log|debug|admin)(\.|$)`)
 )
 
@@ -34,7 +33,7 @@ type caddySite struct {
 
 func caddySites(s *service) (sites []caddySite) {
 	for _, name := range s.allLabels.sections() {
-		if caddyBlock.MatchString(name) {
+		if proxyrule.IsCaddyBlock(name) {
 			sites = append(sites, caddySite{s, s.allLabels[name], s.allLabels.below(name)})
 		}
 	}
@@ -202,12 +201,11 @@ func (c *converter) readCaddyDirectives(r *router, site caddySite) {
 }
 
 func (r *router) readCaddyUpstream(site caddySite, key string) {
-	parts := caddyUpstreams.FindStringSubmatch(strings.TrimSpace(site.directives[key].raw))
-	if parts == nil {
+	pattern, scheme, port, isOwn := proxyrule.CaddyUpstreams(site.directives[key].raw)
+	if !isOwn {
 		r.refuseAsGuard("it has no reverse_proxy to {{upstreams}}; write the route by hand")
 		return
 	}
-	pattern := strings.TrimSpace(parts[1])
 	if block, _, isNested := strings.Cut(key, "."); isNested {
 		if pattern != "" {
 			r.refuseAsGuard("its %s has a path of its own; write the route by hand", key)
@@ -233,8 +231,8 @@ func (r *router) readCaddyUpstream(site caddySite, key string) {
 	if !isPrefix {
 		r.matches[0].kind = exactPath
 	}
-	r.route.Port = number(cmp.Or(parts[3], map[bool]string{true: "443", false: "80"}[parts[2] == "https"]))
-	if parts[2] != "http" {
-		r.route.Protocol = parts[2]
+	r.route.Port = number(cmp.Or(port, map[bool]string{true: "443", false: "80"}[scheme == "https"]))
+	if scheme != "http" {
+		r.route.Protocol = scheme
 	}
 }

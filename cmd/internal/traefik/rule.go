@@ -1,22 +1,18 @@
 package traefik
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"go/ast"
-	"go/parser"
-	"go/token"
 	"maps"
 	"net/textproto"
 	"path"
 	"regexp"
-	"strconv"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/proxyrule"
 )
-
-const maxAlternatives = 100 // of one rule
 
 // pathKind orders the kinds of path conditions as the ingress does.
 type pathKind int
@@ -40,47 +36,35 @@ var (
 	headerName = regexp.MustCompile(`^[\w.-]+$`)
 )
 
-// parseRule returns the alternatives of a rule. Like Traefik, it uses Go's syntax for expressions.
-func parseRule(rule text, expand func(string, manifest.Pos) text) ([]match, error) {
-	tree, err := parser.ParseExpr(rule.raw)
-	if err != nil {
+// parseRule returns the alternatives of a rule.
+func parseRule(rule text, expand func(string, manifest.Pos) text) (all []match, err error) {
+	alternatives, err := proxyrule.Parse(rule.raw)
+	if errors.Is(err, proxyrule.ErrSyntax) {
 		return nil, errors.New("its rule cannot be parsed, or is a variable; write the route by hand")
 	}
-	return alternatives(tree, func(raw string) text { return expand(raw, rule.pos) })
-}
-
-func alternatives(tree ast.Expr, expand func(string) text) (all []match, err error) {
-	switch tree := ast.Unparen(tree).(type) {
-	case *ast.CallExpr:
-		return callAlternatives(tree, expand), nil
-	case *ast.BinaryExpr:
-		left, leftErr := alternatives(tree.X, expand)
-		right, rightErr := alternatives(tree.Y, expand)
-		switch {
-		case leftErr != nil || rightErr != nil || len(left)*len(right) > maxAlternatives:
-			return nil, fmt.Errorf("its rule has more than %d alternatives; split the router", maxAlternatives)
-		case tree.Op == token.LOR:
-			return append(left, right...), nil
-		case tree.Op == token.LAND:
-			for _, a := range left {
-				for _, b := range right {
-					all = append(all, a.and(b))
+	for _, matchers := range alternatives {
+		product := []match{{}}
+		for _, matcher := range matchers {
+			var next []match
+			for _, a := range product[:min(len(product), proxyrule.MaxAlternatives+1)] {
+				for _, b := range callAlternatives(matcher, func(raw string) text { return expand(raw, rule.pos) }) {
+					next = append(next, a.and(b))
 				}
 			}
-			return all, nil
+			product = next
 		}
+		all = append(all, product...)
 	}
-	return []match{{unsupported: "a negation"}}, nil
+	if err != nil || len(all) > proxyrule.MaxAlternatives {
+		return nil, fmt.Errorf("its rule has more than %d alternatives; split the router", proxyrule.MaxAlternatives)
+	}
+	return all, nil
 }
 
-func callAlternatives(call *ast.CallExpr, expand func(string) text) (all []match) {
-	name, args := fmt.Sprint(call.Fun), []text{}
-	for _, arg := range call.Args {
-		quoted, _ := arg.(*ast.BasicLit)
-		if quoted == nil {
-			return []match{{unsupported: name}}
-		}
-		raw, _ := strconv.Unquote(quoted.Value) // an empty host or path is rejected later
+func callAlternatives(call proxyrule.Matcher, expand func(string) text) (all []match) {
+	name := cmp.Or(call.Name, "a negation")
+	var args []text
+	for _, raw := range call.Args {
 		args = append(args, expand(raw))
 	}
 	kinds := map[string]pathKind{"pathprefix": prefixPath, "path": exactPath, "pathregexp": regexPath}

@@ -2,57 +2,53 @@ package accept
 
 import (
 	"slices"
-	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
-	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file retries the stacks that a revision leaves as they are, if it may remove the cause of their failure.
+// This file retries the stacks that went back together with one that a revision changes.
 
-// retryRestOfCommit deploys the stacks again that may have failed only because another part of their commit had, if the
-// revision changes that part.
+// returningStacks returns the companions of the stacks that the revision deploys. It leaves out those that failed
+// themselves: only their own change, or a user, tries them again.
+func (a *acceptance) returningStacks() (names []string) {
+	for _, f := range a.in.Bundle.Found {
+		stored := a.v.Stacks.Ref(f.Name)
+		if stored == nil || stored.Value.Source != a.in.Source {
+			continue
+		}
+		companions := ties.Companions(a.v, &stored.Value)
+		if len(companions) == 0 {
+			continue
+		}
+		isDeployable := a.revision.Rendered(f.Name) != nil && !a.in.Reviews[f.Name].Deny && len(a.holds[f.Name]) == 0
+		if isDeployable && (a.isChanged(f.Name) || stored.Value.Wanted.Decision != state.DecisionAccepted) {
+			names = append(names, companions...)
+		}
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return ties.HasFailedItself(a.v, lookup.Stack(a.v, name)) })
+}
+
+// retryRestOfCommit deploys the returning stacks again.
 func (a *acceptance) retryRestOfCommit() {
 	written := a.writtenStacks()
-	names := state.Keys(written)
-	var index routes.Index
-	for name, e := range a.v.Stacks.All() {
-		switch {
-		case !a.isRepairedBy(names, &e.Value, &index):
-		case written[name]:
+	for _, name := range a.returningStacks() {
+		if written[name] {
 			a.retryUnchangedServices(name)
-		default:
-			a.retry(&e)
+		} else {
+			a.retry(a.v.Stacks.Ref(name))
 		}
 	}
 }
 
-// isRepairedBy reports whether a stack has failed, and the next version of one of some others may remove the cause.
-func (a *acceptance) isRepairedBy(others []string, s *state.Stack, index *routes.Index) bool {
-	return s.Source == a.in.Source && hasFailed(s) && slices.ContainsFunc(others, func(other string) bool {
-		isDeployable := a.revision.Rendered(other) != nil && !a.in.Reviews[other].Deny && len(a.holds[other]) == 0
-		stored := a.v.Stacks.Ref(other)
-		return other != s.Name && isDeployable && stored != nil && a.mayRepair(&stored.Value, s, index)
-	})
-}
-
 // isDeployedAgain reports whether the revision is about to retry a stack.
 func (a *acceptance) isDeployedAgain(name string) bool {
-	s := lookup.Stack(a.v, name)
-	if !a.canRetry(*s) {
-		return false
-	}
-	var others []string
-	for _, f := range a.in.Bundle.Found {
-		others = append(others, f.Name)
-	}
-	return a.isRepairedBy(others, s, &routes.Index{})
+	return a.canRetry(*lookup.Stack(a.v, name)) && slices.Contains(a.returningStacks(), name)
 }
 
 // retryUnchangedServices has a stack that gets a new release try the specs again that were rolled back.
@@ -72,65 +68,6 @@ func (a *acceptance) retryUnchangedServices(stack string) {
 			a.plan.Items = append(a.plan.Items, state.Item{state.Put(key, e.Version, e.Value)})
 		}
 	}
-}
-
-// mayRepair reports whether the next version of a stack may remove the cause of another one's failure.
-func (a *acceptance) mayRepair(next, failed *state.Stack, index *routes.Index) bool {
-	last, _ := deployment.Latest(failed)
-	other, _ := deployment.Latest(next)
-	wasWithheld := next.Wanted.Decision != state.DecisionAccepted
-	if !wasWithheld && !a.isChanged(next.Name) {
-		return false
-	}
-	isRolledBack := func(svc *state.Service) bool { return svc.Bad != "" }
-	isUndone := deployment.WentBack(*failed) || last.Kind == state.RolledBack || lookup.HasService(a.v, failed.Name, isRolledBack)
-	isUndoneBySite := last.Reason.ID == plan.ReasonRouteErrors && isUndone
-	if isUndoneBySite && a.mayRepairSite(next.Name, failed, last.Reason.Cause) {
-		return true
-	}
-	isConcurrent := !other.Ended.Before(last.Started) && !other.Started.After(last.Ended)
-	failedWithIt := wasWithheld && next.Wanted.Revision == last.Revision || hasFailed(next) && isConcurrent
-	isApart := next.Stable != nil && failed.Ties == nil && next.Ties == nil && !index.IsBehind(a.v, next, failed)
-	return failedWithIt && !isApart && last.Reason.ID != plan.ReasonTied && (isUndoneBySite || a.movesNames(next))
-}
-
-// mayRepairSite reports whether a stack is the one that could not work with a failed version: the caller whose site
-// broke, or a proxy in front of a task that answered. A new image is not tried again for a change of its caller.
-func (a *acceptance) mayRepairSite(stack string, failed *state.Stack, cause state.Cause) bool {
-	var isCaller, isProxy, hasTaskFailed bool
-	isOfOther := cause.Code == state.CauseOtherStack
-	for _, e := range state.Sites.All(a.v) {
-		site := &e.Value
-		switch {
-		case site.URL != cause.Site:
-		case strings.HasPrefix(site.Proxy, failed.Name+"/"):
-			return false
-		case strings.HasPrefix(site.Proxy, stack+"/"):
-			isProxy = isOfOther || site.Rejected == state.AnswerNoRoute
-		default:
-			isCaller = isCaller || isOfOther && site.Stack == stack
-			hasTaskFailed = hasTaskFailed || site.Proxy == "" && site.Rejected != ""
-		}
-	}
-	return isCaller && !a.wantsNewImage(failed) || isProxy && !hasTaskFailed
-}
-
-func (a *acceptance) wantsNewImage(s *state.Stack) bool {
-	wanted, _ := a.v.Rendered(s.Wanted.Release)
-	return slices.ContainsFunc(wanted.Services, func(next manifest.Service) bool {
-		e := a.v.Services.Ref(state.ServiceKey(s.Name, next.Name))
-		return e != nil && a.v.ServiceSpec(e.Value.Target).Main().Image != next.Main().Image
-	})
-}
-
-// movesNames reports whether the revision removes a service of a stack, or a stack that waits for it.
-func (a *acceptance) movesNames(s *state.Stack) bool {
-	for _, e := range a.v.Stacks.All() {
-		if ties := e.Value.Ties; ties != nil && (e.Value.Name == s.Name || slices.Contains(ties.Awaits, s.Name)) {
-			return true
-		}
-	}
-	return len(change.Dropped(lookup.Release(a.v, s.Applied), a.revision.Rendered(s.Name))) > 0
 }
 
 func hasFailed(s *state.Stack) bool {

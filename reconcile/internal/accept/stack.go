@@ -92,8 +92,9 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 }
 
 // hasGivenWay reports whether a stack that has left Git is kept, but a service of it was stopped for its successor.
+// A later commit that is held may have brought the stack back.
 func (a *acceptance) hasGivenWay(s *state.Stack) bool {
-	if !s.Wanted.Removal() {
+	if !s.Wanted.Removal() && !s.Wanted.IsHeld() {
 		return false
 	}
 	for key, e := range a.v.Services.Below(s.Name + "/") {

@@ -15,7 +15,7 @@ import (
 )
 
 // This file decides what the answers of sites mean for a deployment. It blames no change. A broken site's own stack
-// goes back first, and then the other open deployments on its networks.
+// goes back, or its changed proxy, or the only other open deployment on its networks. Several of those stall.
 
 // Result is the result of [CheckSites].
 type Result struct {
@@ -23,7 +23,7 @@ type Result struct {
 	Site      *state.Site // the one that fails
 	HasBroken bool        // a site worked before this deployment, and is not known to work now
 	MustUndo  bool        // it is this stack's turn to go back
-	Giver     string      // another stack of the commit, whose removals have yet to be checked
+	Rivals    []string    // the other deployments that may have broken the site
 	Wake      time.Time   // when to check again, or zero
 }
 
@@ -44,7 +44,7 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
 		isOwn = isOwn && (site.Answer != state.AnswerErrors || !site.IsUnrelated) // a single page that broke earlier
 		mayHaveBroken := c.mayHaveBroken(site)
 		switch {
-		case !isOwn && !mayHaveBroken:
+		case site.IsOutside, !isOwn && !mayHaveBroken:
 			continue
 		case !site.Asked.After(s.Settled), mayHaveBroken && c.awaitsOthers(site):
 			c.wait()
@@ -59,10 +59,12 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
 	}
 	slices.SortStableFunc(own, func(a, b *state.Site) int { return len(a.Proxy) - len(b.Proxy) }) // the task tells more
 	for _, site := range own {
-		c.fail(site)
+		c.fail(site, nil)
 	}
-	if len(own) == 0 && len(others) > 0 {
-		c.checkOthers(others)
+	if !slices.ContainsFunc(own, func(site *state.Site) bool { return !c.isOlder(site) }) {
+		for _, site := range others {
+			c.checkOther(site)
+		}
 	}
 	c.out.Wake = c.wake
 	return c.out
@@ -83,32 +85,20 @@ func (c *siteCheck) ownerOf(site *state.Site) string {
 	return site.Stack
 }
 
-// awaitsOthers reports whether a site must answer again, because another stack is going back or has removed something.
-// This deployment may not work without what that one had. A removal is also the first thing to be undone.
-func (c *siteCheck) awaitsOthers(site *state.Site) (awaits bool) {
-	if !deployment.IsOpen(c.stack) || deployment.WentBack(*c.stack) {
-		return false
-	}
+// awaitsOthers reports whether a site must answer again, because another stack is going back. This deployment may not
+// work without what that one had.
+func (c *siteCheck) awaitsOthers(site *state.Site) bool {
 	isReturning := func(svc *state.Service) bool { return deployment.IsRollingOut(svc.Step) && !change.WasHandedOver(svc) }
-	for _, other := range c.ActiveStacksOf(site) {
-		isUnchecked := other.Settled.IsZero() || !site.Asked.After(other.Settled)
-		switch {
-		case other.Name == c.stack.Name:
-		case change.IsKept(other):
+	isGoingBack := func(other *state.Stack) bool {
+		if change.IsKept(other) {
 			hasLostSuccessor := other.Waits != nil || site.Answer == state.AnswerIdle
-			awaits = awaits || hasLostSuccessor && lookup.HasService(c.View, other.Name, isReturning)
-		case !deployment.IsOpen(other):
-		case deployment.WentBack(*other), c.hasRolledBack(other):
-			awaits = awaits || isUnchecked
-		case other.Ties == nil || !slices.Contains(other.Ties.Awaits, c.stack.Name):
-		case !other.Ties.IsReleased:
-			c.out.Giver = other.Name
-		default:
-			hasRemoved := c.stack.Ties != nil && c.stack.Ties.IsReleased && len(c.stack.Ties.Awaits) > 0
-			awaits = awaits || isUnchecked || site.Grade == state.SiteFailing && !hasRemoved
+			isUnchecked := !site.Asked.After(sites.KeptSince(c.View, other))
+			return hasLostSuccessor && (isUnchecked || lookup.HasService(c.View, other.Name, isReturning))
 		}
+		isUnchecked := other.Settled.IsZero() || !site.Asked.After(other.Settled)
+		return other.Name != c.stack.Name && deployment.IsOpen(other) && isUnchecked && (deployment.WentBack(*other) || c.hasRolledBack(other))
 	}
-	return awaits
+	return deployment.IsOpen(c.stack) && !deployment.WentBack(*c.stack) && slices.ContainsFunc(c.ActiveStacksOf(site), isGoingBack)
 }
 
 // wait keeps the deployment open, and reports whether there is time left for that.
@@ -164,17 +154,29 @@ func isStalledBySite(o *state.Outcome) bool {
 	return o.Kind == state.Stalled && o.Reason.ID == plan.ReasonRouteErrors
 }
 
-// fail makes a site fail the deployment, once its failure is confirmed.
-func (c *siteCheck) fail(site *state.Site) {
+// isOlder reports whether a site was failing before this deployment, and not because an earlier one of the stack stalled.
+func (c *siteCheck) isOlder(site *state.Site) bool {
+	hasStalled := c.stack.Outcome.Kind == state.Stalled || deployment.IsUnrestored(c.stack) || site.AddedBy == c.stack.Name
+	for _, o := range c.stack.History {
+		if hasStalled = hasStalled || o.Kind == state.Stalled; o.Kind == state.Deployed {
+			break
+		}
+	}
+	return site.IsUnrelated && !hasStalled && site.FailingSince.Before(c.firstRollout(c.stack).Add(undoTime))
+}
+
+// fail makes a site fail the deployment, once its failure is confirmed. With rivals, it is not undone.
+func (c *siteCheck) fail(site *state.Site, rivals []string) {
 	isNewer := func(s *state.Stack) bool { return deployment.IsOpen(s) && !site.Confirmed.After(s.Outcome.Started) }
 	isConfirmed := site.Confirmed.After(c.stack.Settled) && !slices.ContainsFunc(c.ActiveStacksOf(site), isNewer)
-	if !isConfirmed && c.wait() {
+	if !isConfirmed && c.wait() || c.isOlder(site) { // the deployment may be about to repair it
 		return
 	}
-	mustUndo := isConfirmed && site.Good != "" && !site.IsUnrelated && deployment.IsOpen(c.stack)
+	mustUndo := isConfirmed && len(rivals) == 0 && site.Good != "" && !site.IsUnrelated && deployment.IsOpen(c.stack)
 	if c.out.Site == nil || mustUndo && !c.out.MustUndo {
 		c.out.Site = site
 		c.out.MustUndo = mustUndo
+		c.out.Rivals = rivals
 	}
 	if mustUndo && !c.hasPassed(site.Confirmed.Add(undoTime)) { // if it cannot go back, another stack may
 		c.out.IsPending = true
@@ -183,57 +185,58 @@ func (c *siteCheck) fail(site *state.Site) {
 	c.out.Failure = Describe(c.out.Site, c.stack.Name)
 }
 
-// checkOthers handles the broken sites of other stacks, which have the first turn.
-func (c *siteCheck) checkOthers(broken []*state.Site) {
-	for _, site := range broken {
-		if site.IsUnrelated || !deployment.IsOpen(c.stack) { // it has stalled for this one, or is being removed
-			c.fail(site)
-			return
-		}
+// checkOther handles a broken site of another stack, which has the first turn.
+func (c *siteCheck) checkOther(site *state.Site) {
+	if site.IsUnrelated || !deployment.IsOpen(c.stack) { // it has stalled for this one, or is being removed
+		c.fail(site, nil)
+		return
 	}
-	broken = slices.DeleteFunc(broken, func(site *state.Site) bool {
-		explains := func(s *state.Stack) bool { return c.explains(s, site) }
-		return site.Stack != c.stack.Name && slices.ContainsFunc(c.StacksOf(site), explains)
-	})
-	for _, site := range broken {
-		if t := c.stack.Ties; t != nil && t.IsReleased && slices.Contains(t.Awaits, c.ownerOf(site)) {
-			break
-		}
-		if s := lookup.Stack(c.View, c.ownerOf(site)); deployment.IsOpen(s) && (s.Settled.IsZero() || c.runsNewVersion(s)) {
+	var rivals []string
+	for _, other := range c.StacksOf(site) {
+		isOpen := deployment.IsOpen(other) && !change.IsKept(other)
+		hasStalled := other.Outcome.Kind == state.Stalled && !other.Outcome.Ended.Before(c.stack.Outcome.Started)
+		isBystander := other.Outcome.Reason.Cause.Code == state.CauseOtherStack
+		switch {
+		case other.Name == c.stack.Name:
+		case site.Stack != c.stack.Name && (c.awaitsFirstDeployment(other) || hasStalled && !isBystander && c.staysBroken(other, site)):
+			return
+		case isOpen && other.Name == c.ownerOf(site) && (other.Settled.IsZero() || !c.hasGoneBack(other)):
 			c.wait()
 			return
+		case c.hasGoneBack(other) || areTied(c.stack, other):
+		case isOpen && deployment.HasBegun(c.View, other), hasStalled && isBystander:
+			rivals = append(rivals, other.Name)
 		}
 	}
-	for _, site := range broken {
-		c.fail(site)
-	}
+	c.fail(site, rivals)
 }
 
-// explains reports whether a site fails because of another stack that undoing this one would not repair: that one has
-// failed and cannot go back, or it waits for this one's first deployment.
-func (c *siteCheck) explains(other *state.Stack, site *state.Site) bool {
-	applied := c.View.AppliedRelease(other)
-	switch {
-	case other.Name == c.stack.Name || applied == nil:
-		return false
-	case c.stack.Stable == nil && slices.Contains(applied.Stack.DependsOn, c.stack.Name):
-		return true
-	case other.Outcome.Kind != state.Stalled || other.Outcome.Ended.Before(c.stack.Outcome.Started):
-		return false
-	case other.Name == site.Stack && isStalledBySite(&other.Outcome):
-		return c.runsNewVersion(other)
+// awaitsFirstDeployment reports whether another stack cannot be deployed before this new one.
+func (c *siteCheck) awaitsFirstDeployment(other *state.Stack) bool {
+	return c.stack.Stable == nil && slices.Contains(lookup.Applied(c.View, other.Name).Stack.DependsOn, c.stack.Name)
+}
+
+// staysBroken reports whether a stalled stack still runs the version that has broken a site, or one that does not serve.
+func (c *siteCheck) staysBroken(other *state.Stack, site *state.Site) bool {
+	if other.Name == site.Stack && isStalledBySite(&other.Outcome) {
+		return !c.hasGoneBack(other)
 	}
-	return slices.ContainsFunc(applied.Names(), func(name string) bool {
+	return slices.ContainsFunc(lookup.Applied(c.View, other.Name).Names(), func(name string) bool {
 		key := state.ServiceKey(other.Name, name)
-		svc, _ := c.View.Services.Get(key)
-		isNew := svc.Value.Bad == "" && !deployment.WentBack(*other) && !c.View.ServiceSpec(svc.Value.Target).Job()
-		return isNew && svc.Value.Stable != "" && deployment.HasFailed(&svc.Value) && !isServing(c.View, key, svc.Value.Failed)
+		svc := lookup.Service(c.View, key)
+		isNew := svc.Bad == "" && !deployment.WentBack(*other) && !c.View.ServiceSpec(svc.Target).Job()
+		return isNew && svc.Stable != "" && deployment.HasFailed(svc) && !isServing(c.View, key, svc.Failed)
 	})
 }
 
-// runsNewVersion reports whether something of a stack's deployment has not been rolled back.
-func (c *siteCheck) runsNewVersion(s *state.Stack) bool {
-	return !deployment.WentBack(*s) && (s.Stable == nil || len(deployment.StillNew(c.View, s)) > 0 || !c.hasRolledBack(s))
+// areTied reports whether two stacks are parts of one change, and go back together.
+func areTied(a, b *state.Stack) bool {
+	return slices.Contains(lookup.Ties(a).Follows, b.Name) || slices.Contains(lookup.Ties(b).Follows, a.Name)
+}
+
+// hasGoneBack reports whether all of a stack's deployment has been rolled back.
+func (c *siteCheck) hasGoneBack(s *state.Stack) bool {
+	return deployment.WentBack(*s) || s.Stable != nil && c.hasRolledBack(s) && len(deployment.StillNew(c.View, s)) == 0
 }
 
 func (c *siteCheck) hasRolledBack(s *state.Stack) bool {
@@ -247,17 +250,6 @@ func isServing(v *state.View, key string, except []string) bool {
 		isAdmitted := !slices.Contains(svc.Value.Withheld, t.Gen) && !slices.Contains(except, t.ID)
 		return t.Desired == state.DesiredRun && t.Report.Ready() && isAdmitted
 	})
-}
-
-// CheckWithdrawal reports whether sites have yet to answer after a time, and whether one has broken in the delay before
-// it or since. With the zero time, it waits only for the failures of open deployments.
-func CheckWithdrawal(all []*state.Site, after time.Time, delay time.Duration) (isPending, hasBroken bool) {
-	for _, site := range all {
-		isFailing := site.Grade == state.SiteFailing && site.Good != ""
-		hasBroken = hasBroken || isFailing && !after.IsZero() && !site.FailingSince.Before(after.Add(-delay))
-		isPending = isPending || site.Good != "" && !site.Asked.After(after) || isFailing && !site.IsUnrelated
-	}
-	return isPending, hasBroken
 }
 
 // Describe returns the failure of a site as a reason of a stack.

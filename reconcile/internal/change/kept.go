@@ -116,7 +116,8 @@ func HasHeir(v *state.View, stack *state.Stack, svc *state.Service) bool {
 			conflicts := func(hash string) bool {
 				return v.Specs.Has(hash) && link{old, userOf(v, other, hash)}.needsStop(v)
 			}
-			if stays && conflicts(e.Value.Target) && !conflicts(StableSpec(v, other, key[len(name)+1:])) {
+			hasServed := StableSpec(v, stack, old.Spec.Name) != "" // otherwise a revert is taking its place back
+			if stays && conflicts(e.Value.Target) && !(hasServed && conflicts(StableSpec(v, other, key[len(name)+1:]))) {
 				return true
 			}
 		}

@@ -89,8 +89,6 @@ func MergeTies(a, b *state.Ties) *state.Ties {
 		out.Takes = union(out.Takes, t.Takes)
 		out.Keeps = union(out.Keeps, t.Keeps)
 		out.IsReady = t.IsReady
-		out.IsTentative = t.IsTentative
-		out.Withdrawn = t.Withdrawn
 		out.IsReleased = t.IsReleased
 	}
 	if len(out.Awaits)+len(out.Follows)+len(out.Takes)+len(out.Keeps) == 0 {
@@ -101,7 +99,7 @@ func MergeTies(a, b *state.Ties) *state.Ties {
 
 func (t *tying) of(stack string) *state.Ties {
 	if t.ties[stack] == nil {
-		t.ties[stack] = &state.Ties{IsTentative: t.View.Format >= state.SitesFormat}
+		t.ties[stack] = &state.Ties{}
 	}
 	return t.ties[stack]
 }
@@ -109,9 +107,6 @@ func (t *tying) of(stack string) *state.Ties {
 func (t *tying) await(stack, other string) {
 	if stack != other {
 		t.of(stack).Awaits = append(t.of(stack).Awaits, other)
-	}
-	if slices.Contains(t.broken, other) {
-		t.of(stack).IsTentative = false
 	}
 }
 
@@ -239,8 +234,7 @@ func (t *tying) indexHoldings() {
 				t.holders[h] = append(t.holders[h], to)
 			}
 		}
-		mayHaveChanged := p.isUnreadable() && t.View.Format >= state.SitesFormat
-		if t.in.IsChanged(p.name) && !p.isRemoved || mayHaveChanged {
+		if t.in.IsChanged(p.name) && !p.isRemoved {
 			for _, network := range state.Keys(isOn) {
 				t.neighbors[network] = append(t.neighbors[network], p)
 			}

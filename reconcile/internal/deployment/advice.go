@@ -29,7 +29,7 @@ func NextStep(stack string, o state.Outcome) string {
 	case o.Trigger.IsValue():
 		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
 	case o.Reason.ID == plan.ReasonRouteErrors:
-		return traits.Next(stack) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(o.Reason)
+		return traits.Next(stack) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(stack, o.Reason)
 	case traits.Fault == state.FaultChange && traits.EndedBy == state.ByOperator && traits.Next(stack) != "":
 		return traits.Next(stack) + " and " + retry + ", or push a fix"
 	case traits.Fault == state.FaultUnknown:
@@ -119,9 +119,8 @@ func MayRepairJob(was, target *manifest.Service) bool {
 }
 
 // AdviseAccepting returns the end of the advice for the answer of a site, which may be intended.
-func AdviseAccepting(why state.Reason) string {
-	stack, _, _ := strings.Cut(why.Cause.Task, "/")
-	if stack == "" { // the site of another stack, or the errors of clients
+func AdviseAccepting(stack string, why state.Reason) string {
+	if why.Cause.Task == "" && why.Cause.Code != state.CauseOtherStack { // the errors of clients
 		return ""
 	}
 	return "; if that answer is intended, run `gitopsctl check " + stack + " --accept`"

@@ -62,3 +62,9 @@ func IsInterrupted(v *state.View, s *state.Stack, svc *state.Service) bool {
 	isOfOperator := func(h state.Hold) bool { return h.Reason.ID != "volume.held" }
 	return (len(holds) > 0 || svc.Hold != "") && !slices.ContainsFunc(holds, isOfOperator)
 }
+
+// IsStopped reports whether a user keeps a service from running.
+func IsStopped(v *state.View, stack, service string) bool {
+	hold, isHeld := state.Holds.Get(v, state.HoldName(stack, "user"))
+	return isHeld && hold.Value.Covers(service)
+}

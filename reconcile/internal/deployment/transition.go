@@ -66,7 +66,6 @@ func Begin(s *state.Stack, to state.Applied, trigger state.Trigger, now time.Tim
 		ties := *s.Ties
 		ties.IsReady = false
 		ties.IsReleased = false
-		ties.Withdrawn = time.Time{}
 		s.Ties = &ties
 	}
 }

@@ -34,11 +34,21 @@ type Retrial struct {
 	Jobs, Restarted []string
 	// FollowsGit is set if the caller must accept the source's revision again after the changes.
 	FollowsGit bool
+	// Companions are the other stacks that went back together with this one. The caller retries them too.
+	Companions []string
 }
 
 // Retry decides how a stack tries again. It repeats rollouts that were rolled back, reruns failed jobs and builds,
 // and replaces failing tasks. A pinned stack in which nothing fails returns to the revision that it left.
 func Retry(v *state.View, req RetryRequest, now time.Time) (Retrial, error) {
+	r, err := retryStack(v, req, now)
+	if req.Service == "" && len(r.Changes) > 0 {
+		r.Companions = ties.Companions(v, lookup.Stack(v, req.Stack))
+	}
+	return r, err
+}
+
+func retryStack(v *state.View, req RetryRequest, now time.Time) (Retrial, error) {
 	e, _ := v.Stacks.Get(req.Stack)
 	stack := e.Value
 	var r Retrial

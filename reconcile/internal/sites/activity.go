@@ -22,9 +22,9 @@ type activity struct {
 	opened     time.Time // the start of the oldest open deployment, or zero
 	changed    time.Time // the last start or end of a deployment's rollouts
 	deadline   time.Time // the last progress deadline of a new task
-	isBusy     bool      // tasks are being replaced, are starting, or were stopped during a deployment
+	isBusy     bool      // tasks are being replaced, are starting, or an operation has interrupted them
 	hasRestart bool      // a node has just restarted during a deployment
-	hasOutage  bool      // a service has lost its node during a deployment
+	hasOutage  bool      // a service has lost its node, or a user has stopped it, during a deployment
 }
 
 // observe returns the activity of some stacks. Only the deployments of the active ones count.
@@ -58,6 +58,11 @@ func (a *activity) addService(v *state.View, now time.Time, s *state.Stack, key 
 		return
 	}
 	if svc.Hold == state.HoldStopped {
+		if deployment.IsStopped(v, s.Name, spec.Name) {
+			hold, _ := state.Holds.Get(v, state.HoldName(s.Name, "user"))
+			a.hasOutage = a.hasOutage || a.isDuring(hold.At)
+			return
+		}
 		isBrief := now.Before(e.At.Add(normalStart))
 		a.isBusy = a.isBusy || a.isDuring(e.At) || isBrief && deployment.IsInterrupted(v, s, svc)
 		return

@@ -112,7 +112,7 @@ func (c *catalog) discover(v *state.View, files change.MountedFiles) {
 func (c *catalog) addTrials(v *state.View, d deployed, withheld []int) {
 	var proxied []target
 	for _, id := range state.Keys(c.sites) {
-		if t := c.sites[id]; t.kind == kindProxied && t.proxy == d.key && !t.isHidden {
+		if t := c.sites[id]; (t.kind == kindProxied && t.proxy == d.key || t.isNamedHost() && t.receiver() == d.key) && !t.isHidden {
 			proxied = append(proxied, *t)
 		}
 	}
@@ -123,6 +123,7 @@ func (c *catalog) addTrials(v *state.View, d deployed, withheld []int) {
 		}
 		for _, t := range append(ownTargets(d.key, v.ServiceSpec(e.Value.Spec)), proxied...) {
 			t.Task = task
+			t.isOfProxy = t.kind == kindEntrance && t.Host == "" && slices.ContainsFunc(proxied, func(p target) bool { return p.isNamedHost() })
 			c.trials[trialID(idAmong(c.sites, &t, d.source), task)] = &t
 		}
 	}

@@ -72,6 +72,7 @@ type round struct {
 	groups     Groups
 	sites      map[string]*state.Site // as they will be, by ID
 	activities map[[2]string]activity
+	targets    map[string]*target
 	errors     map[string]time.Time // by service, when its clients began to get errors
 }
 
@@ -80,6 +81,7 @@ func (c *Checker) Next(v *state.View, now plan.Now, files func(manifest.Mount) m
 	r := round{Checker: c, v: v, now: now, groups: Groups{View: v}, Step: Step{Requests: map[string]Request{}}}
 	r.activities = map[[2]string]activity{}
 	targets := c.catalog.targets(v, files)
+	r.targets = targets
 	r.load(targets)
 	ids := state.Keys(c.watches)
 	for _, id := range ids { // a site comes before its trials
@@ -157,6 +159,7 @@ func (r *round) retire(id string) {
 		s.Grade = ""
 		s.Detail = ""
 		s.UnknownUpstream = ""
+		s.IsOutside = false
 		clearFailure(s)
 	}
 }
@@ -213,7 +216,7 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 	switch siteID, _, isTrial := strings.Cut(id, "@"); {
 	case isTrial:
 		site := r.sites[siteID]
-		isNeeded := t.proxy == "" || r.groups.failsOwnTrial(t.Task)
+		isNeeded := t.kind != kindProxied && t.proxy == "" || r.groups.failsOwnTrial(t.Task) || s.Grade == state.SiteWorking
 		if site == nil || !isNeeded || !isBaseline(site) || !r.canAnswer(t) {
 			return nil
 		}
@@ -223,6 +226,11 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 			s.Good = site.Good
 			s.Accepted = site.Accepted
 			s.WarmUp = site.WarmUp
+		}
+		s.AcceptedUpstream = site.AcceptedUpstream
+		if s.Asked.IsZero() && site.Grade == state.SiteDoubted {
+			s.Grade = site.Grade
+			s.Answer = site.Answer
 		}
 	case t.kind == kindClients && !r.haveClientsErrors(t, s), t.needsLogin && !mayBeLogin(r.twinOf(t, kindProxied).Good):
 		return nil
@@ -247,17 +255,27 @@ func IsDueForTrial(svc *state.Service, r *state.Report) bool {
 // askAfter returns the time after which a deployment or a user needs an answer of a site.
 func (r *round) askAfter(s *state.Site) (at time.Time) {
 	for _, stack := range r.groups.StacksOf(s) {
-		at = plan.Later(at, stack.Settled)
+		at = plan.Later(at, plan.Later(stack.Settled, KeptSince(r.v, stack)))
 		if stack.Outcome.Kind == state.Stalled && stack.Settled.IsZero() { // it ended without a check
 			at = plan.Later(at, stack.Outcome.Ended)
 		}
-		at = plan.Later(at, lookup.Ties(stack).Withdrawn)
 		if isNew := s.Asked.IsZero() && s.AddedBy != ""; deployment.IsOpen(stack) && !isNew {
 			at = plan.Later(at, stack.Outcome.Started)
 		}
 	}
 	at = plan.Later(at, r.errors[state.ServiceKey(s.Stack, s.Service)])
 	return plan.Later(at, plan.Later(r.demanded[""], r.demanded[s.Stack]))
+}
+
+// KeptSince returns when a service of a kept stack last changed, or zero for another stack. One that returns has no
+// deployment that would check its sites.
+func KeptSince(v *state.View, s *state.Stack) (at time.Time) {
+	if change.IsKept(s) {
+		for _, e := range v.Services.Below(s.Name + "/") {
+			at = plan.Later(at, e.At)
+		}
+	}
+	return at
 }
 
 func (r *round) isDue(s *state.Site, w *watch) bool {

@@ -64,7 +64,7 @@ func (s source) targets() (all []target) {
 				all = append(all, t)
 			}
 		}
-		for _, h := range m.labeled {
+		for _, h := range slices.Concat(m.labeled, proxies[traefik].readersOf(m).hostsByDefault(m)) {
 			if proxy := proxies[h.program].readersOf(m).nearest(m, &h); proxy != nil {
 				t := proxy.through(&h, m)
 				t.isHidden = !change.MayShareMachine(proxy.spec, m.spec)
@@ -73,6 +73,8 @@ func (s source) targets() (all []target) {
 		}
 		all = append(all, s.targetsInFiles(m)...)
 	}
+	all = s.withoutIgnored(all)
+	markProxyPorts(all)
 	known := all
 	for _, m := range s {
 		for _, t := range declaredTargets(m.spec) {
@@ -84,11 +86,53 @@ func (s source) targets() (all []target) {
 	return all[:min(len(all), maxPerSource)]
 }
 
+// hostsByDefault returns the hosts that the first default rule of some proxies gives a service.
+func (s source) hostsByDefault(m *member) []host {
+	at := slices.IndexFunc(s, func(proxy *member) bool { return proxy.defaultRule != "" })
+	if at < 0 || !isChecked(m.spec) {
+		return nil
+	}
+	return hostsByDefaultRule(m.key, m.spec, s[at].defaultRule)
+}
+
+// withoutIgnored removes the hosts that their service or their proxy exempts.
+func (s source) withoutIgnored(all []target) []target {
+	for _, m := range s {
+		for _, name := range m.spec.IgnoredHosts {
+			var urls []string
+			for _, t := range all {
+				if t.Host == name && (t.service == m.key || t.proxy == m.key) {
+					urls = append(urls, t.url)
+				}
+			}
+			all = slices.DeleteFunc(all, func(t target) bool { return t.kind != kindDeclared && slices.Contains(urls, t.url) })
+		}
+	}
+	return all
+}
+
+// markProxyPorts sets [target.isOfProxy].
+func markProxyPorts(all []target) {
+	hasHosts := map[string]bool{}
+	for i := range all {
+		hasHosts[all[i].receiver()] = hasHosts[all[i].receiver()] || all[i].isNamedHost()
+	}
+	for i := range all {
+		all[i].isOfProxy = all[i].kind == kindEntrance && all[i].Host == "" && hasHosts[all[i].service]
+	}
+}
+
+// isNamedHost reports whether a target is a host of a proxy, other than localhost.
+func (t *target) isNamedHost() bool {
+	return t.kind == kindProxied && strings.ContainsAny(t.Host, ".{")
+}
+
 // through returns the request for a host of this proxy.
 func (m *member) through(h *host, owner *member) target {
 	t := h.target(kindProxied)
 	t.service = owner.key
 	t.isDisabled = h.lacksEnable && m.needsEnable
+	t.isRestricted = h.isRestricted
 	if owner != m {
 		t.proxy = m.key
 		t.isCutOff = m.isCutOff(h, owner.spec)
@@ -141,13 +185,13 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 		owner := cmp.Or(s.named(h.upstream.host, proxy), proxy)
 		t := proxy.through(&h, owner)
 		t.unknown = s.findUnknown(h.upstream, proxy)
-		if !strings.Contains(h.host, ".") { // many services have a server called localhost
+		if !strings.ContainsAny(h.host, ".~") { // many services have a server called localhost
 			t.url = proxy.key + " as " + t.url
 		}
 		if !isChecked(owner.spec) {
 			ignored = append(ignored, t.url)
 		}
-		if owner != proxy && h.upstream.port != 0 && len(owner.labeled) == 0 {
+		if owner != proxy && h.upstream.port != 0 && len(owner.labeled) == 0 && !secretMarker.MatchString(h.host) {
 			behind := h.behind()
 			behind.url = t.url
 			behind.service = owner.key
@@ -272,14 +316,16 @@ func sourceOf(b *manifest.Bundle, files change.MountedFiles) (s source) {
 	return s
 }
 
-// checkedStacks returns the stacks of a revision that have a site, or get the requests for one.
-func checkedStacks(b *manifest.Bundle, files change.MountedFiles) map[string]bool {
-	stacks := map[string]bool{}
+// checkedBy returns the stacks and services of a revision that have a site, or get the requests for one.
+func checkedBy(b *manifest.Bundle, files change.MountedFiles) map[string]bool {
+	checked := map[string]bool{}
 	for _, t := range sourceOf(b, files).targets() {
-		stacks[lookup.StackName(t.service)] = true
-		stacks[lookup.StackName(t.proxy)] = true
+		for _, key := range []string{t.service, t.proxy} {
+			checked[key] = true
+			checked[lookup.StackName(key)] = true
+		}
 	}
-	return stacks
+	return checked
 }
 
 // ClosedHosts returns the hosts in the labels of a service that a revision no longer has on its machine, and those that
@@ -347,7 +393,7 @@ func hiddenHosts(old, next *manifest.Service, b *manifest.Bundle) []string {
 }
 
 // Unchecked returns the services that some steps start or replace, and that have neither a health check nor a
-// site in their stack.
+// site. For one without a published port, any site of its stack will do.
 func Unchecked(b *manifest.Bundle, files change.MountedFiles, steps []plan.Step) (keys []string) {
 	var hasSites map[string]bool
 	revision := change.Revision{Bundle: b}
@@ -364,10 +410,11 @@ func Unchecked(b *manifest.Bundle, files change.MountedFiles, steps []plan.Step)
 			continue
 		}
 		if hasSites == nil {
-			hasSites = checkedStacks(b, files)
+			hasSites = checkedBy(b, files)
 		}
-		if !hasSites[step.Stack] {
-			keys = append(keys, state.ServiceKey(step.Stack, step.Service))
+		key := state.ServiceKey(step.Stack, step.Service)
+		if !hasSites[step.Stack] || len(spec.Ports) > 0 && !hasSites[key] {
+			keys = append(keys, key)
 		}
 	}
 	return slices.Compact(keys)

@@ -67,6 +67,35 @@ func TestDiscovery(t *testing.T) {
 				"server { listen 443 ssl; server_name a.test; location / { proxy_pass http://pool; } } }\n" +
 				"stream { server { listen 22; proxy_pass web:22; } }",
 		},
+		"Caddy wildcard": {
+			file: "/etc/caddy/Caddyfile", want: "a.test at edge/proxy 80/0; a.test at blog/web 2368/0",
+			text: "http://*.test {\n @a host a.test\n handle @a {\n  reverse_proxy web:2368\n }\n}\n",
+		},
+		"Caddy snippet and default": {
+			file: "/etc/caddy/Caddyfile", want: "a.lan at edge/proxy 80/0; a.lan at blog/web 2368/0",
+			text: "(to) {\n reverse_proxy {args[0]}\n}\nhttp://a.{$ZONE:lan} {\n import to web:2368\n}\n",
+		},
+		"SWAG": {
+			file: "/config/blog.conf", want: "a.localhost at edge/proxy 80/0; a.localhost at blog/web 2368/0",
+			text: "server { server_name a.*; location / { set $app web; set $port 2368; set $proto http; proxy_pass $proto://$app:$port; } }",
+		},
+		"Traefik default rule": {
+			image: "traefik:3", file: "/traefik.yml", text: "providers:\n  docker:\n    defaultRule: Host(`{{ normalize .Name }}.test`)\n",
+			labels: labels{"traefik.enable": "true"}, want: "web-blog.test at edge/proxy 80/443",
+		},
+		"Traefik ClientIP": {
+			image: "traefik:3", labels: labels{rule: "Host(`a.test`) && ClientIP(`10.0.0.0/8`) || Host(`b.test`) && Method(`PUT`)"},
+			want: "a.test at blog/web 0/0; a.test at edge/proxy 80/443",
+		},
+		"ignored host": {
+			image: "traefik:3", labels: labels{rule: "Host(`a.test`) || Host(`b.test`)"},
+			edit: func(s *manifest.Service) { s.IgnoredHosts = []string{"b.test"} },
+			want: "a.test at blog/web 0/0; a.test at edge/proxy 80/443",
+		},
+		"port of a popular application": {
+			edit: func(s *manifest.Service) { s.Ports = manifest.Ports{{Published: 8096, Target: 8096}} },
+			want: "port 8096 at blog/web 8096/0",
+		},
 		"FastCGI": {
 			file: "/etc/nginx/nginx.conf", want: "a.test at edge/proxy 80/0",
 			text: "server { server_name a.test; location / { fastcgi_pass web:9000; } }",

@@ -25,6 +25,7 @@ const (
 )
 
 const (
+	badRequest  state.SiteAnswer = "400"
 	notFound    state.SiteAnswer = "404"
 	unavailable state.SiteAnswer = "503"
 )
@@ -35,25 +36,42 @@ func statusOf(answer state.SiteAnswer) int {
 	return status
 }
 
-// grade compares the answer of a site with its earlier ones. isChanging is set if a deployment may have caused it.
-func (t *target) grade(s *state.Site, isChanging bool) state.SiteGrade {
+// circumstances is what a grade depends on besides a site and its answer.
+type circumstances struct {
+	isChanging   bool // a deployment may have caused the answer
+	mayBeClosed  bool // the proxy has new settings, or has dropped the last request too
+	hasOtherHost bool // a host of the same proxy tells more
+}
+
+// isSame also matches the answer "invalid" of 0.7.0 with those that it included.
+func isSame(answer, stored state.SiteAnswer) bool {
+	isClosed := answer == state.AnswerDropped || answer == state.AnswerCertificate
+	return answer == stored || isClosed && stored == state.AnswerInvalid
+}
+
+// grade compares the answer of a site with its earlier ones.
+func (t *target) grade(s *state.Site, c circumstances) state.SiteGrade {
 	status := statusOf(s.Answer)
 	isError := status == 0 || status >= 500
 	hasWorked := s.Good != ""
 	mayBeRewritten := t.kind == kindBehind && t.Path != "/"
-	hasLostPage := s.Answer == notFound && hasWorked && !mayBeRewritten && (isChanging || s.Grade == state.SiteFailing)
+	hasLostPage := s.Answer == notFound && hasWorked && !mayBeRewritten && (c.isChanging || s.Grade == state.SiteFailing)
 	isNotUp := status >= 500 || s.Answer == state.AnswerTimeout || s.Answer == state.AnswerRefused && t.kind == kindBehind
 	isNotUp = isNotUp || s.Answer == state.AnswerCutOff
 	switch {
 	case s.Answer == state.AnswerIdle, s.Answer == state.AnswerUnknown, s.Answer == state.AnswerNoTask && !hasWorked:
 		return ""
-	case s.Answer == s.Good, s.Answer == s.Accepted:
+	case isSame(s.Answer, s.Good), isSame(s.Answer, s.Accepted):
 		return state.SiteWorking
 	case t.kind == kindDeclared && status != 0 && (status == t.status || t.status == 0 && status < 400):
 		return state.SiteWorking
-	case t.isDisabled && t.kind == kindProxied && (isError || hasLostPage):
+	case t.kind == kindDeclared, t.kind == kindClients:
+		return state.SiteFailing
+	case c.hasOtherHost && (isError || hasLostPage || s.Answer == badRequest):
+		return ""
+	case s.IsOutside, t.mayBeMeant(s.Answer, c), t.isDisabled && (isError || hasLostPage):
 		return state.SiteDoubted
-	case t.kind == kindDeclared, t.kind == kindClients, hasLostPage:
+	case hasLostPage:
 		return state.SiteFailing
 	case !isError:
 		return state.SiteWorking
@@ -61,6 +79,13 @@ func (t *target) grade(s *state.Site, isChanging bool) state.SiteGrade {
 		return state.SiteFailing
 	}
 	return state.SiteDoubted
+}
+
+// mayBeMeant reports whether an answer refuses the agent, and perhaps nobody else.
+func (t *target) mayBeMeant(answer state.SiteAnswer, c circumstances) bool {
+	isDropped := answer == state.AnswerDropped && c.mayBeClosed
+	isExcluded := answer == state.AnswerNoRoute && t.isRestricted
+	return answer == badRequest || answer == state.AnswerCertificate || isDropped || isExcluded
 }
 
 // mayBeStarting reports whether programs or their proxies give an answer during a normal start.
@@ -71,8 +96,10 @@ func mayBeStarting(answer state.SiteAnswer) bool {
 }
 
 // graceOf returns how long a site must fail while nothing changes.
-func graceOf(s *state.Site) time.Duration {
+func graceOf(s *state.Site, hasNewImage bool) time.Duration {
 	switch {
+	case s.Answer == notFound && hasNewImage: // some programs answer so between their migrations and their readiness
+		return normalStart
 	case !mayBeStarting(s.Answer):
 		return errorGrace
 	case s.IsDown: // it has had its time before a rollback

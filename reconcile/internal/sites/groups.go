@@ -190,7 +190,7 @@ func (g *Groups) failsOwnTrial(task string) bool {
 }
 
 // isBaseline reports whether a site worked before the open deployments.
-func isBaseline(s *state.Site) bool { return s.Good != "" && !s.IsUnrelated }
+func isBaseline(s *state.Site) bool { return s.Good != "" && !s.IsUnrelated && !s.IsOutside }
 
 func trialID(id, task string) string { return id + "@" + task }
 
@@ -211,35 +211,4 @@ func Of(v *state.View, stack string) (all []state.Site) {
 	}
 	slices.SortStableFunc(all, func(a, b state.Site) int { return strings.Compare(a.URL+" "+a.Proxy, b.URL+" "+b.Proxy) })
 	return all
-}
-
-// Accept returns the changes that make the failing answers of a stack's sites count as working, or else those for
-// which it was last rolled back. It also returns those sites, with these answers.
-func Accept(v *state.View, stack string) (item state.Item, accepted []state.Site) {
-	all := Of(v, stack)
-	for name, e := range state.Sites.Below(v, stack+"/") {
-		s := e.Value
-		answer := s.Rejected
-		for _, other := range all { // a proxy passes on what the task answers
-			if other.URL == s.URL && other.Proxy == "" && other.Rejected != "" {
-				answer = other.Rejected
-			}
-		}
-		if isWrong := s.Grade == state.SiteFailing || s.Grade == state.SiteDoubted; isWrong && s.Answer != state.AnswerNoTask {
-			answer = s.Answer
-		}
-		if s.UnknownUpstream != "" {
-			s.AcceptedUpstream = s.UnknownUpstream
-			answer = s.Answer
-		}
-		if answer == "" || answer == state.AnswerErrors || s.IsTrial {
-			continue
-		}
-		s.Accepted = answer
-		s.Rejected = ""
-		item = append(item, state.Sites.Put(name, e.Version, s))
-		s.Answer = answer
-		accepted = append(accepted, s)
-	}
-	return item, accepted
 }

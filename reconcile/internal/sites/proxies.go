@@ -3,17 +3,17 @@ package sites
 import (
 	"cmp"
 	"maps"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/proxyrule"
 )
 
-// This file reads the hosts of Traefik, Caddy and nginx from labels and mounted files. It does not validate them: the
+// This file reads the hosts of Traefik and Caddy from labels. It does not validate them: the
 // proxy itself shows whether it serves a host.
 
 // The proxies that read labels, by the names of their images or programs.
@@ -32,13 +32,31 @@ type host struct {
 	usesImagePort bool     // no label names a port, so Traefik takes an exposed one
 	upstream      address  // a label has only its scheme and port; a file has a port only for HTTP
 	isSecret      bool
+	isRestricted  bool // its rule admits only some client addresses
 }
 
 func (h *host) target(of kind) target {
 	return target{
-		kind: of, url: h.host + strings.TrimSuffix(h.path, "/"), isSecret: h.isSecret,
-		Request: Request{Host: h.host, Path: cmp.Or(h.path, "/")},
+		kind: of, url: h.name() + strings.TrimSuffix(h.path, "/"), isSecret: h.isSecret,
+		Request: Request{Host: h.name(), Path: cmp.Or(h.path, "/")},
 	}
+}
+
+// name returns the host name, with each secret variable as {$NAME}.
+func (h *host) name() string {
+	return secretMarker.ReplaceAllStringFunc(h.host, func(marker string) string {
+		return "{$" + strings.ToUpper(strings.Trim(marker, "~")) + "}"
+	})
+}
+
+// clientScheme returns the scheme that the proxy reports to the task.
+func (h *host) clientScheme() string {
+	isPlain := func(name string) bool { return name == "web" || name == "http" }
+	hasOnlyPlain := len(h.entryPoints) > 0 && len(slices.DeleteFunc(slices.Clone(h.entryPoints), isPlain)) == 0
+	if h.scheme == "http" || h.port == 80 || hasOnlyPlain {
+		return "http"
+	}
+	return "https"
 }
 
 // behind returns the request that the proxy would pass on.
@@ -48,6 +66,7 @@ func (h *host) behind() target {
 		t.exposedScheme = cmp.Or(h.upstream.scheme, "http")
 	}
 	t.setPort(h.upstream.port, h.upstream.scheme == "https")
+	t.Scheme = h.clientScheme()
 	t.H2C = h.upstream.scheme == "h2c"
 	t.StopsAtRedirect = t.Path != "/"
 	return t
@@ -65,8 +84,6 @@ func targetsBehindLabels(spec *manifest.Service) (all []target) {
 var (
 	traefikRouter  = regexp.MustCompile(`^traefik\.http\.routers\.[^.]+\.rule$`)
 	traefikService = regexp.MustCompile(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.`)
-	caddyLabel     = regexp.MustCompile(`^caddy(_\d+)?$`)
-	caddyUpstreams = regexp.MustCompile(`^\{\{\s*upstreams(?:\s+(https?|h2c))?(?:\s+(\d+))?\s*\}\}$`)
 )
 
 // labeledHosts lists the hosts in the labels of a service and its containers.
@@ -95,17 +112,18 @@ func hostsInLabels(written map[string]string, sensitive []string) (all []host) {
 			common.lacksEnable = labels["traefik.enable"] == ""
 			common.entryPoints = words(strings.ToLower(labels[router+"entrypoints"]))
 			common.upstream, common.usesImagePort = traefikUpstream(labels, strings.ToLower(labels[router+"service"]))
-		case caddyLabel.MatchString(key):
+		case proxyrule.IsCaddyBlock(key):
 			found = caddyHosts(labels[key])
 			common.program = caddy
-			if m := caddyUpstreams.FindStringSubmatch(labels[key+".reverse_proxy"]); m != nil {
-				common.upstream = address{scheme: m[1], port: parsePort(m[2])}
+			if matcher, scheme, port, isOwn := proxyrule.CaddyUpstreams(labels[key+".reverse_proxy"]); isOwn && len(matcher) <= 1 {
+				common.upstream = address{scheme: scheme, port: parsePort(port)}
 				common.upstream.port = common.upstream.portOrDefault()
 			}
 		}
 		isOfLabel := func(path string) bool { return strings.HasSuffix(strings.ToLower(path), "labels."+key) }
 		for _, h := range found {
 			common.address = h.address
+			common.isRestricted = h.isRestricted
 			common.isSecret = slices.ContainsFunc(sensitive, isOfLabel)
 			all = append(all, common)
 		}
@@ -144,30 +162,80 @@ func lowestExposedPort(v *state.View, task *state.Task, r *state.Report) uint16 
 	return slices.Min(ports)
 }
 
-var (
-	hostMatcher = regexp.MustCompile(`(?:^|[^!\w])Host\(([^)]*)\)`)
-	pathMatcher = regexp.MustCompile("&&[ (]*Path(?:Prefix)?\\([`\"](/[\\w./~-]{0,200})[`\"]")
-	// otherMatcher matches the conditions that a check may not meet.
-	otherMatcher = regexp.MustCompile(`&&[ (]*(ClientIP|Header|Method|Query|PathRegexp)`)
-)
+var plainPath = regexp.MustCompile(`^/[\w./~-]{0,200}$`)
 
+// hostsInRule returns the hosts of the alternatives that a check can meet.
 func hostsInRule(rule string) (all []host) {
-	if otherMatcher.MatchString(rule) {
-		return nil
-	}
-	for _, m := range hostMatcher.FindAllStringSubmatchIndex(rule, maxPerService) {
-		conditions := rule[m[1]:]
-		if isGrouped := strings.Contains(conditions, ")) &&"); !isGrouped {
-			conditions, _, _ = strings.Cut(conditions, "Host(")
+	alternatives, _ := proxyrule.Parse(rule) // Traefik serves nothing for an invalid one
+	for _, matchers := range alternatives {
+		var names []string
+		var h host
+		prefix := ""
+		isReachable := true
+		for _, m := range matchers {
+			switch name := strings.ToLower(m.Name); {
+			case name == "host", name == "hostheader":
+				names = m.Args
+			case (name == "path" || name == "pathprefix") && len(m.Args) > 0 && plainPath.MatchString(m.Args[0]):
+				prefix = m.Args[0]
+			case name == "clientip":
+				h.isRestricted = true
+			case name != "": // a negation usually excludes other requests
+				isReachable = false
+			}
 		}
-		for _, name := range words(rule[m[2]:m[3]]) {
-			if a, isValid := parseAddress(name + submatch(pathMatcher, conditions)); isValid {
-				all = append(all, host{address: a})
+		for _, name := range names {
+			a, isValid := parseAddress(name + prefix)
+			isListed := func(other host) bool { return other.address == a }
+			if isValid && isReachable && len(all) < maxPerService && !slices.ContainsFunc(all, isListed) {
+				h.address = a
+				all = append(all, h)
 			}
 		}
 	}
 	return all
 }
+
+var (
+	ruleTemplate = regexp.MustCompile(`\{\{-? *(.*?) *-?\}\}`)
+	labelLookup  = regexp.MustCompile(`^index \.Labels \\?"(.+?)\\?"$`)
+	notInName    = regexp.MustCompile(`[^A-Za-z0-9]+`)
+)
+
+// hostsByDefaultRule returns the hosts of a service that enables Traefik and has no rule of its own.
+func hostsByDefaultRule(key string, spec *manifest.Service, template string) []host {
+	c := spec.Main()
+	isEnabled := strings.EqualFold(c.Labels["traefik.enable"], "true")
+	hasRouter := func(key string) bool {
+		key = strings.ToLower(key)
+		return traefikRouter.MatchString(key) || strings.HasPrefix(key, "traefik.tcp.") || strings.HasPrefix(key, "traefik.udp.")
+	}
+	if template == "" || !isEnabled || slices.ContainsFunc(state.Keys(c.Labels), hasRouter) {
+		return nil
+	}
+	labels := maps.Clone(c.Labels)
+	labels["com.docker.compose.service"] = spec.Name
+	labels["com.docker.compose.project"] = lookup.StackName(key)
+	values := map[string]string{".ContainerName": c.ContainerName, ".Name": spec.Name + "_" + lookup.StackName(key)}
+	rule := ruleTemplate.ReplaceAllStringFunc(template, func(action string) string {
+		field, isNormalized := strings.CutPrefix(submatch(ruleTemplate, action), "normalize ")
+		value := cmp.Or(values[field], labels[submatch(labelLookup, field)])
+		if isNormalized {
+			value = notInName.ReplaceAllString(value, "-")
+		}
+		return cmp.Or(value, "$") // that makes the host invalid
+	})
+	labels["traefik.http.routers.default.rule"] = ruleIn(rule)
+	for _, name := range state.Keys(c.Labels) { // the router's other settings
+		if router := submatch(routerName, strings.ToLower(name)); router != "" {
+			delete(labels, "traefik.http.routers.default.rule")
+			labels["traefik.http.routers."+router+".rule"] = ruleIn(rule)
+		}
+	}
+	return hostsInLabels(labels, spec.Sensitive)
+}
+
+var routerName = regexp.MustCompile(`^traefik\.http\.routers\.([^.]+)\.`)
 
 // caddyHosts parses the addresses of a site block. They use TLS, unless they say otherwise.
 func caddyHosts(list string) (all []host) {
@@ -193,231 +261,4 @@ func submatch(pattern *regexp.Regexp, text string) string {
 		return m[1]
 	}
 	return ""
-}
-
-// proxyFiles is what a service's command and mounted files say about it as a proxy.
-type proxyFiles struct {
-	needsEnable bool // Traefik ignores containers without traefik.enable
-	hosts       []host
-	entryPoints map[string]uint16 // of Traefik
-}
-
-var (
-	comment     = regexp.MustCompile(`(?m)(^|\s)#.*`)
-	variable    = regexp.MustCompile(`\{\$(\w+)\}|\$\{(\w+)\}|\{\{ *env "(\w+)" *\}\}`)
-	entryPoint  = regexp.MustCompile(`(?i)([a-z0-9-]+)(?:[._]|[:\]][\s{]+)address\s*[=:]\s*["']?[\d.]*:(\d+)`)
-	nginxFile   = regexp.MustCompile(`\.conf(\.template)?$|/sites-enabled/`)
-	caddyFile   = regexp.MustCompile(`(?i)caddyfile$|\.caddy$`)
-	traefikFile = regexp.MustCompile(`\.(ya?ml|toml)$`)
-)
-
-func runsProxy(spec *manifest.Service, program string) bool {
-	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
-		image, _, _ := strings.Cut(path.Base(c.Image), "@")
-		image, _, _ = strings.Cut(image, ":")
-		isStarted := func(words *[]string) bool {
-			return words != nil && len(*words) > 0 && path.Base((*words)[0]) == program
-		}
-		isVariant := program == caddy && strings.HasPrefix(image, caddy) // images with plugins
-		return image == program || isVariant || isStarted(c.Entrypoint) || isStarted(c.Command)
-	})
-}
-
-func readProxyFiles(spec *manifest.Service, files change.MountedFiles) proxyFiles {
-	p := proxyFiles{entryPoints: map[string]uint16{}}
-	isTraefik := runsProxy(spec, traefik)
-	for i := range spec.Containers {
-		c := &spec.Containers[i]
-		texts := map[string]string{}
-		for _, m := range c.Mounts {
-			if m.Digest != "" && files != nil {
-				maps.Copy(texts, files(m))
-			}
-		}
-		var settings, nginx []string
-		for _, name := range state.Keys(texts) {
-			read := func() string { return expand(comment.ReplaceAllString(texts[name], "$1"), spec, c) }
-			switch {
-			case isTraefik && traefikFile.MatchString(name):
-				settings = append(settings, read())
-			case caddyFile.MatchString(name):
-				p.hosts = append(p.hosts, hostsInCaddyfile(read())...)
-			case nginxFile.MatchString(name):
-				nginx = append(nginx, read())
-			}
-		}
-		p.hosts = append(p.hosts, hostsInNginx(strings.Join(nginx, "\n"))...)
-		if isTraefik {
-			p.readTraefik(c, settings)
-		}
-	}
-	return p
-}
-
-// expand replaces the variables of a file, unless they are secret.
-func expand(text string, spec *manifest.Service, c *manifest.Container) string {
-	return variable.ReplaceAllStringFunc(text, func(use string) string {
-		name := strings.Join(variable.FindStringSubmatch(use)[1:], "")
-		if c.Env[name] == "" || slices.Contains(spec.Sensitive, "containers["+c.Name+"].env."+name) {
-			return "$"
-		}
-		return c.Env[name]
-	})
-}
-
-var (
-	notExposed     = regexp.MustCompile(`(?i)exposedByDefault\W+false`)
-	ruleLine       = regexp.MustCompile(`\brule\s*[:=](.*)`)
-	serviceSetting = regexp.MustCompile(`\bservice\s*[:=]\s*["']?([\w-]+)`)
-)
-
-func (p *proxyFiles) readTraefik(c *manifest.Container, settings []string) {
-	text := strings.Join(settings, "\n")
-	lines := strings.Split(text, "\n")
-	for i, line := range lines {
-		for _, h := range hostsInRule(submatch(ruleLine, line)) {
-			if service := submatch(serviceSetting, sectionAround(lines, i)); service != "" && len(p.hosts) < maxPerSource {
-				url := regexp.MustCompile(`(?is)[\s.]` + service + `(?::[\s{]+|\.)loadBalancer.*?\burl\W+([\w:/.-]+)`)
-				h.upstream = upstreamAt(submatch(url, text), true)
-			}
-			p.hosts = append(p.hosts, h)
-		}
-	}
-	if c.Entrypoint != nil {
-		settings = append(settings, *c.Entrypoint...)
-	}
-	if c.Command != nil {
-		settings = append(settings, *c.Command...)
-	}
-	for _, name := range state.Keys(c.Env) {
-		settings = append(settings, name+"="+c.Env[name])
-	}
-	p.needsEnable = slices.ContainsFunc(settings, notExposed.MatchString)
-	for _, m := range entryPoint.FindAllStringSubmatch(strings.Join(settings, "\n"), -1) {
-		p.entryPoints[strings.ToLower(m[1])] = parsePort(m[2])
-	}
-}
-
-// upstreamAt parses an upstream in a file.
-func upstreamAt(text string, isHTTP bool) address {
-	a, _ := parseAddress(text)
-	a.port = a.portOrDefault()
-	if !isHTTP {
-		a.port = 0
-	}
-	return a
-}
-
-// sectionAround returns the YAML mapping or TOML table that has a line.
-func sectionAround(lines []string, at int) string {
-	if serviceSetting.MatchString(lines[at]) {
-		return lines[at]
-	}
-	indent := func(line string) int { return len(line) - len(strings.TrimLeft(line, " \t")) }
-	isOutside := func(line string) bool {
-		text := strings.TrimSpace(line)
-		return text != "" && indent(line) < indent(lines[at]) || strings.HasPrefix(text, "[")
-	}
-	first, end := at, at
-	for first > 0 && !isOutside(lines[first-1]) {
-		first--
-	}
-	for end < len(lines) && !isOutside(lines[end]) {
-		end++
-	}
-	return strings.Join(lines[first:end], "\n")
-}
-
-// cutBlock splits a text that follows an opening brace at the matching one.
-func cutBlock(text string) (body, rest string) {
-	depth := 1
-	for i, r := range text {
-		switch r {
-		case '{':
-			depth++
-		case '}':
-			depth--
-		}
-		if depth == 0 {
-			return text[:i], text[i+1:]
-		}
-	}
-	return text, ""
-}
-
-// nextBlock finds a block by its header, which ends with the brace. name is the header's first group.
-func nextBlock(header *regexp.Regexp, text string) (name, body, rest string) {
-	m := header.FindStringSubmatchIndex(text)
-	if m == nil {
-		return "", "", ""
-	}
-	body, rest = cutBlock(text[m[1]:])
-	return text[m[2]:m[3]], body, rest
-}
-
-var (
-	caddySite     = regexp.MustCompile(`(?m)^([^{}\n]*)\{\s`)
-	caddyUpstream = regexp.MustCompile(`\b(?:reverse_proxy|php_fastcgi)\s+(?:/?\*\s+)?(\w\S*)`)
-)
-
-func hostsInCaddyfile(text string) (all []host) {
-	if !caddySite.MatchString(text) { // a single site needs no braces
-		text = strings.Replace(strings.TrimSpace(text), "\n", " {\n", 1)
-	}
-	for text != "" {
-		var addresses, body string
-		addresses, body, text = nextBlock(caddySite, text)
-		for _, h := range caddyHosts(addresses) {
-			h.upstream = upstreamAt(submatch(caddyUpstream, body), !strings.Contains(body, "fastcgi"))
-			all = append(all, h)
-		}
-	}
-	return all
-}
-
-var (
-	nginxServer   = regexp.MustCompile(`\b(server)\s*\{`)
-	nginxRoot     = regexp.MustCompile(`\blocation\s+(/)\s*\{`)
-	nginxNames    = regexp.MustCompile(`\bserver_name\s+([^;]*);`)
-	nginxListen   = regexp.MustCompile(`\blisten\s+(?:0\.0\.0\.0:|\*:)?(\d+)(\s[^;]*)?;`)
-	nginxPass     = regexp.MustCompile(`\b(?:proxy|fastcgi|uwsgi)_pass\s+(?:https?://)?(\$?[\w.-]+(?::\d+)?)`)
-	nginxUpstream = regexp.MustCompile(`\b(?:upstream\s+([\w.-]+)\s*\{[^}]*?\bserver|set\s+(\$\w+))\s+"?(?:https?://)?([\w.-]+(?::\d+)?)`)
-)
-
-func hostsInNginx(text string) (all []host) {
-	aliases := map[string]string{}
-	addAliases := func(text string) {
-		for _, m := range nginxUpstream.FindAllStringSubmatch(text, -1) {
-			aliases[m[1]+m[2]] = m[3]
-		}
-	}
-	addAliases(text)
-	for text != "" {
-		var body string
-		_, body, text = nextBlock(nginxServer, text)
-		addAliases(body)
-		_, root, _ := nextBlock(nginxRoot, body)
-		pass := cmp.Or(submatch(nginxPass, root), submatch(nginxPass, body))
-		isHTTP := strings.Contains(root, "http://"+pass)
-		if name, port, hasPort := strings.Cut(pass, ":"); hasPort {
-			pass = cmp.Or(aliases[name], name) + ":" + port
-		}
-		upstream := upstreamAt(cmp.Or(aliases[pass], pass), isHTTP)
-		listeners := nginxListen.FindAllStringSubmatch(body, maxPerService)
-		if !strings.Contains(body, "listen") {
-			listeners = [][]string{{"", "80", ""}}
-		}
-		for _, name := range words(submatch(nginxNames, body)) {
-			a, isValid := parseAddress(name)
-			for _, m := range listeners {
-				a.port = parsePort(m[1])
-				a.scheme = map[bool]string{false: "http", true: "https"}[strings.Contains(m[2], "ssl")]
-				isPlainTCP := !strings.Contains(m[2], "proxy_protocol") && !strings.Contains(m[2], "quic")
-				if isValid && isPlainTCP {
-					all = append(all, host{address: a, upstream: upstream})
-				}
-			}
-		}
-	}
-	return all
 }

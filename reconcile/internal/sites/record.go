@@ -3,15 +3,19 @@ package sites
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file writes an answer into the record of its site.
@@ -38,8 +42,19 @@ func (r *round) record(id string, t *target) {
 	if t.kind != kindClients {
 		s.Detail = cmp.Or(r.describeRefusal(t, s), r.describeDistance(t, s))
 	}
-	s.Grade = t.grade(s, w.isChanging)
-	t.unknown.record(s, w.isChanging)
+	s.IsOutside = t.kind == kindProxied && t.unknown.explains(s) && !r.isPublished(s, t.unknown.port)
+	wasClosed := before.Grade == state.SiteDoubted && before.Answer == s.Answer
+	s.Grade = t.grade(s, circumstances{
+		isChanging:   w.isChanging,
+		mayBeClosed:  s.Answer == state.AnswerDropped && (wasClosed || r.isReconfigured(t)),
+		hasOtherHost: t.isOfProxy && r.hasTellingHost(t, s),
+	})
+	s.IsOutside = s.IsOutside && s.Grade == state.SiteDoubted
+	if before.Grade != state.SiteDoubted || s.Grade != state.SiteDoubted {
+		s.ChangedBy = r.findChangedProxy(s)
+	}
+	mayBeLeaving := t.unknown.looksLikeService && r.hasLeavingService(s)
+	t.unknown.record(s, mayBeLeaving || w.isChanging && !r.hasSettled(t.receiver()))
 	siteID, _, _ := strings.Cut(id, "@")
 	site := r.sites[siteID]
 	if t.proxy != "" { // the trial of a proxy says nothing about the task behind it
@@ -50,7 +65,7 @@ func (r *round) record(id string, t *target) {
 		if s.IsTrial || s.AddedBy != "" {
 			site.WarmUp = r.warmUpOf(&before, w)
 		}
-		if s.Answer == s.Accepted {
+		if isSame(s.Answer, s.Accepted) || !s.IsTrial && r.hasSettled(t.service) {
 			s.Accepted = ""
 		}
 		if before.Grade == state.SiteFailing && !s.IsTrial {
@@ -63,9 +78,11 @@ func (r *round) record(id string, t *target) {
 		clearFailure(s)
 	default:
 		r.recordFailure(t, s, w)
-		isRejected := s.IsTrial || !s.Confirmed.IsZero() && !s.IsUnrelated
-		if isRejected && s.Answer != state.AnswerNoTask {
-			site.Rejected = s.Answer
+		isRejected := s.Grade == state.SiteFailing && (s.IsTrial || !s.Confirmed.IsZero() && !s.IsUnrelated)
+		own := r.sites[siteID]
+		isOfHalfCommit := !s.IsTrial && own.Rejected != "" && (r.isUndone(t.service) || r.isUndone(t.proxy))
+		if isRejected && s.Answer != state.AnswerNoTask && !isOfHalfCommit {
+			own.Rejected = s.Answer
 		}
 	}
 	if s.Grade == state.SiteWorking && r.isOfNewAttempt(s) {
@@ -76,10 +93,92 @@ func (r *round) record(id string, t *target) {
 	}
 }
 
-// isOfNewAttempt reports whether an answer is the first in a deployment of its stack, or comes from a new task.
+// findChangedProxy returns [state.Site.ChangedBy].
+func (r *round) findChangedProxy(s *state.Site) string {
+	proxy := lookup.Stack(r.v, lookup.StackName(s.Proxy))
+	if s.Grade != state.SiteDoubted || !deployment.IsOpen(proxy) || deployment.IsOpen(lookup.Stack(r.v, s.Stack)) {
+		return ""
+	}
+	return proxy.Name
+}
+
+// hasLeavingService reports whether a service on the networks of a site has left Git. It may still answer as an upstream.
+func (r *round) hasLeavingService(s *state.Site) bool {
+	for _, stack := range r.groups.StacksOf(s) {
+		for key := range r.v.Services.Below(stack.Name + "/") {
+			if change.DepartureOf(stack, r.v.AppliedRelease(stack), key[len(stack.Name)+1:]).HasLeftGit() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// hasSettled reports whether the stack of a service runs its new version, and awaits the last answers.
+func (r *round) hasSettled(service string) bool {
+	return !lookup.Stack(r.v, lookup.StackName(service)).Settled.IsZero() && !r.isUndone(service)
+}
+
+// isUndone reports whether any of the stack of a service has gone back.
+func (r *round) isUndone(service string) bool {
+	stack := lookup.Stack(r.v, lookup.StackName(service))
+	isRolledBack := func(svc *state.Service) bool { return svc.Bad != "" }
+	return stack.Pinned != nil || lookup.HasService(r.v, stack.Name, isRolledBack)
+}
+
+// isPublished reports whether a service on the networks of a site publishes a port, or did before its deployment. An
+// upstream with that port may be the node itself. Those of the web say nothing, because each proxy has them.
+func (r *round) isPublished(s *state.Site, port uint16) bool {
+	publishes := func(spec *manifest.Service) bool {
+		return slices.ContainsFunc(spec.Ports, func(p manifest.Port) bool { return p.Published == port })
+	}
+	return port != 0 && port != 80 && port != 443 && slices.ContainsFunc(r.groups.StacksOf(s), func(stack *state.Stack) bool {
+		specs := slices.Concat(lookup.Specs(r.v, lookup.Release(r.v, stack.Stable)), lookup.Specs(r.v, lookup.Release(r.v, stack.Applied)))
+		return slices.ContainsFunc(specs, publishes)
+	})
+}
+
+// isReconfigured reports whether an open deployment changes more than the image of a site's proxy, or its labels.
+func (r *round) isReconfigured(t *target) bool {
+	differs := func(key string, aspect func(manifest.Container) any) bool {
+		name, service, _ := strings.Cut(key, "/")
+		stack := lookup.Stack(r.v, name)
+		old := r.v.ServiceSpec(lookup.Release(r.v, stack.Stable).Services[service])
+		next := r.v.ServiceSpec(lookup.Service(r.v, key).Target)
+		isEqual := func(a, b manifest.Container) bool { return reflect.DeepEqual(aspect(a), aspect(b)) }
+		return deployment.IsOpen(stack) && !(slices.EqualFunc(old.Containers, next.Containers, isEqual) && maps.Equal(old.Labels, next.Labels))
+	}
+	settings := func(c manifest.Container) any {
+		c.Image = ""
+		return c
+	}
+	labels := func(c manifest.Container) any { return c.Labels }
+	return (t.kind == kindProxied || t.isOfProxy) && (differs(t.receiver(), settings) || differs(t.service, labels))
+}
+
+// hasTellingHost reports whether the proxy of a port has a host that works, or whose own failure would count. A new task
+// must have served one.
+func (r *round) hasTellingHost(port *target, s *state.Site) bool {
+	for _, id := range state.Keys(r.targets) {
+		t := r.targets[id]
+		other := r.sites[id]
+		if other == nil || !t.isNamedHost() || t.receiver() != port.service || t.Task != port.Task || other.Asked.IsZero() {
+			continue
+		}
+		if other.Good != "" && (!s.IsTrial || other.Grade == state.SiteWorking || other.Grade == state.SiteDoubted) {
+			return true
+		}
+	}
+	return false
+}
+
+// isOfNewAttempt reports whether an answer is the first in a deployment of its stack or proxy, or comes from a new task.
 func (r *round) isOfNewAttempt(s *state.Site) bool {
-	stack := lookup.Stack(r.v, s.Stack)
-	return s.IsTrial || deployment.IsOpen(stack) && stack.Pinned == nil && s.Asked.Before(stack.Outcome.Started)
+	hasBegun := func(name string) bool {
+		stack := lookup.Stack(r.v, name)
+		return deployment.IsOpen(stack) && stack.Pinned == nil && s.Asked.Before(stack.Outcome.Started)
+	}
+	return s.IsTrial || hasBegun(s.Stack) || hasBegun(lookup.StackName(s.Proxy))
 }
 
 // isFromProxy tells Traefik's 404 page from that of any other program in Go.
@@ -158,7 +257,7 @@ func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
 			return
 		}
 	}
-	isLasting := w.sent.After(quiet) && !failed.Before(quiet.Add(graceOf(s)))
+	isLasting := w.sent.After(quiet) && !failed.Before(quiet.Add(graceOf(s, r.hasNewImage(s))))
 	isExcused := isStarting && now.Before(a.deadline) && !s.IsUnrelated
 	if isLasting && !isExcused {
 		s.Confirmed = plan.Earlier(s.Confirmed, now)

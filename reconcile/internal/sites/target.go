@@ -1,6 +1,6 @@
 // Package sites finds the web sites of a source, decides when they are requested, and grades their answers.
 //
-// target.go, discover.go, nearest.go and proxies.go say what is requested. Every request goes to a task of the site's
+// target.go, discover.go, nearest.go and the readers of proxies say what is requested. Every request goes to a task of the site's
 // own source. [Checker] keeps the records of [state.Sites], and package answers decides what follows from them. A host
 // name that was misread does no harm: it never works, and so never counts.
 package sites
@@ -26,13 +26,14 @@ const (
 // Request is one GET request to a task.
 type Request struct {
 	Task string `json:"task"`
-	Host string `json:"host,omitempty"` // empty means localhost
+	// Host is localhost if it is empty. The node replaces {$NAME} with that variable of the task.
+	Host string `json:"host,omitempty"`
 	Path string `json:"path"`
 	// At least one of the task's ports is set. With both, TLS is tried first.
 	Port    uint16 `json:"port,omitempty"`
 	TLSPort uint16 `json:"tlsPort,omitempty"`
 	H2C     bool   `json:"h2c,omitempty"`
-	// Scheme is the one that clients use, if a route forwards their requests.
+	// Scheme is the one that clients use, if a route or a proxy forwards their requests.
 	Scheme string `json:"scheme,omitempty"`
 	// StopsAtRedirect is set if a redirect is the expected answer, or names paths that a proxy rewrites.
 	StopsAtRedirect bool   `json:"stopsAtRedirect,omitempty"`
@@ -52,13 +53,15 @@ const (
 // target is one site.
 type target struct {
 	Request
-	kind       kind
-	url        string
-	isSecret   bool   // the URL has the value of a secret variable
-	service    string // the key of the site's service
-	proxy      string // the key of the service that gets the request, if that is another one
-	status     int    // as declared
-	isDisabled bool   // its labels tell the proxy not to serve it, which may be intended
+	kind         kind
+	url          string
+	isSecret     bool   // the URL has the value of a secret variable
+	service      string // the key of the site's service
+	proxy        string // the key of the service that gets the request, if that is another one
+	status       int    // as declared
+	isDisabled   bool   // its labels tell the proxy not to serve it, which may be intended
+	isRestricted bool   // the proxy serves it only to some addresses
+	isOfProxy    bool   // it is a port of a proxy whose hosts are known, and these tell more
 	// exposedScheme is set if Traefik chooses the port, which only a running task shows.
 	exposedScheme string
 	isCutOff      bool // the proxy is not on the network over which it calls the task
@@ -108,6 +111,7 @@ func ownTargets(key string, spec *manifest.Service) []target {
 			all = append(all, t)
 		}
 	}
+	all = slices.DeleteFunc(all, func(t target) bool { return t.kind != kindDeclared && slices.Contains(spec.IgnoredHosts, t.Host) })
 	for i := range all {
 		all[i].service = key
 	}
@@ -141,6 +145,38 @@ func routeTargets(spec *manifest.Service) (all []target) {
 // webPorts are the container ports that usually speak HTTP. 9000 is missing because of PHP-FPM.
 var webPorts = map[uint16]string{
 	80: "http", 443: "https", 3000: "http", 5000: "http", 8000: "http", 8080: "http", 8443: "https",
+
+	81:    "http",  // Nginx Proxy Manager
+	1880:  "http",  // Node-RED
+	2283:  "http",  // Immich
+	2368:  "http",  // Ghost
+	3001:  "http",  // Uptime Kuma
+	4533:  "http",  // Navidrome
+	5055:  "http",  // Overseerr
+	5678:  "http",  // n8n
+	6767:  "http",  // Bazarr
+	7575:  "http",  // Homarr
+	7878:  "http",  // Radarr
+	8065:  "http",  // Mattermost
+	8083:  "http",  // Calibre-Web
+	8086:  "http",  // InfluxDB
+	8096:  "http",  // Jellyfin
+	8112:  "http",  // Deluge
+	8123:  "http",  // Home Assistant
+	8181:  "http",  // Tautulli
+	8384:  "http",  // Syncthing
+	8686:  "http",  // Lidarr
+	8787:  "http",  // Readarr
+	8989:  "http",  // Sonarr
+	9090:  "http",  // Prometheus
+	9091:  "http",  // Transmission, Authelia
+	9117:  "http",  // Jackett
+	9443:  "https", // Portainer
+	9696:  "http",  // Prowlarr
+	11434: "http",  // Ollama
+	19999: "http",  // Netdata
+	25600: "http",  // Komga
+	32400: "http",  // Plex
 }
 
 func portTargets(key string, spec *manifest.Service) (all []target) {
@@ -208,7 +244,7 @@ type address struct {
 	port               uint16
 }
 
-var addressPattern = regexp.MustCompile(`^(?:(https?)://)?([A-Za-z0-9][\w.-]{0,252})(?::(\d+))?([/?]\S*)?$`)
+var addressPattern = regexp.MustCompile(`^(?:(https?)://)?([A-Za-z0-9~][\w.~-]{0,252})(?::(\d+))?([/?]\S*)?$`)
 
 func parseAddress(text string) (a address, isValid bool) {
 	m := addressPattern.FindStringSubmatch(text)

@@ -14,6 +14,8 @@ import (
 // unknownUpstream is an upstream that is not a service of the source.
 type unknownUpstream struct {
 	address          string
+	port             uint16
+	isLoopback       bool // of the proxy's own task
 	looksLikeService bool // rather than like another machine
 }
 
@@ -24,6 +26,8 @@ func (s source) findUnknown(upstream address, proxy *member) (u unknownUpstream)
 		return u
 	}
 	u.address = name
+	u.port = upstream.port
+	u.isLoopback = (name == "localhost" || strings.HasPrefix(name, "127.")) && proxy.spec.NetworkMode != "host"
 	if upstream.port != 0 {
 		u.address += fmt.Sprint(":", upstream.port)
 	}
@@ -46,4 +50,12 @@ func (u unknownUpstream) record(s *state.Site, isChanging bool) {
 	if mayBeLogin(s.Answer) && u.address != s.AcceptedUpstream {
 		s.UnknownUpstream = u.address
 	}
+}
+
+// explains reports whether the answer of a site is the failure of an upstream that no commit can have broken: it has
+// worked at that address, or has never worked and is no misspelled service.
+func (u unknownUpstream) explains(s *state.Site) bool {
+	isUnanswered := statusOf(s.Answer) >= 500 || s.Answer == state.AnswerTimeout
+	isUnchanged := u.address == s.AcceptedUpstream || s.Good == "" && !u.looksLikeService
+	return u.address != "" && !u.isLoopback && isUnanswered && isUnchanged
 }

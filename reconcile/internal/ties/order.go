@@ -5,7 +5,6 @@ import (
 
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
@@ -16,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file orders a commit: on each network, new services start first, and jobs wait for the updates.
+// This file orders a commit: on each network, new services start before the updates.
 
 // listenWait is how long an update waits for a new service to listen. It may have no port.
 const listenWait = 45 * time.Second
@@ -78,7 +77,7 @@ func (c *Checker) addNewcomers(s *state.Stack, now time.Time) {
 	}
 	for _, name := range change.Added(c.View, s, release) {
 		spec := c.View.FindSpec(release.Services[name])
-		if spec != nil && !spec.Job() && c.isStarting(s, release, spec, now) {
+		if spec != nil && !spec.Job() && !deployment.IsStopped(c.View, s.Name, name) && c.isStarting(s, release, spec, now) {
 			c.newcomers = append(c.newcomers, data.User{Stack: s.Name, Declarations: &release.Stack, Spec: spec})
 		}
 	}
@@ -112,140 +111,4 @@ func (c *Checker) isStarting(s *state.Stack, release *state.Release, spec *manif
 func (c *Checker) hasStoppedPredecessor(s *state.Stack) bool {
 	hasStopped := func(stack string) bool { return lookup.HasService(c.View, stack, change.WasHandedOver) }
 	return hasStopped(s.Name) || slices.ContainsFunc(lookup.Ties(s).Takes, hasStopped)
-}
-
-// RunsOnce reports whether a service, which may be nil, is a job without a schedule, or looks like one: it is never
-// restarted, and nothing shows that it serves.
-func RunsOnce(spec *manifest.Service) bool {
-	if spec == nil || spec.Job() {
-		return deployment.IsOneTimeJob(spec)
-	}
-	isChecked := spec.Main().Health != nil || spec.Main().Probe != nil
-	return spec.Restart.Condition == manifest.RestartNever && len(spec.Ports)+len(spec.Routes) == 0 && !isChecked
-}
-
-// AwaitedServer returns the key of a service that changes with a job, on one of its networks, or "". It skips the
-// services that may themselves be waiting for the job.
-func (c *Checker) AwaitedServer(s *state.Stack, job data.User) string {
-	for _, server := range c.changingServers() {
-		isOwn := server.Stack == s.Name
-		// As under Compose, a new stack starts all at once, except for the order that it declares.
-		hasDeclaredOrder := isOwn && (len(job.Spec.DependsOn) > 0 || s.Stable == nil)
-		isRelated := lookup.Stack(c.View, server.Stack).Source == s.Source && c.canCall(job.Spec, server.Spec)
-		isOff := isRelated && !isOwn && nodes.IsServiceOff(c.View, server.Key())
-		if isRelated && !isOff && !hasDeclaredOrder && !change.MayAwaitJob(server, job) {
-			return server.Key()
-		}
-	}
-	return ""
-}
-
-// jobWait is how long after its start a job delays the services that it may use. A longer one must not hold up others.
-const jobWait = time.Minute
-
-// RunningJob is the converse of [Checker.AwaitedServer]. It returns the key of a job that another stack began before the
-// update of a service with data on its networks, and when that wait ends at the latest.
-func (c *Checker) RunningJob(s *state.Stack, server *manifest.Service, now time.Time) (key string, until time.Time) {
-	e := c.View.Services.Ref(state.ServiceKey(s.Name, server.Name))
-	if e == nil || server.Job() || len(data.Mounts(&c.View.AppliedRelease(s).Stack, server, nil)) == 0 {
-		return "", until
-	}
-	for _, key := range c.runningJobs() {
-		job := &c.View.Services.Ref(key).Value
-		until = job.Started.Add(jobWait)
-		isEarlier := job.Started.Before(s.Outcome.Started) && now.Before(until)
-		isOfOtherStack := lookup.StackName(key) != s.Name && lookup.Stack(c.View, lookup.StackName(key)).Source == s.Source
-		if isEarlier && isOfOtherStack && c.canCall(c.View.ServiceSpec(job.Target), server) {
-			return key, until
-		}
-	}
-	return "", until
-}
-
-// runningJobs lists the jobs that unfinished deployments have begun.
-func (c *Checker) runningJobs() []string {
-	if c.jobs != nil {
-		return c.jobs
-	}
-	c.jobs = []string{}
-	for name, stack := range c.View.Stacks.All() {
-		if stack.Value.Outcome.Kind != "" {
-			continue
-		}
-		for key, e := range c.View.Services.Below(name + "/") {
-			spec := c.View.FindSpec(e.Value.Target)
-			isWaiting := deployment.IsOneTimeJob(spec) && rollout.Waits(&e.Value)
-			if deployment.IsRollingOut(e.Value.Step) && RunsOnce(spec) && !isWaiting && !nodes.IsServiceOff(c.View, key) {
-				c.jobs = append(c.jobs, key)
-			}
-		}
-	}
-	return c.jobs
-}
-
-// changingServers lists the services that are being updated and wait for no job and no operator, and those
-// that an operation on their volumes has interrupted.
-func (c *Checker) changingServers() []data.User {
-	if c.changing != nil {
-		return c.changing
-	}
-	c.changing = []data.User{}
-	for name := range c.View.Stacks.All() {
-		s := lookup.Stack(c.View, name)
-		c.changing = append(c.changing, c.interruptedServers(s)...)
-		applied := c.releaseUnderWay(s)
-		if applied == nil || c.Check(s, false).IsHeld || slices.ContainsFunc(applied.Stack.DependsOn, c.isUndeployed) {
-			continue
-		}
-		for _, spec := range lookup.Specs(c.View, applied) {
-			if !spec.Job() && !RunsOnce(spec) && c.isChanging(s, applied, spec.Name) && !c.awaitsJob(s, applied, spec.Name) {
-				c.changing = append(c.changing, data.User{Stack: name, Declarations: &applied.Stack, Spec: spec})
-			}
-		}
-	}
-	return c.changing
-}
-
-func (c *Checker) interruptedServers(s *state.Stack) (all []data.User) {
-	applied := c.View.AppliedRelease(s)
-	if applied == nil {
-		return nil
-	}
-	for _, e := range c.View.Services.Below(s.Name + "/") {
-		if spec := c.View.FindSpec(e.Value.Target); deployment.IsInterrupted(c.View, s, &e.Value) && !spec.Job() && !RunsOnce(spec) {
-			all = append(all, data.User{Stack: s.Name, Declarations: &applied.Stack, Spec: spec})
-		}
-	}
-	return all
-}
-
-// releaseUnderWay returns the release that a stack deploys, or is about to continue with, or nil.
-func (c *Checker) releaseUnderWay(s *state.Stack) *state.Release {
-	switch wanted := c.View.Releases.Ref(s.Wanted.Release); {
-	case s.Removing:
-	case wanted != nil && (c.MayResume(s) || builds.IsBuilding(s) || deployment.HasChangedSinceRevert(s)):
-		return &wanted.Value
-	case s.Outcome.Kind == "" && !change.IsKept(s):
-		return c.View.AppliedRelease(s)
-	}
-	return nil
-}
-
-func (c *Checker) isUndeployed(stack string) bool { return lookup.Stack(c.View, stack).Stable == nil }
-
-func (c *Checker) isChanging(s *state.Stack, applied *state.Release, service string) bool {
-	svc, want := lookup.Service(c.View, state.ServiceKey(s.Name, service)), applied.Services[service]
-	hasNotBegun := svc.Target != want && svc.Bad != want || change.WasHandedOver(svc)
-	return (hasNotBegun || deployment.IsRollingOut(svc.Step)) && !c.awaitsOperator(s, svc)
-}
-
-// awaitsJob reports whether the update of a service comes after a job.
-func (c *Checker) awaitsJob(s *state.Stack, applied *state.Release, service string) bool {
-	isPendingJob := func(name string) bool {
-		e, _ := c.View.Services.Get(state.ServiceKey(s.Name, name))
-		isDone := e.Value.Target == applied.Services[name] && e.Value.Step == state.StepDone
-		return RunsOnce(c.View.FindSpec(applied.Services[name])) && !isDone
-	}
-	awaitsHook := applied.Stack.Hooks != nil && isPendingJob(applied.Stack.Hooks.PreDeploy)
-	return awaitsHook || slices.ContainsFunc(lookup.WithDependencies(c.View, applied, service), isPendingJob)
 }

@@ -2,7 +2,7 @@
 //
 // Tied stacks roll out at the same time, and each then reports that it is ready. What a stack gives up goes once all
 // are ready. If one side of a handover fails, the other side rolls back or keeps what it has. Both continue by
-// themselves when that stack is deployed again. Any other failure holds a removal only if a site turns out to need it.
+// themselves when that stack is deployed again. Any other failure in its commit holds a removal.
 package ties
 
 import (
@@ -41,7 +41,6 @@ type Verdict struct {
 	IsHeld     bool // no service may begin its update
 	MustReturn bool // a stack that it follows has failed
 	MayRelease bool // it may give up what it keeps
-	IsDoubtful bool // but a stack that has failed may still call it
 	MayEnd     bool // it may be Deployed
 	// IsSuccessorGone is set if what was to replace its leaving services has failed.
 	IsSuccessorGone bool
@@ -70,7 +69,6 @@ func (c *Checker) Check(s *state.Stack, isLettingGo bool) Verdict {
 	if !isLettingGo && !s.Ties.IsReleased {
 		others = c.partnersOf(s)
 	}
-	v.IsDoubtful = !isLettingGo && slices.ContainsFunc(s.Ties.Awaits, func(name string) bool { return c.isTolerated(s, name) })
 	for _, name := range others {
 		c.add(&v, s, name)
 	}
@@ -100,9 +98,7 @@ func (c *Checker) add(v *Verdict, s *state.Stack, name string) {
 	}
 	other := lookup.Stack(c.View, name)
 	culprit := ""
-	isEnding := standing == failed && other.Outcome.Kind == "" && !slices.Contains(s.Ties.Follows, name)
-	mayBeTolerated := isEnding && s.Ties.IsTentative && !takesFrom(other, s)
-	if standing >= stopped && !mayBeTolerated {
+	if standing >= stopped {
 		culprit = c.findWorse([]string{name}, stopped, s.Name)
 	}
 	switch {
@@ -137,17 +133,13 @@ func (c *Checker) partnersOf(s *state.Stack) []string {
 	if s.Ties == nil {
 		return nil
 	}
-	awaited := slices.DeleteFunc(slices.Clone(s.Ties.Awaits), func(name string) bool { return c.isTolerated(s, name) })
+	awaited := slices.DeleteFunc(slices.Clone(s.Ties.Awaits), func(name string) bool { return c.isOff(s, name) })
 	return append(awaited, s.Ties.Follows...)
 }
 
-// isTolerated reports whether an awaited stack has failed or is off, and only shares a network with s.
-func (c *Checker) isTolerated(s *state.Stack, name string) bool {
-	other := lookup.Stack(c.View, name)
-	isUnreadable := other.Wanted.Decision == state.DecisionFailed
-	hasEnded := c.standingOf(name) > held && other.Outcome.Kind != ""
-	isOff := c.standingOf(name) > ready && nodes.IsStackOff(c.View, name)
-	return s.Ties.IsTentative && !takesFrom(other, s) && (hasEnded || isUnreadable || isOff)
+// isOff reports whether the machine of an awaited stack is off, and that stack only shares a network with s.
+func (c *Checker) isOff(s *state.Stack, name string) bool {
+	return c.standingOf(name) > ready && nodes.IsStackOff(c.View, name) && !takesFrom(lookup.Stack(c.View, name), s)
 }
 
 func takesFrom(s, giver *state.Stack) bool {
@@ -249,7 +241,7 @@ func (c *Checker) classifyDeployment(s *state.Stack) standing {
 		return failed
 	case isReady, !s.Settled.IsZero() && s.Delay.ID == plan.ReasonWaiting:
 		return ready
-	case c.hasService(s, func(svc *state.Service) bool { return c.awaitsOperator(s, svc) }):
+	case c.hasService(s, c.awaitsOperator):
 		return stuck
 	}
 	return rolling
@@ -285,11 +277,10 @@ func (c *Checker) ReleasedBy(s *state.Stack) string {
 }
 
 // awaitsOperator reports whether a rollout continues only after a command.
-func (c *Checker) awaitsOperator(s *state.Stack, svc *state.Service) bool {
+func (c *Checker) awaitsOperator(svc *state.Service) bool {
 	spec := c.View.FindSpec(svc.Target)
 	awaitsPromotion := spec != nil && rollout.Canary(*svc, spec) && rollout.Steps(spec)[svc.Stage].Promote
-	isStopped := svc.Hold == state.HoldStopped && !deployment.IsInterrupted(c.View, s, svc)
-	return awaitsPromotion || svc.Step != state.StepDone && (svc.Halted != nil || isStopped)
+	return awaitsPromotion || svc.Step != state.StepDone && svc.Halted != nil
 }
 
 // WentBackWithOthers reports whether a stack was rolled back only because of another one.

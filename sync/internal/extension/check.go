@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -70,6 +71,24 @@ func (c *Converter) applyChecks(s *manifest.Service, one *check, several []*chec
 		}
 	}
 }
+
+func (c *Converter) applyIgnoredHosts(s *manifest.Service, hosts []string) {
+	const key = Key + ".ignoreHosts"
+	for _, host := range hosts {
+		host = strings.ToLower(host)
+		switch {
+		case !manifest.IsRouteHost(host) || strings.Contains(host, "*"):
+			c.Refuse(s.Name, key, "%.100q is no host name; write one without a scheme, port or wildcard, such as nas.example.org", host)
+		case len(s.IgnoredHosts) == maxIgnoredHosts:
+			c.Refuse(s.Name, key, "a service can ignore %d hosts; remove some", maxIgnoredHosts)
+			return
+		default:
+			s.IgnoredHosts = append(s.IgnoredHosts, host)
+		}
+	}
+}
+
+const maxIgnoredHosts = 100
 
 func isCheckURL(text string) bool {
 	m := checkURL.FindStringSubmatch(text)

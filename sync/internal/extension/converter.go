@@ -128,6 +128,7 @@ func (c *Converter) ApplyTraffic(s *manifest.Service) {
 	c.applyDynamicPorts(s, x.DynamicPorts)
 	c.applyRollout(s, x.Rollout)
 	c.applyChecks(s, x.Check, x.Checks)
+	c.applyIgnoredHosts(s, x.IgnoreHosts)
 }
 
 // Finish converts what depends on all services: routes, default rollouts, waves and hooks. The awaited services

@@ -60,8 +60,9 @@ type Service struct {
 	Route  *route   `yaml:"route" doc:"Serve the service over HTTPS on every node. Also accepts HOST[/PATH]."`
 	Routes []*route `yaml:"routes" doc:"Several routes."`
 
-	Check  *check   `yaml:"check" doc:"Request that must succeed after each deployment. Also accepts the URL alone."`
-	Checks []*check `yaml:"checks" doc:"Several such requests, at most 16."`
+	IgnoreHosts []string `yaml:"ignoreHosts" doc:"Host names of this service, or of this proxy, that no site check requests. At most 100."`
+	Check       *check   `yaml:"check" doc:"Request that must succeed after each deployment. Also accepts the URL alone."`
+	Checks      []*check `yaml:"checks" doc:"Several such requests, at most 16."`
 
 	ScaleToZero *scaleToZero `yaml:"scaleToZero" doc:"Stop the tasks while the routes get no requests."`
 
@@ -91,7 +92,7 @@ type Service struct {
 
 	ShareData        bool  `yaml:"shareData" doc:"Let old and new tasks use the same local data during an update. Unsafe for databases."`
 	KeepFiles        *bool `yaml:"keepFiles" doc:"Keep what the container wrote outside its mounts when it restarts. Default true, or false with deploy.restart_policy. Compose files only."`
-	RestartUnhealthy *bool `yaml:"restartUnhealthy" doc:"Restart a task that turns unhealthy. Default true."`
+	RestartUnhealthy *bool `yaml:"restartUnhealthy" doc:"Restart a task that turns unhealthy. Default true, unless other services have joined its network."`
 }
 
 // containerKeys are the keys that each container of a task may set.
