@@ -56,7 +56,8 @@ func PlanExtraction(v *state.View, stack string, in api.PathSelection) (op Opera
 	case op.Extract == "." && op.Parts[0].HostPaths[op.Parts[0].Volumes[0].Name] == "":
 		return op, api.Conflictf("%s is a whole volume; name a path in it, or restore without --path", wanted)
 	}
-	return op, op.CheckWritable(v)
+	err = op.CheckWritable(v)
+	return op, err
 }
 
 // namesOf returns the directories under which a user knows a volume: its host path, if any, and its mounts.
