@@ -88,7 +88,9 @@ func (k *keeper) lockOf(stack string) *sync.Mutex {
 
 // Prepare implements [worker.DataKeeper].
 func (k *keeper) Prepare(ctx context.Context, task state.Task, digests map[string]string) {
-	k.recordLinks(ctx, k.View().ServiceSpec(task.Spec), task.Stack)
+	if err := k.recordLinks(ctx, k.View().ServiceSpec(task.Spec), task.Stack); err != nil {
+		k.Logger.Warn("failed to prepare a checkpoint", "task", task.ID, "err", err)
+	}
 	request := k.requestFor(task, digests)
 	request.IsFinal = false
 	k.requests.Store(task.ID, request) // its predecessor may be gone by the start

@@ -2,11 +2,10 @@ package volumeops
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
-	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -16,10 +15,10 @@ import (
 // This file tells the leader where the host paths of this node lead, so that it recognizes a directory under each name.
 
 // recordLinks records the targets of those host paths of a service that have a symbolic link.
-func (k *keeper) recordLinks(ctx context.Context, spec *manifest.Service, stack string) {
+func (k *keeper) recordLinks(ctx context.Context, spec *manifest.Service, stack string) error {
 	v := k.View()
 	if v.Format < state.MachinesFormat {
-		return
+		return nil
 	}
 	links := workflow.HostLinks.OnNode(k.ID)
 	var items []state.Item
@@ -35,30 +34,31 @@ func (k *keeper) recordLinks(ctx context.Context, spec *manifest.Service, stack 
 		}
 	}
 	if len(items) == 0 {
-		return
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
 	res, err := k.Propose(ctx, state.Command{Actor: "node/" + k.ID, Items: items})
 	if err != nil {
-		k.Logger.Warn("failed to record the targets of host paths", "stack", stack, "err", err)
-		return
+		return fmt.Errorf("record the targets of the host paths of %s: %w", stack, err)
 	}
 	control.Await(ctx, k.State, res.Index)
+	return nil
 }
 
 // runLinkSurvey records the links of the tasks that were created before this agent started, and forgets unused ones.
 func (k *keeper) runLinkSurvey(ctx context.Context, _ control.State) error {
-	const delay = 5 * time.Second // a leader is elected meanwhile
 	isReady := func(v *state.View) bool { return v.Format >= state.MachinesFormat }
-	if !control.Until(ctx, k.State, isReady) || !ctxtime.Sleep(ctx, delay) {
+	if !control.Until(ctx, k.State, isReady) {
 		return nil
 	}
 	v := k.View()
 	used := map[string]bool{}
 	for _, e := range v.Tasks.All() {
 		if t := &e.Value; t.Node == k.ID {
-			k.recordLinks(ctx, v.ServiceSpec(t.Spec), t.Stack)
+			if err := k.recordLinks(ctx, v.ServiceSpec(t.Spec), t.Stack); err != nil {
+				return err // as without a leader; the survey is repeated
+			}
 			for _, path := range workflow.HostPathsOf(v, t.Stack, v.ServiceSpec(t.Spec)) {
 				used[path] = true
 			}

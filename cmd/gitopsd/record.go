@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"runtime"
@@ -41,6 +42,7 @@ func (o *options) self(key *seal.Key, version string) state.Node {
 
 // record describes the cluster and this node: as the log has them, or new. A node that joined gets its block with the log.
 func (o *options) record(v *state.View, nets *network.Manager, id string, n state.Node, member *cluster.Member) (state.Cluster, state.Node, error) {
+	n.Addresses = localAddresses()
 	cl, known := v.Clusters.Get("cluster")
 	if !known {
 		b := make([]byte, 8)
@@ -134,4 +136,16 @@ func pickLastBlock(pool, taken []netip.Prefix, bits int) (netip.Prefix, error) {
 		}
 	}
 	return block, nil
+}
+
+// localAddresses returns the addresses of this machine's first interfaces, which are the physical ones.
+func localAddresses() (all []string) {
+	const limit = 16
+	addrs, _ := net.InterfaceAddrs() // without them, only a port shows that an upstream is on this machine
+	for _, addr := range addrs {
+		if prefix, err := netip.ParsePrefix(addr.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
+			all = append(all, prefix.Addr().String())
+		}
+	}
+	return all[:min(len(all), limit)]
 }

@@ -86,6 +86,8 @@ type Node struct {
 	// Unheard is set by the leader while it has no heartbeats of a node that is not Gone yet. The node gets no new tasks,
 	// and its tasks do not count as ready.
 	Unheard bool `json:"unheard,omitempty" since:"9"`
+	// Addresses are those that the machine had when its agent started.
+	Addresses []string `json:"addresses,omitempty" since:"11"`
 }
 
 // UnheardFormat is the first log format with [Node.Unheard].

@@ -34,8 +34,8 @@ func isLeaving(v *state.View, key, node string) bool {
 func leavingStack(v *state.View, vol state.Volume) string {
 	for _, key := range usersOf(v, vol) {
 		stack, _, _ := strings.Cut(key, "/")
-		isMountedReadOnlyer := vol.Kind == manifest.MountBind && reconcile.StaysBehind(v, stack, vol)
-		if isLeaving(v, key, vol.Node) && !isMountedReadOnlyer {
+		staysBehind := vol.Kind == manifest.MountBind && reconcile.StaysBehind(v, stack, vol)
+		if isLeaving(v, key, vol.Node) && !staysBehind {
 			return stack
 		}
 	}

@@ -73,6 +73,7 @@ type round struct {
 	sites      map[string]*state.Site // as they will be, by ID
 	activities map[[2]string]activity
 	targets    map[string]*target
+	ids        []string             // of the targets and the stored records, sorted
 	errors     map[string]time.Time // by service, when its clients began to get errors
 }
 
@@ -83,15 +84,15 @@ func (c *Checker) Next(v *state.View, now plan.Now, files func(manifest.Mount) m
 	targets := c.catalog.targets(v, files)
 	r.targets = targets
 	r.load(targets)
-	ids := state.Keys(c.watches)
-	for _, id := range ids { // a site comes before its trials
+	r.ids = state.Keys(c.watches)
+	for _, id := range r.ids { // a site comes before its trials
 		if t := targets[id]; t != nil {
 			r.check(id, t)
 		} else {
 			r.retire(id)
 		}
 	}
-	for _, id := range ids {
+	for _, id := range r.ids {
 		r.store(id)
 	}
 	return r.Step

@@ -42,7 +42,7 @@ func (r *round) record(id string, t *target) {
 	if t.kind != kindClients {
 		s.Detail = cmp.Or(r.describeRefusal(t, s), r.describeDistance(t, s))
 	}
-	s.IsOutside = t.kind == kindProxied && t.unknown.explains(s) && !r.isPublished(s, t.unknown.port)
+	s.IsOutside = t.kind == kindProxied && t.unknown.explains(s) && !r.mayBeServedInside(s, t.unknown)
 	wasClosed := before.Grade == state.SiteDoubted && before.Answer == s.Answer
 	s.Grade = t.grade(s, circumstances{
 		isChanging:   w.isChanging,
@@ -126,18 +126,6 @@ func (r *round) isUndone(service string) bool {
 	return stack.Pinned != nil || lookup.HasService(r.v, stack.Name, isRolledBack)
 }
 
-// isPublished reports whether a service on the networks of a site publishes a port, or did before its deployment. An
-// upstream with that port may be the node itself. Those of the web say nothing, because each proxy has them.
-func (r *round) isPublished(s *state.Site, port uint16) bool {
-	publishes := func(spec *manifest.Service) bool {
-		return slices.ContainsFunc(spec.Ports, func(p manifest.Port) bool { return p.Published == port })
-	}
-	return port != 0 && port != 80 && port != 443 && slices.ContainsFunc(r.groups.StacksOf(s), func(stack *state.Stack) bool {
-		specs := slices.Concat(lookup.Specs(r.v, lookup.Release(r.v, stack.Stable)), lookup.Specs(r.v, lookup.Release(r.v, stack.Applied)))
-		return slices.ContainsFunc(specs, publishes)
-	})
-}
-
 // isReconfigured reports whether an open deployment changes more than the image of a site's proxy, or its labels.
 func (r *round) isReconfigured(t *target) bool {
 	differs := func(key string, aspect func(manifest.Container) any) bool {
@@ -159,10 +147,10 @@ func (r *round) isReconfigured(t *target) bool {
 // hasTellingHost reports whether the proxy of a port has a host that works, or whose own failure would count. A new task
 // must have served one.
 func (r *round) hasTellingHost(port *target, s *state.Site) bool {
-	for _, id := range state.Keys(r.targets) {
+	for _, id := range r.ids {
 		t := r.targets[id]
 		other := r.sites[id]
-		if other == nil || !t.isNamedHost() || t.receiver() != port.service || t.Task != port.Task || other.Asked.IsZero() {
+		if t == nil || other == nil || !t.isNamedHost() || t.receiver() != port.service || t.Task != port.Task || other.Asked.IsZero() {
 			continue
 		}
 		if other.Good != "" && (!s.IsTrial || other.Grade == state.SiteWorking || other.Grade == state.SiteDoubted) {

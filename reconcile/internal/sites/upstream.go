@@ -1,12 +1,15 @@
 package sites
 
 import (
+	"cmp"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file notes the upstreams in a proxy's files that no request can reach, because a login answers first.
@@ -14,7 +17,9 @@ import (
 // unknownUpstream is an upstream that is not a service of the source.
 type unknownUpstream struct {
 	address          string
+	host             string
 	port             uint16
+	isOwnMachine     bool // the proxy's host network or its gateway
 	isLoopback       bool // of the proxy's own task
 	looksLikeService bool // rather than like another machine
 }
@@ -26,8 +31,11 @@ func (s source) findUnknown(upstream address, proxy *member) (u unknownUpstream)
 		return u
 	}
 	u.address = name
+	u.host = name
 	u.port = upstream.port
-	u.isLoopback = (name == "localhost" || strings.HasPrefix(name, "127.")) && proxy.spec.NetworkMode != "host"
+	isLocalhost := name == "localhost" || strings.HasPrefix(name, "127.")
+	u.isLoopback = isLocalhost && proxy.spec.NetworkMode != "host"
+	u.isOwnMachine = isLocalhost || slices.Contains(proxy.spec.ExtraHosts, name+"=host-gateway")
 	if upstream.port != 0 {
 		u.address += fmt.Sprint(":", upstream.port)
 	}
@@ -58,4 +66,44 @@ func (u unknownUpstream) explains(s *state.Site) bool {
 	isUnanswered := statusOf(s.Answer) >= 500 || s.Answer == state.AnswerTimeout
 	isUnchanged := u.address == s.AcceptedUpstream || s.Good == "" && !u.looksLikeService
 	return u.address != "" && !u.isLoopback && isUnanswered && isUnchanged
+}
+
+// mayBeServedInside reports whether a service may be behind an upstream, or was before its deployment. At the address of
+// a node, that is any which publishes the port or uses the host network. Another name may also lead to a node, so there
+// a neighbor's port counts, apart from those that each web server has.
+func (r *round) mayBeServedInside(s *state.Site, u unknownUpstream) bool {
+	isOnNode := u.isOwnMachine || isNodeAddress(r.v, u.host)
+	port := cmp.Or(u.port, 80)
+	serves := func(spec *manifest.Service) bool {
+		publishes := slices.ContainsFunc(spec.Ports, func(p manifest.Port) bool { return p.Published == port })
+		return publishes || isOnNode && spec.NetworkMode == "host"
+	}
+	hasServer := func(stack *state.Stack) bool {
+		return slices.ContainsFunc(lookup.Specs(r.v, lookup.Release(r.v, stack.Stable)), serves) ||
+			slices.ContainsFunc(lookup.Specs(r.v, lookup.Release(r.v, stack.Applied)), serves)
+	}
+	if !isOnNode {
+		return port != 80 && port != 443 && slices.ContainsFunc(r.groups.StacksOf(s), hasServer)
+	}
+	for _, e := range r.v.Stacks.All() {
+		if hasServer(&e.Value) {
+			return true
+		}
+	}
+	return false
+}
+
+// isNodeAddress reports whether a host is a node's address, the gateway of one of its networks, or its name in any domain.
+func isNodeAddress(v *state.View, host string) bool {
+	label, _, _ := strings.Cut(host, ".")
+	addr, _ := netip.ParseAddr(host) // no block contains the zero value
+	for _, e := range v.Nodes.All() {
+		n := &e.Value
+		block, _ := netip.ParsePrefix(n.Block)
+		isName := strings.EqualFold(label, n.Name) || strings.EqualFold(label, n.Hostname) || strings.EqualFold(host, n.Hostname)
+		if isName || host == n.Addr || slices.Contains(n.Addresses, host) || block.Contains(addr) {
+			return true
+		}
+	}
+	return false
 }
