@@ -6,6 +6,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
@@ -151,6 +153,9 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	if res, done := n.previousResult(op); done {
 		return res, nil
 	}
+	if err := checkDeployment(n.View(), op); err != nil {
+		return api.Result{}, err
+	}
 	handle := n.handlerFor(op.Kind)
 	if handle == nil {
 		return api.Result{}, api.Invalidf("unsupported operation %q; upgrade gitopsd on the leader", op.Kind)
@@ -160,6 +165,18 @@ func (n *Node) operateOnce(ctx context.Context, op api.Operation) (api.Result, e
 	}
 	n.refreshWritesFor(ctx, op)
 	return n.handleGated(ctx, op, handle)
+}
+
+// checkDeployment refuses a step that was advised for an earlier deployment, as from a page that has been open for long.
+func checkDeployment(v *state.View, op api.Operation) error {
+	if op.Deployment == "" {
+		return nil
+	}
+	stack, _ := v.Stacks.Get(op.Stack)
+	if all := api.DeploymentsOf(stack.Value); len(all) == 0 || verdict.DeploymentID(&all[0].Outcome) != op.Deployment {
+		return api.Conflictf("%s has changed since this step was advised; see `gitopsctl status %[1]s`", op.Stack)
+	}
+	return nil
 }
 
 func inLoop(h loopHandler) handler {

@@ -137,6 +137,7 @@ func (s *stackRun) decideStack() {
 // conclude draws the consequences of the services' rollouts. After a rollback, the next plan continues.
 func (s *stackRun) conclude() {
 	s.requestUndos()
+	s.trackUndone()
 	if s.rollBackStack(nil) {
 		return
 	}
@@ -145,5 +146,6 @@ func (s *stackRun) conclude() {
 		return
 	}
 	s.updateOutcome(&routes)
+	s.trackUndone()
 	s.dropTies()
 }

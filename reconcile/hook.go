@@ -43,7 +43,7 @@ func (s *stackRun) turnAmongHooks(name string) turn {
 	case name == h.PostDeploy:
 		out := turnNow
 		for _, other := range s.names {
-			if other != name && other != h.OnFailure {
+			if other != name && other != h.OnFailure && !s.mayIgnore(other, name) {
 				out = max(out, s.rolloutResult(other))
 			}
 		}

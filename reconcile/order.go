@@ -39,7 +39,9 @@ func (s *stackRun) findTurns() {
 		}
 		t := s.ownTurn(spec)
 		for _, dependency := range spec.DependsOn {
-			t = max(t, s.turns[dependency.Service])
+			if !s.mayIgnore(dependency.Service, name) {
+				t = max(t, s.turns[dependency.Service])
+			}
 		}
 		if t != turnNow {
 			if s.turns == nil {

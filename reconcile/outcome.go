@@ -7,9 +7,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -64,6 +66,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		lacksNode := svc.Reason.ID == rollout.ReasonAway || (wasStalled && plan.IsUnschedulable(svc.Reason))
 		switch {
 		case s.isFailureHook(name):
+		case s.isUndoneEarlier(name) && (turn == turnNever || svc.Bad == want && svc.Step == state.StepDone):
 		case turn == turnNever:
 			isHeldBack = true
 		case deployment.HasFailed(svc) && migration.IsUndoing(s.v, state.ServiceKey(s.name, name), svc), s.isRecovering(name, svc):
@@ -162,11 +165,29 @@ func (s *stackRun) updateOutcome(routes *answers.Result) {
 	r := s.resultOf(services, routes)
 	switch {
 	case r.Kind == "":
+	case r.Kind == state.Deployed && o.Kind != state.Deployed && s.lacksEvidence():
 	case r.Kind != o.Kind || deployment.IsUnfinishedRollback(*o):
 		s.finish(r)
 	case isReasonOutdated(o.Reason, r.Why, services) && r.Why.Message != "":
 		deployment.Transition(o, r, s.now.Log)
 	}
+}
+
+// lacksEvidence reports whether a deployment only seems to work: its services are stopped for an operation, so nothing
+// can fail, or it has stalled and is between two crashes.
+func (s *stackRun) lacksEvidence() bool {
+	if s.next.Outcome.Kind != state.Stalled {
+		return s.next.Pinned == nil && deployment.IsRollingBackData(s.v, s.name)
+	}
+	return slices.ContainsFunc(s.names, func(name string) bool {
+		svc := s.plannedService(name)
+		provenAt := probation.ProvenAt(s.v, state.ServiceKey(s.name, name), svc)
+		isCrashing := s.now.Log.Before(provenAt) && svc.Target != change.StableSpec(s.v, &s.next, name)
+		if isCrashing {
+			s.plan.WakeAt(s.name, provenAt)
+		}
+		return isCrashing || deployment.IsInterrupted(s.v, &s.next, svc) && svc.Hold == state.HoldStopped
+	})
 }
 
 // hasResumed reports whether a stalled deployment continues, given that one of its rollouts does.
@@ -245,13 +266,14 @@ func (s *stackRun) rollbackResult(svc *state.Service) deployment.Result {
 
 // finish stores the result of the applied revision and emits its event.
 func (s *stackRun) finish(r deployment.Result) {
+	r.Working = s.storeWorkingRelease(r.Kind)
 	deployment.Transition(&s.next.Outcome, r, s.now.Log)
 	ended := s.next.Outcome
 	if r.Kind != state.Stalled {
 		s.next.Settled = time.Time{}
 	}
 	if r.Kind == state.Deployed {
-		s.next.Stable = s.next.Applied
+		s.next.Stable = &state.Applied{Revision: s.next.Applied.Revision, Release: cmp.Or(r.Working, s.next.Applied.Release)}
 		if deployment.EndRollback(&s.next, state.RolledBack, s.now.Log) {
 			ended = s.next.History[0]
 		}

@@ -25,7 +25,7 @@ func (s *stackRun) prune() (hasBegun bool) {
 	for _, name := range s.names {
 		svc := s.plannedService(name)
 		deployed := s.turnOf(name) == turnNow && svc.Step == state.StepDone && svc.Bad == ""
-		whole = whole && (s.isFailureHook(name) || deployed)
+		whole = whole && (s.isFailureHook(name) || deployed || s.isUndoneEarlier(name))
 	}
 	if whole {
 		whole, hasBegun = s.letGo()
@@ -35,7 +35,7 @@ func (s *stackRun) prune() (hasBegun bool) {
 		if !s.departureOf(name).AwaitsPruning() {
 			continue
 		}
-		if !whole && !e.Value.Removing {
+		if (!whole || s.isUndoneEarlier(name)) && !e.Value.Removing {
 			s.keepService(name)
 			continue
 		}

@@ -195,3 +195,11 @@ const (
 	ReasonJobUndone          = volumes.ReasonJobUndone
 	ReasonFewServers         = volumes.ReasonFewServers
 )
+
+// The phases of an [Update].
+const (
+	UpdateUndone    = status.UpdateUndone
+	UpdateMigrating = status.UpdateMigrating
+	UpdateOpen      = status.UpdateOpen
+	UpdateCrashed   = status.UpdateCrashed
+)

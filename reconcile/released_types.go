@@ -77,6 +77,8 @@ type (
 	ScaleStatus = status.ScaleStatus
 	// TaskStatus is the current status of a task.
 	TaskStatus = status.TaskStatus
+	// Update is the change of a service from its last working version.
+	Update = status.Update
 	// NetworkNotice describes services that work, but without a virtual IP or the routing mesh.
 	NetworkNotice = status.NetworkNotice
 	// OverlayFault is a pair of live nodes whose tasks cannot reach each other.

@@ -103,14 +103,15 @@ func (s *serviceRun) requestStackRollback(svc *state.Service, target *manifest.S
 
 // rollbackTrigger returns the failed service that forces a service with this spec to roll back, or
 // "".
-func (s *stackRun) rollbackTrigger(spec string) string {
+func (s *serviceRun) rollbackTrigger(spec string) string {
 	if !s.release.Stack.RollbackStack {
 		target, ok := s.spec(spec)
 		if !ok {
 			return ""
 		}
 		for _, dep := range target.DependsOn { // dependencies are decided first
-			if bad := s.plannedService(dep.Service).Bad; bad != "" && bad == s.release.Services[dep.Service] {
+			bad := s.plannedService(dep.Service).Bad
+			if bad != "" && bad == s.release.Services[dep.Service] && !s.mayIgnore(dep.Service, s.service) {
 				return dep.Service
 			}
 		}

@@ -96,7 +96,7 @@ func (s *stackRun) changeSince(stable *state.Release) change.Deployment {
 // findStrandedEntrance finds a service whose own rollback leaves a port or route with the wrong service.
 func (s *stackRun) findStrandedEntrance(d change.Deployment, _ *answers.Result) *state.Reason {
 	for _, name := range s.names {
-		if svc := s.plannedService(name); svc.Bad != "" && d.StrandsEntrance(name, s.plannedService) {
+		if svc := s.plannedService(name); svc.Bad != "" && !s.isUndoneEarlier(name) && d.StrandsEntrance(name, s.plannedService) {
 			return deployment.StackRollbackReason(name, cmp.Or(svc.BadReason, svc.Reason))
 		}
 	}
@@ -148,7 +148,7 @@ func (s *stackRun) findFailedTie(change.Deployment, *answers.Result) *state.Reas
 		return nil
 	}
 	for _, name := range s.names { // its own failure comes first, or it would be retried when the other one is
-		if svc := s.plannedService(name); svc.Bad == s.release.Services[name] && !svc.Along {
+		if svc := s.plannedService(name); s.hasJustFailed(name) && !svc.Along {
 			return new(plan.OfService(name, cmp.Or(svc.BadReason, svc.Reason)))
 		}
 	}
@@ -184,7 +184,7 @@ func (s *stackRun) findBrokenChange(d change.Deployment, routes *answers.Result)
 // splitsServices reports whether a service has rolled back, while one of the stable release has been stopped for its
 // successor.
 func (s *stackRun) splitsServices(d change.Deployment) bool {
-	hasFailed := slices.ContainsFunc(s.names, func(name string) bool { return s.plannedService(name).Bad == s.release.Services[name] })
+	hasFailed := slices.ContainsFunc(s.names, s.hasJustFailed)
 	isHandedOver := func(old data.User) bool { return canTakeBack(d, old) }
 	return s.next.Outcome.Kind == "" && hasFailed && slices.ContainsFunc(d.Removed(), isHandedOver)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -107,6 +108,9 @@ func (s *serviceRun) decideService() {
 		item = s.decideTasks(&svc, target, item)
 	}
 	s.withholdTasks(&svc, target, lastGen)
+	if s.dry == nil && s.v.Format >= state.MachinesFormat && !target.Job() {
+		s.plan.WakeAt(s.name, probation.Track(s.v, s.key, &svc, e.Value.Stable, s.now))
+	}
 	item = append(item, pins...)
 	_, isBlocked := s.dataBlockers[s.service]
 	svc.Watches = svc.Watches || isBlocked
@@ -338,6 +342,9 @@ func (s *serviceRun) stepRollout(
 		Migrated:       migrated,
 		Migrating:      func() string { return migration.MigratingData(s.v, svc, slots) },
 		Now:            s.now.Log,
+	}
+	if svc.Step == state.StepPaused {
+		in.ProvenAt = probation.ProvenAt(s.v, s.key, svc)
 	}
 	in.Target.Replicas = deployment.WantedReplicas(s.v, svc, target)
 	if s.holdsHostPorts(target) {

@@ -157,7 +157,7 @@ func (s *stackRun) hasFailedOnNewDependency() bool {
 	isNew := func(d manifest.Dependency) bool { return slices.Contains(deployment.StillNew(s.v, &s.next), d.Service) }
 	return deployment.IsOpen(&s.next) && slices.ContainsFunc(s.names, func(name string) bool {
 		svc := s.plannedService(name)
-		hasFailedCheck := svc.Bad == s.release.Services[name] && svc.BadReason.Cause.Site != ""
+		hasFailedCheck := s.hasJustFailed(name) && svc.BadReason.Cause.Site != ""
 		return hasFailedCheck && slices.ContainsFunc(s.v.ServiceSpec(svc.Bad).DependsOn, isNew)
 	})
 }

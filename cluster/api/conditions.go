@@ -7,14 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-)
-
-// Reasons in [Status.Conditions].
-const (
-	ReasonNoLeader     = "cluster.no-leader"
-	ReasonStackMissing = "stack.missing"
 )
 
 // StaleAfter is how long a node may go without contact with the leader before its state counts as
@@ -79,7 +75,7 @@ func clusterConditions(v *state.View, backend Backend, q quorum, c Caller) []sta
 	}
 	if len(c.Stacks) > 0 {
 		for i := range conditions {
-			conditions[i] = hiddenProblem(conditions[i].ID)
+			conditions[i] = verdict.HiddenProblem(conditions[i].ID)
 		}
 		conditions = slices.Compact(conditions)
 	}
@@ -119,18 +115,17 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	}
 	st.NoQuorum, st.Conditions = q.lost, clusterConditions(v, r.backend, q, r.caller)
 	others := slices.DeleteFunc(sourcesOf(v), func(s SourceStatus) bool { return r.caller.ownsSource(s.Name) })
-	st.Concerns = selectConcerns(Concerns(Evidence{
+	st.Concerns = r.caller.audience(isOneStack).Select(Concerns(Evidence{
 		Now: r.now(), Stacks: st.Stacks, Sources: append(r.caller.visibleSources(v), others...), Nodes: nodesOf(v), Conditions: st.Conditions,
 		Notices: noticesOf(v, r.backend), Network: reconcile.NetworkNotices(v),
-	}), r.caller, st.Stacks, isOneStack)
-	st.Verdicts = verdictsOf(v, st.Stacks, st.Concerns)
+	}), st.Stacks)
+	st.Verdicts = verdict.Verdicts(v, st.Stacks, st.Concerns)
 	if !isOneStack {
-		lowerPreviews(st.Concerns)
+		verdict.LowerPreviews(st.Concerns)
 	}
 	for _, c := range st.Concerns {
-		isNotice := c.Kind == ConcernFeature || c.named != nil
 		switch {
-		case isNotice:
+		case verdict.IsNotice(c):
 			st.Notices = append(st.Notices, c.AsReason())
 		case c.Kind == ConcernNode && c.Severity.AtLeast(SeverityError):
 			st.Conditions = append(st.Conditions, c.AsReason())

@@ -94,6 +94,7 @@ func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 		site.Confirmed = c.wall(site.Confirmed)
 	}
 	for i := range s.Services {
+		s.Services[i].DownSince = c.wall(s.Services[i].DownSince)
 		for j := range s.Services[i].Tasks {
 			t := &s.Services[i].Tasks[j]
 			t.Since, t.Made, t.Ended = c.taskTime(t.Since), c.taskTime(t.Made), c.taskTime(t.Ended)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -78,8 +80,7 @@ var ListPullRequests = newEndpoint[StackQuery, []PullRequest](
 
 // ProgressOf returns how far a stack is with the newest revision of its source.
 func ProgressOf(v *state.View, stack string) Progress {
-	status, _ := reconcile.StatusOf(v, stack)
-	return currentProgress(v, stack, status)
+	return verdict.CurrentProgress(v, stackStatus(v, stack))
 }
 
 // MaskSecrets hides secret values in a plan that comes from a [Planner] directly, as the server does.

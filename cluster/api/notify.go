@@ -66,6 +66,8 @@ type NotifySettings struct {
 	GroupWindow manifest.Duration `json:"groupWindow,omitempty"` // default 5m
 	From        string            `json:"from,omitempty"`        // SMTP only
 	To          []string          `json:"to,omitempty"`          // SMTP only
+	// Logs adds the last lines of a failed task, with its known secrets masked.
+	Logs bool `json:"logs,omitempty" since:"11"`
 }
 
 // NotifyCredentials is the part of a destination that is stored encrypted.

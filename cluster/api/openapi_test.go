@@ -464,6 +464,9 @@ func firstValue(t *testing.T, body io.Reader) (v any) {
 // schemaName returns the name under which Go programs know a type. Package reconcile exports those of its internal
 // packages as aliases.
 func schemaName(t reflect.Type) string {
+	if strings.HasSuffix(t.PkgPath(), "/cluster/internal/verdict") {
+		return "api." + t.Name()
+	}
 	if strings.Contains(t.PkgPath(), "/reconcile/internal/") {
 		return "reconcile." + t.Name()
 	}

@@ -4,10 +4,11 @@ import (
 	"context"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+
 	"github.com/gitopsd/gitopsd/cluster/api/explain"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Routes that summarize the cluster.
@@ -30,6 +31,7 @@ func DashboardRoutes(clusterName string) []Route {
 		}),
 		GetOverview.Handle(overviewOf),
 		ListJobs.Handle(jobsOf),
+		ListSites.Handle(sitesOf),
 		ListRunnableJobs.Handle(runnableJobsOf),
 		GetServiceConfig.Handle(serviceConfigOf),
 		GetExplanation.Handle(explanationOf),
@@ -67,6 +69,7 @@ type Overview struct {
 	Stacks     []StackSummary `json:"stacks"`
 	Sources    []SourceStatus `json:"sources"`
 	Concerns   []Concern      `json:"concerns"`
+	Causes     []Concern      `json:"causes,omitempty"` // see [Causes]
 	NoQuorum   bool           `json:"noQuorum"`
 	Conditions []state.Reason `json:"conditions,omitempty"`
 	Notices    []state.Reason `json:"notices,omitempty"`
@@ -90,6 +93,7 @@ func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
 	o := Overview{
 		Stacks: make([]StackSummary, len(status.Stacks)), Sources: status.Sources,
 		Concerns: status.Concerns, NoQuorum: status.NoQuorum, Conditions: status.Conditions, Notices: status.Notices,
+		Causes: Causes(status.Concerns),
 	}
 	for i, s := range status.Stacks {
 		row := StackSummary{
@@ -97,7 +101,7 @@ func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
 			Node: s.Node,
 		}
 		for _, svc := range s.Services {
-			if !isJobStatus(svc) {
+			if !verdict.IsJob(&svc) {
 				row.ReadyTasks += svc.Ready
 				row.DesiredTasks += svc.Desired
 			}
@@ -107,16 +111,12 @@ func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
 	return o, err
 }
 
-func isJobStatus(s reconcile.ServiceStatus) bool {
-	return s.Mode == manifest.ReplicatedJob || s.Mode == manifest.GlobalJob || s.Schedule != nil
-}
-
 func jobsOf(_ context.Context, r Reader, q StackQuery) ([]reconcile.ServiceStatus, error) {
 	status, err := r.Status(q.Stack)
 	jobs := []reconcile.ServiceStatus{}
 	for _, stack := range status.Stacks {
 		for _, svc := range stack.Services {
-			if isJobStatus(svc) {
+			if verdict.IsJob(&svc) {
 				jobs = append(jobs, svc)
 			}
 		}

@@ -2,7 +2,8 @@ package api
 
 import (
 	"cmp"
-	"slices"
+	"context"
+	"net/netip"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -11,7 +12,9 @@ import (
 
 // The checks of sites.
 var (
-	CheckSites  = newAction("site.check", RoleOperator, stackScope, validateSiteCheck)
+	CheckSites = newAction("site.check", RoleOperator, stackScope, validateSiteCheck)
+	ListSites  = newEndpoint[struct{}, []SiteInfo]("GET /v1/sites", RoleViewer, stackScope,
+		"List the sites of all stacks, with their links and last answers")
 	RequestSite = newEndpoint[reconcile.SiteRequest, state.SiteAnswer]("POST /v1/node/site", roleNode, clusterScope,
 		"Request a site from a task of one node")
 
@@ -34,59 +37,37 @@ func validateSiteCheck(op Operation, check SiteCheck) error {
 	return nil
 }
 
-// ReasonSiteUnproven is given for a site that is not known to work, although its answer decides nothing.
-const ReasonSiteUnproven = "site.unproven"
-
-// siteConcerns warns of the first such site of a stack, and notes those whose upstream outside is off.
-func siteConcerns(s reconcile.StackStatus) (all []Concern) {
-	concern := func(site state.Site, severity Severity, message string) Concern {
-		key := state.ServiceKey(s.Name, site.Service)
-		c := newConcern(ConcernFeature, key, severity, state.Reason{ID: ReasonSiteUnproven, Message: message})
-		c.Stack = s.Name
-		c.Message = key + ": " + message
-		return c
-	}
-	at := slices.IndexFunc(s.Sites, func(site state.Site) bool { return isDoubted(site, s.Sites) || site.Answer == state.AnswerUnknown })
-	if at >= 0 && s.Outcome.Kind != "" {
-		site := s.Sites[at]
-		c := concern(site, SeverityWarning, site.Describe())
-		c.Action = "correct that, and run `gitopsctl check " + s.Name + "`"
-		switch {
-		case site.Grade == state.SiteDoubted && site.Good != "":
-			c = concern(site, SeverityWarning, site.Describe()+" (before: "+string(site.Good)+")")
-			c.Action = "if that is intended, run `gitopsctl check " + s.Name + " --accept`; otherwise revert the commit, or run " +
-				"`gitopsctl rollback " + cmp.Or(site.ChangedBy, s.Name) + "`"
-		case site.Answer != state.AnswerUnknown:
-			c.Action += "; add --accept if the answer is intended"
-		}
-		all = append(all, c)
-	}
-	outside := slices.DeleteFunc(slices.Clone(s.Sites), func(site state.Site) bool { return !site.IsOutside })
-	if len(outside) > 0 {
-		var answers []string
-		for _, site := range outside {
-			answers = append(answers, site.Describe())
-		}
-		all = append(all, concern(outside[0], SeverityInfo, "an upstream outside the source does not work: "+state.ListSome(answers)))
-	}
-	return all
+// SiteInfo is a site, with the name of its task's node.
+type SiteInfo struct {
+	state.Site
+	Node string `json:"node,omitempty"`
 }
 
-// isDoubted reports whether a site deserves that warning. One that has never worked and that no deployment has added may
-// have been misread, so only an error of its program counts there.
-func isDoubted(site state.Site, all []state.Site) bool {
-	isRefusal := site.Answer == "400"
-	worksThroughProxy := func(o state.Site) bool {
-		return o.Service == site.Service && o.Proxy != "" && o.Grade == state.SiteWorking
+// sitesOf lists each site once: a request to the task behind a proxy is left out.
+func sitesOf(_ context.Context, r Reader, _ struct{}) ([]SiteInfo, error) {
+	v := r.backend.View()
+	status, err := statusOf(v, r.caller, "")
+	all := []SiteInfo{}
+	for _, stack := range status.Stacks {
+		for i, site := range stack.Sites {
+			if isBehind := i+1 < len(stack.Sites) && stack.Sites[i+1].URL == site.URL; isBehind || site.Answer == state.AnswerErrors {
+				continue
+			}
+			task, _ := v.Tasks.Get(site.Task)
+			node, _ := v.Nodes.Get(task.Value.Node)
+			site.Link = strings.Replace(site.Link, state.NodeInLink, hostOf(&node.Value), 1)
+			all = append(all, SiteInfo{site, cmp.Or(node.Value.Name, stack.Node)})
+		}
 	}
-	switch {
-	case site.UnknownUpstream != "":
-		return true
-	case site.Grade != state.SiteDoubted || site.IsOutside:
-		return false
-	case isRefusal && site.Proxy == "" && site.Good == "" && slices.ContainsFunc(all, worksThroughProxy):
-		return false // it trusts only its proxy
+	return all, err
+}
+
+// hostOf returns how a browser on the network of a node can name it.
+func hostOf(n *state.Node) string {
+	for _, text := range append([]string{n.Addr}, n.Addresses...) {
+		if addr, err := netip.ParseAddr(text); err == nil && addr.Is4() {
+			return text
+		}
 	}
-	isWrong := site.Answer == state.AnswerNoRoute || site.Answer == state.AnswerLoop
-	return strings.HasPrefix(string(site.Answer), "5") || isRefusal || isWrong && site.AddedBy != "" || site.Good != ""
+	return cmp.Or(n.Hostname, n.Name, "localhost")
 }

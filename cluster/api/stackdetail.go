@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -39,6 +41,7 @@ type StackDetail struct {
 	Notices []state.Reason           `json:"notices,omitempty"` // of this stack only
 	// Concerns lists those of the stack, its source and its nodes.
 	Concerns []Concern `json:"concerns"`
+	Causes   []Concern `json:"causes,omitempty"` // see [Causes]
 	// Pending is a rendered revision that the stack does not follow yet.
 	Pending *Preview `json:"pending,omitempty"`
 	// WantedCommit is the commit to name in an approval, also of a removal.
@@ -97,13 +100,14 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 	d := StackDetail{
 		StackStatus:  st.Stacks[0],
 		Details:      map[string]ServiceDetail{},
-		Pinned:       isPinned(&stack),
+		Pinned:       verdict.IsPinned(&stack),
 		WantedCommit: stack.Wanted.Revision.Commit,
 		Concerns:     st.Concerns,
+		Causes:       Causes(st.Concerns),
 		CanResume:    stack.Suspended != nil,
 	}
 	for _, o := range stack.History {
-		if o.Kind == state.Deployed && v.Releases.Ref(o.Release) != nil {
+		if v.Releases.Has(o.WorkingRelease()) {
 			d.RollbackTargets = append(d.RollbackTargets, o.Revision.Commit)
 		}
 	}

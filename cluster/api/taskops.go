@@ -6,11 +6,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // ReasonStopped is given for a service that [Stop] keeps from running.
-const ReasonStopped = "service.stopped"
+const ReasonStopped = verdict.ReasonStopped
 
 var (
 	// Stop keeps Operation.Stack, or only its Service, stopped. With Force, the stack need not exist yet.

@@ -106,6 +106,8 @@ type Operation struct {
 	DropCopy string `json:"dropCopy,omitempty"`
 	// Version selects [VersionGit] or [VersionRunning] for run. If a choice is needed, the error has both as its Names.
 	Version string `json:"version,omitempty"`
+	// Deployment is that of a concern's step. The operation fails if Stack has had another one since.
+	Deployment string `json:"deployment,omitempty"`
 	// Overrides are those of an exec session, for policy. They are not stored.
 	Overrides *reconcile.Overrides `json:"overrides,omitempty"`
 	// Payload holds the parameters of an [Action].
@@ -427,6 +429,10 @@ type LogQuery struct {
 	Since    time.Time `json:"since,omitzero"`
 	Tail     int       `json:"tail"` // lines of each task; -1 = all
 	Previous bool      `json:"previous,omitempty"`
+	// Failure selects what Task wrote before it last failed, and before it was told to stop.
+	Failure bool `json:"failure,omitempty"`
+	// Masked hides the secrets of Task. If its node cannot open them, it returns no line.
+	Masked bool `json:"masked,omitempty"`
 }
 
 // LogLine is one line of a task's output.

@@ -1,189 +1,93 @@
 package api
 
 import (
-	"slices"
-
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file answers whether a stack's deployment has worked. Commands, pull requests, notifications and promotions
-// only format the answer.
+// This file has the public names of package verdict, which has the rules.
 
-// Verdict is the result of a stack's newest change, together with what its clients get now.
-type Verdict struct {
-	Progress
-	// Applied is the ending of the last change that began to roll out. End differs while a newer one is held.
-	Applied Ending `json:"applied,omitempty"`
-	// Failure is the concern that keeps the stack from working, whatever its deployment's ending is.
-	Failure *Concern `json:"failure,omitempty"`
-	// IsConfirming is set while a route waits for its port or certificate.
-	IsConfirming bool `json:"confirming,omitempty"`
-	// IsSettled is set if the stack works, matches Git, and all its tasks are healthy.
-	IsSettled bool `json:"settled,omitempty"`
-}
+type (
+	// Severity ranks a [Concern].
+	Severity = verdict.Severity
+	// ConcernKind groups concerns by what they are about.
+	ConcernKind = verdict.ConcernKind
+	// Concern is one thing that is not as it should be. It disappears when its cause does.
+	Concern = verdict.Concern
+	// Notice is a concern that a feature reports.
+	Notice = verdict.Notice
+	// Ending is the final result of a stack's progress toward a revision. It is empty while that is in progress.
+	Ending = verdict.Ending
+	// Progress is how far a stack is on its way to a revision.
+	Progress = verdict.Progress
+	// Verdict is the result of a stack's newest change, together with what its clients get now.
+	Verdict = verdict.Verdict
+	// Deployment is an entry of a stack's history, as its consumers report it.
+	Deployment = verdict.Deployment
+)
 
-// Works reports whether the newest change is deployed and nothing keeps the stack from serving.
-func (v Verdict) Works() bool { return v.End == EndDeployed && v.Failure == nil }
+// The severities, the kinds of concerns, and the endings.
+const (
+	SeverityCritical = verdict.SeverityCritical
+	SeverityError    = verdict.SeverityError
+	SeverityWarning  = verdict.SeverityWarning
+	SeverityInfo     = verdict.SeverityInfo
 
-// decide returns the verdict on a stack, and lowers its health if the concerns know more, as those of features do.
-func decide(p Progress, stack *reconcile.StackStatus, concerns []Concern) Verdict {
-	v := Verdict{Progress: p, Applied: Ending(stack.Outcome.Kind)}
-	for _, c := range concerns {
-		if c.Stack != stack.Name {
-			continue
-		}
-		isBetterCause := v.Failure == nil || v.Failure.CausedBy != "" && c.CausedBy == ""
-		if (c.IsOutage() || c.is(state.ClassFails)) && isBetterCause {
-			v.Failure = &c
-		}
-		v.IsConfirming = v.IsConfirming || c.Reason == ReasonRoutePending
-	}
-	if v.Failure != nil && stack.Health == reconcile.Healthy {
-		stack.Health = reconcile.Degraded
-		stack.Ready = false
-	}
-	v.IsSettled = v.Works() && stack.Ready
-	return v
-}
+	ConcernNode       = verdict.ConcernNode
+	ConcernCluster    = verdict.ConcernCluster
+	ConcernSource     = verdict.ConcernSource
+	ConcernService    = verdict.ConcernService
+	ConcernDeployment = verdict.ConcernDeployment
+	ConcernRollback   = verdict.ConcernRollback
+	ConcernDrift      = verdict.ConcernDrift
+	ConcernFeature    = verdict.ConcernFeature
 
-// verdictsOf returns one verdict for each stack, in the same order.
-func verdictsOf(v *state.View, stacks []reconcile.StackStatus, concerns []Concern) []Verdict {
-	byStack := map[string][]Concern{}
-	for _, c := range concerns {
-		byStack[c.Stack] = append(byStack[c.Stack], c)
-	}
-	all := make([]Verdict, len(stacks))
-	for i := range stacks {
-		all[i] = decide(currentProgress(v, stacks[i].Name, stacks[i]), &stacks[i], byStack[stacks[i].Name])
-	}
-	return all
-}
+	EndDeployed   = verdict.EndDeployed
+	EndRolledBack = verdict.EndRolledBack
+	EndSuperseded = verdict.EndSuperseded
+	EndAborted    = verdict.EndAborted
+	EndStalled    = verdict.EndStalled
+	EndBlocked    = verdict.EndBlocked
+	EndFailed     = verdict.EndFailed
+	EndSuspended  = verdict.EndSuspended
+	EndPinned     = verdict.EndPinned
+	EndRemoved    = verdict.EndRemoved
+)
 
-// Assess returns the concerns in the evidence of a view, and the verdict on each of its stacks. It updates their health.
-func Assess(v *state.View, e Evidence) ([]Concern, []Verdict) {
-	concerns := Concerns(e)
-	return concerns, verdictsOf(v, e.Stacks, concerns)
-}
+// Reasons of concerns. `gitopsctl explain` describes each.
+const (
+	ReasonNoLeader      = verdict.ReasonNoLeader
+	ReasonStackMissing  = verdict.ReasonStackMissing
+	ReasonNodeStuck     = verdict.ReasonNodeStuck
+	ReasonDiskFull      = verdict.ReasonDiskFull
+	ReasonNodeNotJoined = verdict.ReasonNodeNotJoined
+	ReasonSiteUnproven  = verdict.ReasonSiteUnproven
+	// ReasonRoutePending either disappears or turns into a problem, so `sync --wait` waits for it.
+	ReasonRoutePending  = verdict.ReasonRoutePending
+	ReasonRestoreFailed = "volume.restore-failed"
+	// RuleVariableUnset is the problem of a variable without a value.
+	RuleVariableUnset = verdict.RuleVariableUnset
+)
 
-// VerdictIn returns the verdict on one stack. The backend supplies the notices of features, and may be nil.
-func VerdictIn(v *state.View, backend Backend, stack string) Verdict {
-	status, _ := reconcile.StatusOf(v, stack)
-	status.Name = stack
-	_, verdicts := Assess(v, Evidence{Stacks: []reconcile.StackStatus{status}, Notices: noticesOf(v, backend)})
-	return verdicts[0]
-}
+// Causes returns one described concern for each cause, most serious first. It omits those that follow from another
+// one in the list, and raises the severity of that one to theirs.
+func Causes(all []Concern) []Concern { return verdict.Causes(all) }
 
-// VerdictOf returns the verdict on a stack of the status. Daemons up to 0.4.0 send none, so it is derived for them.
-func (st Status) VerdictOf(stack string) Verdict {
-	if i := slices.IndexFunc(st.Verdicts, func(v Verdict) bool { return v.Stack == stack }); i >= 0 {
-		return st.Verdicts[i]
-	}
-	i := slices.IndexFunc(st.Stacks, func(s reconcile.StackStatus) bool { return s.Name == stack })
-	if i < 0 {
-		return Verdict{Progress: Progress{Stack: stack, End: EndRemoved}}
-	}
-	if st.Concerns == nil {
-		st.Concerns = OlderConcerns(st, "")
-	}
-	return decide(olderProgress(st.Stacks[i]), &st.Stacks[i], st.Concerns)
-}
-
-// AppliedProgress returns how far a stack is with its applied release, even if it is pinned or a newer one is held.
-func (st Status) AppliedProgress(stack string) Progress {
-	p := st.VerdictOf(stack).Progress
-	i := slices.IndexFunc(st.Stacks, func(s reconcile.StackStatus) bool { return s.Name == stack })
-	if i < 0 {
-		return p
-	}
-	s := &st.Stacks[i]
-	p.Revision = s.Outcome.Revision
-	if p.Reason.ID == reconcile.ReasonPinned {
-		p.Reason = state.Reason{}
-	}
-	if !p.IsHeld() || p.Reason.ID == ReasonStopped {
-		return p
-	}
-	p.Reason = state.Reason{}
-	p.endWith(s.Outcome)
-	return p
-}
-
-func olderProgress(s reconcile.StackStatus) Progress {
-	p := Progress{Stack: s.Name, Revision: s.Revision}
-	if len(s.Reasons) > 0 {
-		p.Reason = s.Reasons[0]
-	}
-	isBehind := s.Sync == reconcile.OutOfSync
-	switch {
-	case s.Sync == reconcile.Failed:
-		p.End = EndFailed
-	case s.Sync == reconcile.Blocked, p.Reason.ID == reconcile.ReasonWindow:
-		p.End = EndBlocked
-	case isBehind && p.Reason.ID == reconcile.ReasonPinned:
-		p.End = EndPinned
-	case isBehind && p.Reason.ID == reconcile.ReasonSuspended:
-		p.End = EndSuspended
-	case !s.Undecided:
-		p.endWith(s.Outcome)
-	}
-	return p
-}
-
-// OfService returns the ending of one service's part in the deployment, and why, if the service does not say so itself.
-// It is empty while the service rolls out, and while the stack has yet to show that it answers.
-func (v Verdict) OfService(stack reconcile.StackStatus, svc reconcile.ServiceStatus) (Ending, state.Reason) {
-	isRollingOut := func(s reconcile.ServiceStatus) bool { return s.Step != state.StepDone && s.Reason.ID != ReasonStopped }
-	hasOwnFailure := func(s reconcile.ServiceStatus) bool { return s.Step == state.StepPaused || s.Bad.Commit != "" }
-	hasLeftGit := func(s reconcile.ServiceStatus) bool { return s.Reason.ID == reconcile.ReasonPruned }
-	if hasLeftGit(svc) { // its own failures belong to earlier revisions
-		svc = reconcile.ServiceStatus{Name: svc.Name, Step: state.StepDone}
-	}
-	stack.Services = slices.DeleteFunc(slices.Clone(stack.Services), hasLeftGit)
-	awaitsData := v.End == EndStalled && v.Reason.Is(state.ClassData)
-	isHeldWithStack := isRollingOut(svc) && !slices.ContainsFunc(stack.Services, hasOwnFailure)
-	switch {
-	case svc.Step == state.StepPaused:
-		return EndStalled, state.Reason{}
-	case awaitsData && (v.Reason.Cause.Service == svc.Name || isHeldWithStack):
-		return EndStalled, v.Reason
-	case isRollingOut(svc):
-		return "", state.Reason{}
-	case v.End == "" && (stack.Outcome.To.Commit != "" || !slices.ContainsFunc(stack.Services, isRollingOut)):
-		return "", v.Reason
-	case v.End == EndStalled && v.Reason.Is(state.ClassNoAnswer):
-		return EndStalled, v.Reason
-	case svc.Bad.Commit != "":
-		return EndRolledBack, state.Reason{}
-	case (v.End == EndStalled || v.End == EndRolledBack) && !slices.ContainsFunc(stack.Services, hasOwnFailure):
-		return v.End, v.Reason
-	}
-	return EndDeployed, state.Reason{}
-}
-
-// IsHeld reports whether the stack does not follow its source.
-func (p Progress) IsHeld() bool {
-	switch p.End {
-	case EndFailed, EndSuspended, EndPinned:
-		return true
-	case EndBlocked:
-		return !p.Reason.Is(state.ClassStep)
-	}
-	return false
-}
-
-// Deployment is an entry of a stack's history, as its consumers report it.
-type Deployment struct {
-	state.Outcome
-	Progress Progress
-}
+// WithoutAwaitedNodes omits the lost nodes that services only wait for, because their own concerns say more.
+func WithoutAwaitedNodes(all []Concern) []Concern { return verdict.WithoutAwaitedNodes(all) }
 
 // DeploymentsOf returns the deployments of a stack, newest first.
-func DeploymentsOf(s state.Stack) (all []Deployment) {
-	for _, o := range reconcile.Deployments(s) {
-		p := Progress{Stack: s.Name, Revision: o.Revision}
-		p.endWith(o)
-		all = append(all, Deployment{o, p})
-	}
-	return all
-}
+func DeploymentsOf(s state.Stack) []Deployment { return verdict.DeploymentsOf(s) }
+
+// SplitAdvice divides a message into what happened and what to do about it. For that of a reason, use [SplitReason].
+func SplitAdvice(message string) (cause, advice string) { return verdict.SplitAdvice(message) }
+
+// SplitReason divides the message of a reason into what happened and what to do about it, with short commit IDs.
+func SplitReason(why state.Reason) (cause, advice string) { return verdict.SplitReason(why) }
+
+// ShortCommits replaces the revisions in a message, such as main@sha1:8d641cd1, with their commit IDs.
+func ShortCommits(message string) string { return verdict.ShortCommits(message) }
+
+// Location returns the file and line of a problem, or else its stack.
+func Location(p manifest.Problem) string { return verdict.Location(p) }

@@ -7,6 +7,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/gitopsd/gitopsd/cluster/api/report"
+
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -17,6 +19,8 @@ const (
 	maxSubject = 120 // bytes
 	maxAuthor  = 60  // bytes
 	maxLink    = 220 // bytes; a longer one is omitted
+	maxLines   = 5   // of a log; fewer if the message would not fit
+	maxLine    = 200 // bytes
 )
 
 // detailsTimeout bounds how long a fetch that holds the repository's lock can delay a delivery.
@@ -59,6 +63,26 @@ func (d Details) add(ctx context.Context, v *state.View, due []notification) []n
 		out[i] = n
 	}
 	return out
+}
+
+// addLogLines adds what failed tasks wrote last. Like the other details, the lines are never stored.
+func addLogLines(ctx context.Context, live api.Live, batch []notification) {
+	ctx, cancel := context.WithTimeout(ctx, detailsTimeout)
+	defer cancel()
+	for i := range batch {
+		n := &batch[i]
+		if n.Task == "" {
+			continue
+		}
+		query := api.LogQuery{Stack: n.Stack, Task: n.Task, Tail: maxLines, Failure: true, Masked: true}
+		_ = live.Logs(ctx, query, func(l api.LogLine) error { // the notification is due without them too
+			n.LogLines = append(n.LogLines, toLine(report.CleanText(string(l.Text)), maxLine))
+			return nil
+		})
+		for len(n.LogLines) > maxLines || len(n.LogLines) > 0 && n.size() > maxChatText {
+			n.LogLines = n.LogLines[1:]
+		}
+	}
 }
 
 // sourceOf finds the source of a notification's commit.

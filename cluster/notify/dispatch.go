@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
+
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -30,6 +32,7 @@ type dispatcher struct {
 	observe func(*state.View) observation
 	send    func(context.Context, destination, []notification) error
 	details Details
+	live    api.Live
 
 	senders map[string]*sender
 	results chan result
@@ -168,7 +171,11 @@ func (d *dispatcher) startDelivery(ctx context.Context, name string) time.Durati
 	}
 	s.busy = true
 	d.running.Go(func() {
-		batch := firstBatch(to.Value.Type, d.details.add(ctx, d.View(), firstBatch(to.Value.Type, due)))
+		batch := d.details.add(ctx, d.View(), firstBatch(to.Value.Type, due))
+		if to.Value.Logs {
+			addLogLines(ctx, d.live, batch)
+		}
+		batch = firstBatch(to.Value.Type, batch)
 		r := result{to.Value, batch, d.send(ctx, to.Value, batch)}
 		select {
 		case d.results <- r:

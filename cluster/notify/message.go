@@ -28,12 +28,17 @@ func firstBatch(destinationType string, due []notification) []notification {
 	isChat := destinationType != api.NotifyWebhook && destinationType != api.NotifySMTP
 	size := 0
 	for i, n := range due {
-		size += len(n.text()) + len(n.CommitURL) + len(n.URL) + len("\n\n") + len(n.links())*len("\n<>")
+		size += n.size()
 		if isFull := isChat && size > maxChatText; i == maxBatch || (isFull && i > 0) {
 			return due[:i]
 		}
 	}
 	return due
+}
+
+// size returns the bytes that a notification adds to a chat message.
+func (n notification) size() int {
+	return len(n.text()) + len(n.CommitURL) + len(n.URL) + len("\n\n") + len(n.links())*len("\n<>")
 }
 
 func (n notification) text() string {
@@ -52,6 +57,9 @@ func (n notification) text() string {
 		if utf8.RuneCountInString(line) > report.Width {
 			lines[i] = report.Hang("", line, "  ", report.Width)
 		}
+	}
+	for _, line := range n.LogLines {
+		lines = append(lines, "log: "+line)
 	}
 	return strings.Join(lines, "\n")
 }

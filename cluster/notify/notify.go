@@ -78,7 +78,7 @@ func NewWithDetails(host feature.Host, clusterName string, details Details) feat
 }
 
 func (n notifier) run(ctx context.Context, leader control.Leader) error {
-	d := dispatcher{State: leader, send: n.send, details: n.details, observe: func(v *state.View) observation {
+	d := dispatcher{State: leader, send: n.send, details: n.details, live: n.host.Live, observe: func(v *state.View) observation {
 		o := observe(v, api.GatherEvidence(v, n.host.Backend))
 		if gossip, ok := n.host.Backend.(interface{ Unheard() []string }); ok {
 			o.deferOverlay(v, gossip.Unheard())
@@ -101,6 +101,9 @@ func (n notifier) add(ctx context.Context, r feature.Request, spec api.NotifySpe
 	old, exists := destinations.Get(v, spec.Name)
 	if !exists && len(destinationNames(v)) >= maxDestinations {
 		return api.Result{}, api.Conflictf("there are already %d destinations; remove one first", maxDestinations)
+	}
+	if spec.Logs && v.Format < state.MachinesFormat { // an older node would not mask them
+		return api.Result{}, api.Conflictf("destination %s: --logs needs gitopsd 0.8.0 on every node", spec.Name)
 	}
 	sealed, err := n.host.Secrets.SealJSON(secretPrefix+spec.Name, spec.NotifyCredentials)
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/worker"
@@ -62,18 +64,8 @@ func observe(v *state.View, e api.Evidence) observation {
 			continue
 		}
 		stack, _ := v.Stacks.Get(status.Name)
+		health := healthOf(&e.Stacks[i], verdicts[i], concerns, e.Now)
 		o["deploy/"+status.Name] = signal{occurrences: outcomes(v, stack.Value, verdicts[i])}
-		// A stack whose fix is still rolling out has not recovered yet.
-		health := signal{isFailing: !status.LastErrors.IsZero() && e.Now.Sub(status.LastErrors) < errorMemory}
-		isStopped := func(s reconcile.ServiceStatus) bool { return s.Reason.ID == api.ReasonStopped }
-		health.isFailing = health.isFailing || slices.ContainsFunc(status.Services, isStopped)
-		health.unsettled = health.isFailing || status.Health == reconcile.Progressing
-		isDown := func(c api.Concern) bool { return c.Stack == status.Name && c.Severity == api.SeverityCritical }
-		health.isFailing = health.isFailing || slices.ContainsFunc(concerns, isDown) // also with its node
-		if verdicts[i].End == api.EndRolledBack && verdicts[i].StillNew == "" {
-			health.remark = "It runs the previous version."
-			health.remarkAt = status.Outcome.Ended
-		}
 		o["health/"+status.Name], o[effectPrefix+status.Name] = health, health
 		o["blocked/"+status.Name] = signal{}
 	}
@@ -86,15 +78,8 @@ func observe(v *state.View, e api.Evidence) observation {
 		o["node/"+node.ID] = signal{}
 	}
 	all := slices.DeleteFunc(concerns, func(c api.Concern) bool { return api.IsPreviewSource(c.Source) })
-	if hasNodeJustReturned(v, e.Now) { // its tasks are starting, which is part of its recovery
-		all = slices.DeleteFunc(all, func(c api.Concern) bool {
-			isEffect := c.Reason == reconcile.ReasonRouteErrors && c.CausedBy != ""
-			isStarting := (c.IsWaiting() || isEffect) && !strings.HasPrefix(c.CausedBy, "node ")
-			if isStarting {
-				o.keepOpen(c.Stack)
-			}
-			return isStarting
-		})
+	if hasNodeJustReturned(v, e.Now) {
+		all = slices.DeleteFunc(all, o.deferStart)
 	}
 	for _, c := range api.Causes(all) {
 		o.addConcern(v, c)
@@ -113,6 +98,30 @@ func observe(v *state.View, e api.Evidence) observation {
 	}
 	o.addEvents(v)
 	return o
+}
+
+// healthOf returns what holds back the recovery of a stack. One whose fix is still rolling out has not recovered yet.
+func healthOf(status *reconcile.StackStatus, result api.Verdict, concerns []api.Concern, now time.Time) (health signal) {
+	hasErrors := !status.LastErrors.IsZero() && now.Sub(status.LastErrors) < errorMemory
+	isStopped := slices.ContainsFunc(status.Services, func(s reconcile.ServiceStatus) bool { return s.Reason.ID == api.ReasonStopped })
+	isDown := func(c api.Concern) bool { return c.Stack == status.Name && c.Severity == api.SeverityCritical } // also with its node
+	health.unsettled = hasErrors || isStopped || status.Health == reconcile.Progressing
+	health.isFailing = hasErrors || isStopped || slices.ContainsFunc(concerns, isDown)
+	if result.End == api.EndRolledBack && result.StillNew == "" {
+		health.remark = "It runs the previous version."
+		health.remarkAt = status.Outcome.Ended
+	}
+	return health
+}
+
+// deferStart reports whether a concern is about tasks that start on a node that has returned, as part of its recovery.
+func (o observation) deferStart(c api.Concern) bool {
+	isEffect := c.Reason == reconcile.ReasonRouteErrors && c.CausedBy != ""
+	isStarting := (c.IsWaiting() || isEffect) && !strings.HasPrefix(c.CausedBy, "node ")
+	if isStarting {
+		o.keepOpen(c.Stack)
+	}
+	return isStarting
 }
 
 // errorMemory is how long a route counts as failing without further requests. Nodes renew their record twice as often.
@@ -197,7 +206,8 @@ func (o observation) deferOverlay(v *state.View, unheard []string) {
 
 // detailsOf returns the lines below the title of a concern.
 func detailsOf(c api.Concern) string {
-	c.Cause = truncate(c.Cause, maxText/2) // leaves room for the next step
+	c.Cause = truncate(c.Cause, max(maxText/4, maxText/2-len(c.Update)-len(c.Now))) // leaves room for the next step
+	c.Commit = ""                                                                   // the notification has it
 	var lines []string
 	for _, d := range report.Details(c) {
 		lines = append(lines, d.Label+": "+d.Text)
@@ -211,29 +221,32 @@ func describe(kind string, severity api.NotifySeverity, stack, title string, why
 	}
 }
 
-func outcomes(v *state.View, s state.Stack, verdict api.Verdict) (list []occurrence) {
+func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurrence) {
 	var previous, deployed api.Deployment
 	for i, o := range slices.Backward(api.DeploymentsOf(s)) {
 		var n notification
 		p := o.Progress
 		change := cmp.Or(p.Change, report.Commit(o.Revision))
 		completesRollback := previous.Progress.End == api.EndRolledBack && previous.To == o.Revision &&
-			o.Release == deployed.Release && p.Change == ""
+			o.Release == deployed.WorkingRelease() && p.Change == ""
 		switch {
 		case p.End == api.EndRolledBack || p.End == api.EndAborted:
 			if i == 0 {
-				p.StillNew = verdict.StillNew
+				p.StillNew, p.Update, p.Now = result.StillNew, result.Update, result.Now
 			}
 			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, s.Name+": rolled back "+change, o.Reason)
 			n.Message = detailsOf(p.Explained())
+			n.Task = o.Reason.Task(s.Name)
 		case p.End == api.EndDeployed && !completesRollback:
 			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, s.Name+": deployed "+change, o.Reason)
 			n.Message = summarizeDeployment(v, deployed, o)
-			if i == 0 && verdict.Failure != nil {
+			if i == 0 && result.Failure != nil {
 				n.Severity = api.NotifySeverityWarning
 				n.Title += ", but it does not work"
-				n.Message = verdict.Failure.Title
+				n.Message = result.Failure.Title
 			}
+		}
+		if o.WorkingRelease() != "" {
 			deployed = o
 		}
 		previous = o
@@ -252,11 +265,19 @@ func outcomes(v *state.View, s state.Stack, verdict api.Verdict) (list []occurre
 }
 
 func summarizeDeployment(v *state.View, before, after api.Deployment) string {
-	from, _ := v.Releases.Get(before.Release)
-	to, _ := v.Releases.Get(after.Release)
-	changed := slices.DeleteFunc(to.Value.Names(), func(name string) bool {
-		return from.Value.Services[name] == to.Value.Services[name]
-	})
+	from, _ := v.Releases.Get(before.WorkingRelease())
+	to, _ := v.Releases.Get(after.WorkingRelease())
+	var changed []string
+	for _, name := range to.Value.Names() {
+		old, next := v.FindSpec(from.Value.Services[name]), v.FindSpec(to.Value.Services[name])
+		switch {
+		case from.Value.Services[name] == to.Value.Services[name]:
+		case old != nil && next != nil && old.Main().Image != next.Main().Image:
+			changed = append(changed, name+" to "+verdict.FamiliarName(next.Main().Image))
+		default:
+			changed = append(changed, name)
+		}
+	}
 	took := after.Ended.Sub(after.Started).Round(time.Second)
 	if len(changed) == 0 {
 		return fmt.Sprintf("Finished in %s.", took)
@@ -304,19 +325,21 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	}
 	p.notification = describe(kindNotice, severity, c.Stack, c.Title, state.Reason{ID: c.Reason, Message: detailsOf(c)})
 	p.Node, p.Recovery = c.Node, c.Subject+" is back"
+	p.Commit, p.Task = c.Commit, c.Task
 	switch {
 	case c.Kind == api.ConcernRollback, c.Kind == api.ConcernDrift: // sent as occurrences
 	case c.Severity == api.SeverityInfo && c.Kind != api.ConcernFeature, c.Reason == ReasonFailed,
 		c.Reason == api.ReasonRoutePending:
 	case c.Kind == api.ConcernService:
 		subject, p.Kind, p.Fingerprint = "health/"+c.Stack, kindDegraded, c.Subject+string(severity)
+		p.Time = c.Since.UTC()
 		if c.Severity != api.SeverityCritical {
 			p.Recovery = c.Subject + " is healthy again"
 		}
 	case c.Kind == api.ConcernDeployment:
 		stack, _ := v.Stacks.Get(c.Stack)
 		subject, p.Kind = "blocked/"+c.Stack, kindBlocked
-		p.Commit, p.Fingerprint = stack.Value.Wanted.Revision.Commit, c.Reason+stack.Value.Wanted.Release
+		p.Commit, p.Fingerprint = cmp.Or(c.Commit, stack.Value.Wanted.Revision.Commit), c.Reason+stack.Value.Wanted.Release
 		p.Recovery = c.Stack + " is no longer blocked"
 		if c.Reason != reconcile.ReasonRender && !isStalled(stack.Value) {
 			p.Severity = api.NotifySeverityWarning // it is held on purpose
@@ -333,7 +356,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		}
 	case c.Reason == reconcile.ReasonGone, c.Reason == reconcile.ReasonHeld:
 		id, _ := api.FindGone(v, c.Node) // fails only if several lost nodes have the name; they then share a subject
-		subject, p.Kind = "node/"+id, kindNodeLost
+		subject, p.Kind, p.Time = "node/"+id, kindNodeLost, c.Since.UTC()
 		if severity != api.NotifySeverityError { // drained; it is news if a service turns out to need it
 			p.Fingerprint = string(severity)
 		}

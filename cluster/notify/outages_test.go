@@ -16,15 +16,15 @@ func TestOutagesAreNotGroupedAway(t *testing.T) {
 	for states, want := range map[string]string{
 		"partly down":                      "degraded degraded",
 		"down errors":                      "degraded degraded",
-		"down well down well down":         "degraded - - - -",
-		"errors well commit errors":        "degraded - - degraded",
-		"errors well commit partly errors": "degraded - - - degraded",
+		"down well down well down":         "degraded - recovered degraded - -",
+		"errors well commit errors":        "degraded - recovered degraded",
+		"errors well commit partly errors": "degraded - recovered degraded degraded",
 		"errors commit errors":             "degraded - -",
 		"down later failing well":          "degraded - - recovered",
 		"down later stopped stopped":       "degraded - - -",
 		"down well lost later":             "degraded - - -",
 		"down well failing later":          "degraded - - -",
-		"down well failing well well":      "degraded - - - -",
+		"down well failing well well":      "degraded - - recovered -",
 	} {
 		var current topic
 		var got []string

@@ -53,13 +53,15 @@ type notification struct {
 	Stack    string             `json:"stack,omitempty"`
 	Node     string             `json:"node,omitempty"`
 	Commit   string             `json:"commit,omitempty"`
-	Count    int                `json:"count"` // of grouped changes; this is the latest
+	Task     string             `json:"task,omitempty" since:"11"` // that has failed
+	Count    int                `json:"count"`                     // of grouped changes; this is the latest
 
 	// These are added for each delivery; see Details.
-	Subject   string `json:"commitSubject,omitempty"`
-	Author    string `json:"commitAuthor,omitempty"`
-	CommitURL string `json:"commitURL,omitempty"`
-	URL       string `json:"url,omitempty"` // of the stack in the web UI
+	Subject   string   `json:"commitSubject,omitempty"`
+	Author    string   `json:"commitAuthor,omitempty"`
+	CommitURL string   `json:"commitURL,omitempty"`
+	URL       string   `json:"url,omitempty"` // of the stack in the web UI
+	LogLines  []string `json:"logLines,omitempty" since:"11"`
 }
 
 // isOutcome reports whether a notification is sent even if a later one follows at once.
@@ -93,10 +95,14 @@ type topic struct {
 	QuietUntil time.Time      `json:"quietUntil,omitzero"` // log time; changes are grouped until then
 	// Outages has hashes of the critical causes that were sent since the subject was last calm. Only those are grouped.
 	Outages []string `json:"outages,omitempty"`
+	// Began is the wall time at which the problem of a queued recovery began.
+	Began time.Time `json:"began,omitzero" since:"11"`
+	// FlapsUntil is the log time until which another recovery is grouped, because one has just been sent.
+	FlapsUntil time.Time `json:"flapsUntil,omitzero" since:"11"`
 }
 
 func (t topic) isEmpty() bool {
-	return t.Open == nil && t.Sequence == 0 && len(t.Pending) == 0 && t.QuietUntil.IsZero()
+	return t.Open == nil && t.Sequence == 0 && len(t.Pending) == 0 && t.QuietUntil.IsZero() && t.FlapsUntil.IsZero()
 }
 
 // advance returns the topic with the subject's changes queued.
@@ -108,6 +114,9 @@ func (t topic) advance(d destination, subject string, o observation, now reconci
 		if t.Open == nil {
 			t.Outages = nil
 		}
+	}
+	if !now.Log.Before(t.FlapsUntil) {
+		t.FlapsUntil = time.Time{}
 	}
 	s, exists := o[subject]
 	if !exists && !strings.HasPrefix(subject, noticePrefix) { // a removed stack or node has not recovered
@@ -138,10 +147,13 @@ func (t topic) advance(d destination, subject string, o observation, now reconci
 
 // delayRecovery keeps a queued recovery from being sent, until requests succeed or a new problem replaces it.
 func (t *topic) delayRecovery(now reconcile.Now) {
-	isQueued := len(t.Pending) > 0 && t.Pending[len(t.Pending)-1].Kind == kindRecovered
-	if isQueued && t.QuietUntil.Before(now.Log.Add(recoveryDelay)) {
+	if t.hasQueuedRecovery() && t.QuietUntil.Before(now.Log.Add(recoveryDelay)) {
 		t.QuietUntil = now.Log.Add(2 * recoveryDelay)
 	}
+}
+
+func (t *topic) hasQueuedRecovery() bool {
+	return len(t.Pending) > 0 && t.Pending[len(t.Pending)-1].Kind == kindRecovered
 }
 
 // ongoingPrefix marks the entries of [topic.Outages] that end with the open problem.
@@ -168,42 +180,66 @@ func (t *topic) noteOutages(s signal) (isNew bool) {
 func (t *topic) trackProblem(d destination, subject string, s signal, now reconcile.Now) {
 	switch {
 	case s.problem == nil:
-		if t.Open != nil && t.Open.Kind == kindBlocked && t.Open.Recovery == "" { // stored by an older version
-			t.Open = &problem{notification: t.Open.notification, Recovery: t.Open.Title + " is resolved"}
-		}
-		if t.Open != nil && t.Open.Recovery != "" { // bypasses the severity filter, which the problem passed
-			n := t.Open.notification
-			n.Kind, n.Severity = kindRecovered, api.NotifySeverityInfo
-			n.Title, n.Message = t.Open.Recovery, s.remark
-			if n.Time.After(s.remarkAt.Add(errorMemory)) {
-				n.Message = ""
-			}
-			if !n.Time.IsZero() { // older versions did not store it
-				n.Title += " after " + formatSpan(now.Wall.Sub(n.Time))
-			}
-			t.enqueue(subject, n, now)
-		}
-		t.Open = nil
-		hasEnded := func(key string) bool { return strings.HasPrefix(key, ongoingPrefix) }
-		t.Outages = slices.DeleteFunc(slices.Clone(t.Outages), hasEnded)
+		t.closeProblem(subject, s, now)
 	case !d.accepts(s.problem.notification), s.inherited && len(d.Stacks) == 0:
 		// An open problem that became less serious stays open until it recovers.
 	default:
-		isNewOutage := t.noteOutages(s)
-		if !isNewOutage && t.Open != nil && t.Open.Fingerprint == s.problem.Fingerprint {
-			return
+		t.openProblem(d, subject, s, now)
+	}
+}
+
+func (t *topic) openProblem(d destination, subject string, s signal, now reconcile.Now) {
+	isNewOutage := t.noteOutages(s)
+	if !isNewOutage && t.Open != nil && t.Open.Fingerprint == s.problem.Fingerprint {
+		return
+	}
+	open := *s.problem
+	open.notification = open.sanitized()
+	switch {
+	case t.Open != nil: // the same outage has changed
+		open.Time = t.Open.Time
+	case t.hasQueuedRecovery() && now.Log.Before(t.QuietUntil): // it has not ended after all
+		open.Time = cmp.Or(t.Began, now.Wall.UTC())
+		t.QuietUntil = now.Log.Add(d.window())
+	case open.Time.IsZero() || open.Time.After(now.Wall):
+		open.Time = now.Wall.UTC()
+	}
+	t.Open = &open
+	t.Began = time.Time{}
+	t.enqueue(subject, open.notification, now)
+	if isNewOutage {
+		t.QuietUntil = time.Time{}
+	}
+}
+
+// closeProblem queues the recovery of the open problem. It bypasses the severity filter, which the problem has passed.
+func (t *topic) closeProblem(subject string, s signal, now reconcile.Now) {
+	if t.Open != nil && t.Open.Kind == kindBlocked && t.Open.Recovery == "" { // stored by an older version
+		t.Open = &problem{notification: t.Open.notification, Recovery: t.Open.Title + " is resolved"}
+	}
+	if t.Open != nil && t.Open.Recovery != "" {
+		n := t.Open.notification
+		n.Kind, n.Severity = kindRecovered, api.NotifySeverityInfo
+		n.Title, n.Message, n.Task = t.Open.Recovery, s.remark, ""
+		if n.Time.After(s.remarkAt.Add(errorMemory)) {
+			n.Message = ""
 		}
-		open := *s.problem
-		open.notification, open.Time = open.sanitized(), now.Wall.UTC()
-		if t.Open != nil && t.Open.Recovery == open.Recovery { // the same outage has changed
-			open.Time = t.Open.Time
+		if !n.Time.IsZero() { // older versions did not store it
+			n.Title += " after " + formatSpan(now.Wall.Sub(n.Time))
 		}
-		t.Open = &open
-		t.enqueue(subject, open.notification, now)
-		if isNewOutage {
-			t.QuietUntil = time.Time{}
+		t.Began = n.Time
+		t.enqueue(subject, n, now)
+		if due := now.Log.Add(recoveryDelay); t.FlapsUntil.IsZero() && due.Before(t.QuietUntil) {
+			t.QuietUntil = due
 		}
 	}
+	t.Open = nil
+	hasEnded := func(key string) bool { return strings.HasPrefix(key, ongoingPrefix) }
+	t.Outages = slices.DeleteFunc(slices.Clone(t.Outages), hasEnded)
+}
+
+func (d destination) window() time.Duration {
+	return time.Duration(cmp.Or(d.GroupWindow, defaultGroupWindow))
 }
 
 // enqueue appends a notification, or groups it with the last one if the topic is quiet or full.
@@ -228,8 +264,10 @@ func (t *topic) acknowledge(d destination, batch []notification, now reconcile.N
 	for _, sent := range batch {
 		if i := slices.IndexFunc(t.Pending, func(n notification) bool { return n.ID == sent.ID }); i >= 0 {
 			t.Pending, changed = slices.Delete(t.Pending, i, i+1), true
-			if !sent.isOutcome() && sent.Kind != kindRecovered { // "is back" must not be the last word in a new outage
-				t.QuietUntil = now.Log.Add(time.Duration(cmp.Or(d.GroupWindow, defaultGroupWindow)))
+			if sent.Kind == kindRecovered { // a new outage is not held back: "is back" must not be the last word
+				t.FlapsUntil = now.Log.Add(d.window())
+			} else if !sent.isOutcome() {
+				t.QuietUntil = now.Log.Add(d.window())
 			}
 		}
 	}

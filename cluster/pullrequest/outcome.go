@@ -105,13 +105,8 @@ func currentResult(v *state.View, verdict api.Verdict) result {
 		}
 		return unlessDown(verdict, out)
 	}
-	for key, e := range v.Services.Below(verdict.Stack + "/") {
-		switch svc := e.Value; {
-		case verdict.End == api.EndRolledBack && svc.BadReason.ID != "" && !svc.Along:
-			out.why = key + ": " + publicReason(svc.BadReason)
-		case verdict.End == api.EndStalled && svc.Step == state.StepPaused && svc.Reason.ID == verdict.Reason.ID:
-			out.why = key + ": " + publicReason(verdict.Reason)
-		}
+	if service := verdict.Reason.Cause.Service; service != "" && (verdict.End == api.EndRolledBack || verdict.End == api.EndStalled) {
+		out.why = state.ServiceKey(verdict.Stack, service) + ": " + publicReason(verdict.Reason)
 	}
 	if verdict.StillNew != "" {
 		out.why += ". Still on the new version: " + verdict.StillNew

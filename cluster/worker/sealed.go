@@ -91,13 +91,35 @@ func maskSealed(values manifest.SealedValues, text string) string {
 	return r.Redact(text)
 }
 
-// MaskOutput hides a service's sealed and sensitive values in the output of a command.
+// MaskOutput is [Worker.Mask] for the output of a command. It replaces one that cannot be masked.
 func (w *Worker) MaskOutput(spec *manifest.Service, text string) string {
-	values, err := w.sealedValues(&converge.Assignment{Spec: *spec})
+	text, err := w.Mask(spec, text)
 	if err != nil {
 		return "its output cannot be masked: " + err.Error()
 	}
-	return spec.MaskValues(maskSealed(values, text))
+	return text
+}
+
+// Mask hides a service's sealed and sensitive values in a text, and the lines of its secret files.
+func (w *Worker) Mask(spec *manifest.Service, text string) (string, error) {
+	values, err := w.sealedValues(&converge.Assignment{Spec: *spec})
+	if err != nil {
+		return "", err
+	}
+	var files manifest.Redactor
+	view := w.cfg.Log.View()
+	for i := range spec.Containers {
+		for _, use := range spec.Containers[i].Secrets {
+			if _, e, isStored := view.SecretOf(use); isStored && !use.HoldsValues() {
+				data, err := view.OpenFilled(e.Value, w.cfg.OpenSecret)
+				if err != nil {
+					return "", err
+				}
+				files.Add(string(data))
+			}
+		}
+	}
+	return spec.MaskValues(maskSealed(values, files.Redact(text))), nil
 }
 
 var variableUse = regexp.MustCompile(`\{\$\w+\}`)

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/tasklog"
+
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -29,6 +31,9 @@ func (j *job) stopContainers(ctx context.Context, ids []string) error {
 		all = append(all, containerStop{
 			name: c.Name,
 			hook: func() {
+				if err := tasklog.MarkStop(j.logDir(j.task.ID, c.Name)); err != nil {
+					j.log.Warn("failed to mark a stop in the log", "task", j.task.ID, "err", err)
+				}
 				j.preStop(ctx, c, id)
 				j.delayStop(ctx, c, id)
 			},

@@ -31,22 +31,7 @@ Exit codes: 0 success, 2 error.`,
 			if err != nil {
 				return err
 			}
-			t := &table{columns: []string{"REVISION", "OUTCOME", "STARTED", "TOOK", "REASON"}, wide: []string{"RELEASE", "TO"}}
-			if p := h.Held; p != nil && c.output != "name" { // the names are for rollback
-				t.add(p.Revision.Commit, text(revision(p.Revision)), word(string(p.End)), text(""), text(""), text(reason(p.Reason)), text(""), text(""))
-			}
-			for _, o := range h.Outcomes {
-				took := ""
-				if !o.Ended.IsZero() {
-					took = o.Ended.Sub(o.Started).Round(time.Second / 10).String()
-				}
-				kind := word(string(o.Kind))
-				if o.Kind == "" {
-					kind.text = activity(o)
-				}
-				t.add(o.Revision.Commit, text(revision(o.Revision)), kind, text(c.when(o.Started)), text(took), text(outcomeReason(o)),
-					text(o.Release[:min(12, len(o.Release))]), text(revision(o.To)))
-			}
+			t := c.historyTable(h)
 			if c.isTable() {
 				c.addSubjects(ctx, t, h.Stack)
 			}
@@ -76,15 +61,31 @@ Exit codes: 0 success, 2 error.`,
 	}
 }
 
+func (c *cli) historyTable(h api.StackHistory) *table {
+	t := &table{columns: []string{"REVISION", "OUTCOME", "STARTED", "TOOK", "REASON"}, wide: []string{"RELEASE", "TO"}}
+	if p := h.Held; p != nil && c.output != "name" { // the names are for rollback
+		t.add(p.Revision.Commit, text(revision(p.Revision)), word(string(p.End)), text(""), text(""), text(reason(p.Reason)), text(""), text(""))
+	}
+	for _, o := range h.Outcomes {
+		took := ""
+		if !o.Ended.IsZero() {
+			took = o.Ended.Sub(o.Started).Round(time.Second / 10).String()
+		}
+		kind := word(string(o.Kind))
+		if o.Kind == "" {
+			kind.text = activity(o)
+		}
+		t.add(o.Revision.Commit, text(revision(o.Revision)), kind, text(c.when(o.Started)), text(took), text(outcomeReason(o)),
+			text(o.Release[:min(12, len(o.Release))]), text(revision(o.To)))
+	}
+	return t
+}
+
 // addSubjects adds a column after the first, if the daemon knows the commits that name the rows.
 func (c *cli) addSubjects(ctx context.Context, t *table, stack string) {
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
-	commits, _ := api.ListCommits.Call(ctx, c.daemon(), api.StackQuery{Stack: stack}) // the history is useful without
-	subjects := map[string]string{}
-	for _, commit := range commits {
-		subjects[commit.Commit] = commit.Subject
-	}
+	subjects := c.subjectsOf(ctx, stack)
 	if len(subjects) == 0 {
 		return
 	}
@@ -92,6 +93,16 @@ func (c *cli) addSubjects(ctx context.Context, t *table, stack string) {
 	for i, id := range t.names {
 		t.rows[i] = slices.Insert(t.rows[i], 1, text(fmt.Sprintf("%.50s", subjects[id])))
 	}
+}
+
+// subjectsOf returns the subjects of the commits in a stack's history, as far as the daemon knows them.
+func (c *cli) subjectsOf(ctx context.Context, stack string) map[string]string {
+	commits, _ := api.ListCommits.Call(ctx, c.daemon(), api.StackQuery{Stack: stack}) // the output is useful without
+	subjects := map[string]string{}
+	for _, commit := range commits {
+		subjects[commit.Commit] = commit.Subject
+	}
+	return subjects
 }
 
 func outcomeReason(o state.Outcome) string {

@@ -60,6 +60,7 @@ Exit codes: 0 success, 2 error.`,
 	f.StringVar((*string)(&spec.Severity), "severity", "info", "lowest `severity` to send: info, warning or error")
 	f.DurationVar((*time.Duration)(&spec.GroupWindow), "group-window", 5*time.Minute,
 		"group further changes of a reported problem for this `duration`")
+	f.BoolVar(&spec.Logs, "logs", false, "add the last log lines of a failed task, with its known secrets masked")
 	f.StringVar(&secretFile, "secret-file", "", "`file` with the signing key, ntfy token or SMTP password")
 	f.StringVar(&caFile, "ca-file", "", "`file` with the CA certificates of the server")
 	f.StringVar(&spec.From, "from", "", "sender `address` for smtp")

@@ -103,20 +103,36 @@ func (c *cli) status(ctx context.Context, target, node string, strict bool) erro
 	stale := c.daemon().Age() > api.StaleAfter // an older daemon reports no conditions
 	warnings := concernsFrom(st.Concerns, api.SeverityWarning)
 	c.reportedStale = st.NoQuorum
-	if !c.structured() || st.NoQuorum {
-		shown := warnings
+	if shown := warnings; !c.structured() || st.NoQuorum {
 		if stack != "" {
 			shown = api.WithoutAwaitedNodes(warnings)
 		}
-		c.writeConcerns(shown)
+		c.writeConcerns(c.withSubjects(ctx, shown))
 	}
+	if err := c.writeStatus(ctx, st, stack); err != nil {
+		return err
+	}
+	if c.isTable() {
+		c.writeBackups(ctx, stack)
+		c.writeStandbys(ctx, stack)
+		c.writeNotes(st.Concerns[len(warnings):])
+	}
+	return exit(statusCode(warnings, stale, strict))
+}
+
+// writeStatus prints all stacks, or one with the last lines of its failed task.
+func (c *cli) writeStatus(ctx context.Context, st api.Status, stack string) error {
 	var words []lastWords
-	if stack != "" && c.output != "name" && failed(st.Stacks[0].Outcome) {
-		words = c.lastWords(ctx, c.failedTask(ctx, stack, st.Stacks[0].Outcome.Reason))
+	if stack != "" && c.output != "name" {
+		if at := slices.IndexFunc(st.Concerns, func(o api.Concern) bool { return o.Update != "" && o.Task != "" }); at >= 0 {
+			words = c.lastWords(ctx, st.Concerns[at].Task)
+		} else if failed(st.Stacks[0].Outcome) {
+			words = c.lastWords(ctx, c.failedTask(ctx, stack, st.Stacks[0].Outcome.Reason))
+		}
 	}
 	switch {
 	case !c.isTable():
-		err = c.print(stackTable(c, st.Stacks), struct {
+		return c.print(stackTable(c, st.Stacks), struct {
 			api.Status
 			LastWords []lastWords `json:"lastWords,omitempty"`
 		}{st, words})
@@ -130,15 +146,20 @@ func (c *cli) status(ctx context.Context, target, node string, strict bool) erro
 	default:
 		c.writeTable(stackTable(c, st.Stacks))
 	}
-	if err != nil {
-		return err
+	return nil
+}
+
+// withSubjects adds the subject to the commit of each failed update.
+func (c *cli) withSubjects(ctx context.Context, concerns []api.Concern) []api.Concern {
+	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	defer cancel()
+	concerns = slices.Clone(concerns)
+	for i := range concerns[:min(len(concerns), maxWarnings)] {
+		if o := &concerns[i]; o.Commit != "" {
+			o.Commit += fmt.Sprintf(" %.80s", c.subjectsOf(ctx, o.Stack)[o.Commit])
+		}
 	}
-	if c.isTable() {
-		c.writeBackups(ctx, stack)
-		c.writeStandbys(ctx, stack)
-		c.writeNotes(st.Concerns[len(warnings):])
-	}
-	return exit(statusCode(warnings, stale, strict))
+	return concerns
 }
 
 // checkNodeName fails for a name that neither gitops.yaml nor the cluster has, which would select nothing.
@@ -306,22 +327,18 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 			field("Autoscale", text(svc.Name+": "+a.Reason.Message))
 		}
 	}
-	if len(s.Services) > 0 {
-		fmt.Fprintln(c.out)
-		c.writeTable(serviceTable(s.Services, false))
+	tables := []*table{serviceTable(s.Services, false), c.jobTable(jobsOf(s.Services)), taskTable(c, s.Services, false), c.siteTable(s.Sites)}
+	for _, t := range tables {
+		if len(t.rows) > 0 {
+			fmt.Fprintln(c.out)
+			c.writeTable(t)
+		}
 	}
-	if t := c.jobTable(jobsOf(s.Services)); len(t.rows) > 0 {
-		fmt.Fprintln(c.out)
-		c.writeTable(t)
-	}
-	if t := taskTable(c, s.Services, false); len(t.rows) > 0 {
-		fmt.Fprintln(c.out)
-		c.writeTable(t)
-	}
-	if len(s.Sites) > 0 {
-		fmt.Fprintln(c.out)
-		c.writeTable(c.siteTable(s.Sites))
-	}
+	c.writeProblemsOf(s, concerns)
+}
+
+// writeProblemsOf prints the problems of a stack's files, without those that its concerns state.
+func (c *cli) writeProblemsOf(s reconcile.StackStatus, concerns []api.Concern) {
 	problems := slices.DeleteFunc(slices.Clone(s.Problems), func(p manifest.Problem) bool {
 		isRejection := p.Severity == manifest.Error && slices.ContainsFunc(s.Reasons, func(r state.Reason) bool {
 			return r.Message == p.String()

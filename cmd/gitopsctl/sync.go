@@ -339,22 +339,8 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier, unto
 	if err != nil {
 		return err
 	}
-	code := exitOK
-	for stack := range down {
-		if !slices.Contains(earlier, stack) {
-			code = exitStuck
-		}
-	}
 	t := &table{columns: []string{"STACK", "TARGET", "OUTCOME", "TASKS"}}
-	isTied := func(p api.Progress) bool { return p.Reason.ID == reconcile.ReasonTied }
-	hasCulprit := slices.ContainsFunc(ends, func(p api.Progress) bool {
-		return !isTied(p) && endCode(p.End) != exitOK && !slices.Contains(earlier, p.Stack)
-	})
 	for _, p := range ends {
-		isConsequence := isTied(p) && hasCulprit
-		if !slices.Contains(earlier, p.Stack) && !isConsequence {
-			code = max(code, endCode(p.End))
-		}
 		outcome := word(string(p.End))
 		if p.To.Commit != "" && p.Change == "" {
 			outcome.text += " to " + revision(p.To)
@@ -367,7 +353,7 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier, unto
 	isOldRollback := func(p api.Progress) bool { return p.End == api.EndRolledBack && slices.Contains(earlier, p.Stack) }
 	if concerns := endConcerns(slices.DeleteFunc(slices.Clone(ends), isOldRollback), down); len(concerns) > 0 && c.isTable() {
 		fmt.Fprintln(c.out)
-		for _, concern := range concerns {
+		for _, concern := range c.withSubjects(ctx, concerns) {
 			c.textReport().Concern(concern)
 		}
 	}
@@ -377,7 +363,22 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier, unto
 			c.tellLastWords(ctx, p.Stack, p.Reason)
 		}
 	}
-	return exit(code)
+	isEarlier := func(p api.Progress) bool { return slices.Contains(earlier, p.Stack) }
+	return exit(codeOfEnds(slices.DeleteFunc(slices.Clone(ends), isEarlier), down))
+}
+
+// codeOfEnds returns the highest exit code. A stack that has only followed another one's failure does not count.
+func codeOfEnds(ends []api.Progress, down map[string]api.Concern) (code int) {
+	isTied := func(p api.Progress) bool { return p.Reason.ID == reconcile.ReasonTied }
+	hasCulprit := slices.ContainsFunc(ends, func(p api.Progress) bool { return !isTied(p) && endCode(p.End) != exitOK })
+	for _, p := range ends {
+		if _, isDown := down[p.Stack]; isDown {
+			code = max(code, exitStuck)
+		} else if !isTied(p) || !hasCulprit {
+			code = max(code, endCode(p.End))
+		}
+	}
+	return code
 }
 
 // unknown says that no source has a stack, after all were fetched, and what is wrong with the sources: the stack may be in what does not get through.
@@ -444,7 +445,7 @@ func (c *cli) lastWords(ctx context.Context, tasks ...string) []lastWords {
 		}
 		stack, _, _ := strings.Cut(task, "/")
 		var lines []string
-		err := c.daemon().Logs(ctx, api.LogQuery{Stack: stack, Task: task, Tail: wordsKept}, func(l api.LogLine) error {
+		err := c.daemon().Logs(ctx, api.LogQuery{Stack: stack, Task: task, Tail: wordsKept, Failure: true}, func(l api.LogLine) error {
 			lines = append(lines, string(l.Text))
 			return nil
 		})
@@ -474,11 +475,8 @@ func held(st api.Status, source string) []api.Progress {
 	}
 	s := st.Sources[at]
 	var out []api.Progress
-	switch {
-	case len(s.Waiting) > 0:
-		out = append(out, api.Progress{Revision: s.Seen, End: api.EndBlocked, Reason: s.Waiting[0]})
-	case s.Trouble != nil && s.Trouble.ID == reconcile.ReasonRender:
-		out = append(out, api.Progress{Revision: s.Seen, End: api.EndFailed, Reason: *s.Trouble})
+	if p := s.Hold(); p.End != "" {
+		out = append(out, p)
 	}
 	for _, p := range s.Problems {
 		if p.Severity == manifest.Error && p.Stack != "" {

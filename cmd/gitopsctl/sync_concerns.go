@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -150,51 +149,19 @@ func (c *cli) settledStatus(ctx context.Context, stacks []string) (api.Status, e
 	}
 }
 
-// endings word the ends of a rollout that need attention.
-var endings = map[api.Ending]struct {
-	severity api.Severity
-	state    string
-}{
-	api.EndRolledBack: {api.SeverityError, "was rolled back"},
-	api.EndAborted:    {api.SeverityError, "was rolled back on request"},
-	api.EndStalled:    {api.SeverityError, "has stalled"},
-	api.EndBlocked:    {api.SeverityError, "is blocked"},
-	api.EndFailed:     {api.SeverityError, "cannot be deployed"},
-	api.EndSuspended:  {api.SeverityWarning, "is suspended"},
-	api.EndPinned:     {api.SeverityWarning, "is pinned"},
-}
-
 // endConcerns explains the rollouts that did not end well. Stacks that end for the same reason share a concern.
 func endConcerns(ends []api.Progress, down map[string]api.Concern) (out []api.Concern) {
 	for _, p := range ends {
-		ending, isBad := endings[p.End]
-		if p.Reason.ID == reconcile.ReasonPinned { // it may match Git now, but it will not follow the next commit
-			ending, isBad = endings[api.EndPinned]
-		}
-		if p.Reason.Is(state.ClassStep) {
-			ending.severity, ending.state = api.SeverityWarning, "is waiting for promotion"
-		}
-		why := state.Reason{ID: p.Reason.ID, Message: p.Reason.Message}
-		same := slices.IndexFunc(out, func(c api.Concern) bool { return c.AsReason() == why })
-		switch concern, isDown := down[p.Stack]; {
+		own := p.Explained()
+		same := slices.IndexFunc(out, func(c api.Concern) bool { return c.AsReason() == own.AsReason() })
+		switch failure, isDown := down[p.Stack]; {
 		case isDown:
-			out = append(out, concern)
-		case !isBad || p.Reason.Message == "":
+			out = append(out, failure)
+		case own.Title == "" || p.Reason.Message == "":
 		case same >= 0 && p.Stack != "":
 			out[same].Affects = append(out[same].Affects, p.Stack)
 		default:
-			concern = p.Explained()
-			concern.Severity = ending.severity
-			concern.Title = cmp.Or(p.Stack, "commit "+revision(p.Revision)) + " " + ending.state
-			if p.Change != "" && (p.End == api.EndRolledBack || p.End == api.EndStalled) {
-				concern.Title = p.Stack + ": " + p.Change + " " + ending.state
-			}
-			if p.End == api.EndRolledBack {
-				concern.Next = cmp.Or(concern.Next, "push a fix to try again")
-			} else if concern.Severity == api.SeverityError && concern.Reason != "" {
-				concern.Next = cmp.Or(concern.Next, "see `gitopsctl explain "+concern.Reason+"`")
-			}
-			out = append(out, concern)
+			out = append(out, own)
 		}
 	}
 	return out

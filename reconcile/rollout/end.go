@@ -72,6 +72,9 @@ func (m *machine) recoverFromPause() {
 	if awaitsNode := m.in.Away.ID == ReasonLease || hasUnreachedSlot(m.in.Slots); awaitsNode || m.hasRunningJob() {
 		return
 	}
+	if m.isBefore(m.in.ProvenAt) {
+		return
+	}
 	for _, slot := range m.in.Slots { // a crash-looping task is briefly healthy each time
 		for _, t := range slot.Tasks {
 			if m.isBefore(t.Since.Add(m.policy.Monitor.Std())) {

@@ -98,6 +98,8 @@ type Input struct {
 	// until that task is ready or has crashed, unless the failure action is set to rollback.
 	// It may be nil. It reads the whole stack, so it is called only after a failure.
 	Migrating func() string
+	// ProvenAt is the earliest time at which a paused update that has crashed may complete.
+	ProvenAt time.Time
 	// CalleesUp has no effect.
 	CalleesUp func() time.Time
 }

@@ -76,6 +76,11 @@ const SkippedEvicted = "was deleted to make room"
 // IsGap reports whether the record stands for data that a checkpoint lacks, and that is worth a mention.
 func (c *Copy) IsGap() bool { return c.Skipped != "" && c.Skipped != SkippedSystemPath }
 
+// IsEssentialGap reports whether a checkpoint is incomplete without that data: it is a database, or was evicted.
+func (c *Copy) IsEssentialGap() bool {
+	return c.IsGap() && (c.IsIndirect || c.Skipped == SkippedEvicted)
+}
+
 // IsUsable reports whether the copy can be restored.
 func (c *Copy) IsUsable() bool { return c.Path != "" && !c.IsDiscarded }
 

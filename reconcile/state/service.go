@@ -92,6 +92,21 @@ type Service struct {
 	Former string `json:"former,omitempty" since:"9"`
 	// Withheld lists the generations of the new tasks that get no traffic until they answer; see [Site.IsTrial].
 	Withheld []int `json:"withheld,omitempty" since:"10"`
+	// Probation says whether the last update has worked.
+	Probation Probation `json:"probation,omitzero" since:"11"`
+}
+
+// Probation follows the crashes of a service during an update, and for some minutes after it. No rollout waits for it.
+type Probation struct {
+	Worked string    `json:"worked,omitempty"` // the last spec before Stable that worked
+	Until  time.Time `json:"until,omitzero"`   // log time until which crashes count against Stable
+	// Excused counts the failures of the current tasks that are older than the update, or that a reboot or a dependency explains.
+	Excused int    `json:"excused,omitempty"`
+	Crashed string `json:"crashed,omitempty"` // the last spec that crashed repeatedly, and so has never worked
+}
+
+func (p Probation) equal(o Probation) bool {
+	return p.Worked == o.Worked && p.Until.Equal(o.Until) && p.Excused == o.Excused && p.Crashed == o.Crashed
 }
 
 // Equal reports whether two services are equal. It avoids [reflect.DeepEqual], which would take a
@@ -112,7 +127,7 @@ func (s *Service) Equal(o *Service) bool {
 		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&
 		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince) &&
 		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former &&
-		slices.Equal(s.Withheld, o.Withheld)
+		slices.Equal(s.Withheld, o.Withheld) && s.Probation.equal(o.Probation)
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

@@ -51,9 +51,14 @@ type Site struct {
 	ChangedBy string `json:"changedBy,omitempty" since:"11"`
 	// IsOutside is set while the site fails because of an upstream outside the source, which no commit has changed.
 	IsOutside bool `json:"outside,omitempty" since:"11"`
+	// Link is the URL that a browser would use, if it is known. The host [NodeInLink] stands for the task's node.
+	Link string `json:"link,omitempty" since:"11"`
 	// IsUnrelated is set if no open deployment has caused the failure: it is older, or a node is lost.
 	IsUnrelated bool `json:"unrelated,omitempty"`
 }
+
+// NodeInLink is the placeholder in [Site.Link].
+const NodeInLink = "{node}"
 
 // SiteGrade says what an answer means.
 type SiteGrade string

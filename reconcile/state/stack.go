@@ -130,6 +130,15 @@ type Stack struct {
 	Delay Reason `json:"delay,omitzero" since:"9"`
 	// Settled is the log time from which a deployment has only waited for the answers of [Sites].
 	Settled time.Time `json:"settled,omitzero" since:"10"`
+	// Undone has the updates that a deployment has ended without, while Git still has them. Later ones leave them out.
+	Undone []Undone `json:"undone,omitempty" since:"11"`
+}
+
+// Undone is the update of a service that was rolled back, or that has not begun because of such a service.
+type Undone struct {
+	Service string    `json:"service"`
+	Spec    string    `json:"spec"` // empty for its removal
+	By      time.Time `json:"by"`   // the start of that deployment
 }
 
 // LifetimesFormat is the first log format with the fields that [manifest.Stack.DropLifetimes] clears.
@@ -170,6 +179,16 @@ type Outcome struct {
 	Started  time.Time         `json:"started"`     // log time
 	Ended    time.Time         `json:"ended,omitzero"`
 	Trigger  Trigger           `json:"trigger,omitzero" since:"8"`
+	// Working is the release that ran at the end, if only a part of Release did: each service has its last working spec.
+	Working string `json:"working,omitempty" since:"11"`
+}
+
+// WorkingRelease returns the release that a deployment has left running, or "" if nothing of it has worked.
+func (o Outcome) WorkingRelease() string {
+	if o.Working == "" && o.Kind == Deployed {
+		return o.Release
+	}
+	return o.Working
 }
 
 // Change names what was deployed: the revision, or else the value or image.

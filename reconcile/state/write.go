@@ -71,6 +71,9 @@ func (w writer) service(s *Service) writer {
 	if len(s.Withheld) > 0 {
 		w = w.key("withheld").value(s.Withheld)
 	}
+	if !s.Probation.equal(Probation{}) {
+		w = w.key("probation").value(s.Probation)
+	}
 	return append(w, '}')
 }
 

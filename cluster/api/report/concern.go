@@ -58,20 +58,26 @@ func Details(c api.Concern) (out []Detail) {
 	if c.Cause == c.Title {
 		c.Cause = ""
 	}
-	all := []Detail{{"cause", c.Cause}}
-	if len(c.Findings) > 0 {
-		all = nil
+	all := []Detail{{"update", c.Update}, {"commit", shortenCommit(c.Commit)}}
+	if len(c.Findings) == 0 {
+		all = append(all, Detail{"cause", c.Cause})
 	}
 	for _, finding := range c.Findings {
 		all = append(all, Detail{"cause", finding})
 	}
-	all = append(all, Detail{"affects", state.ListSome(c.Affects)}, Detail{"hint", c.Hint}, Detail{"next", c.Next})
+	all = append(all, Detail{"now", c.Now}, Detail{"affects", state.ListSome(c.Affects)}, Detail{"hint", c.Hint}, Detail{"next", c.Next})
 	for _, d := range all {
 		if d.Text != "" {
 			out = append(out, d)
 		}
 	}
 	return out
+}
+
+// shortenCommit abbreviates the ID in a text that may go on with the subject.
+func shortenCommit(text string) string {
+	id, subject, _ := strings.Cut(text, " ")
+	return strings.TrimSpace(fmt.Sprintf("%.8s %s", id, subject))
 }
 
 // Details writes indented lines whose texts are aligned.

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/gitopsd/gitopsd/sync/manifest"
+
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
@@ -22,6 +24,8 @@ type Directories interface {
 	Logged(stack string) []string
 	// LogDir returns the log directory of a container, or of the task if container is empty.
 	LogDir(task, container string) string
+	// Mask hides the secrets of a service in its output.
+	Mask(spec *manifest.Service, text string) (string, error)
 }
 
 // Config holds the dependencies of a [Reader].
@@ -45,6 +49,7 @@ func New(s control.State, cfg Config) *Reader { return &Reader{State: s, cfg: cf
 func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLine) error) error {
 	v := rd.View()
 	_, exists := v.Tasks.Get(q.Task)
+	q.Follow = q.Follow && !q.Failure && !q.Masked
 	if q.Task == "" {
 		if err := checkTarget(v, q); err != nil {
 			return err

@@ -46,11 +46,10 @@ func (rd *Reader) readMerged(
 	}
 	for _, d := range dirs {
 		open(func(line func(api.LogLine) error) error {
-			err := tasklog.Read(ctx, d.path, tasklog.Query{
-				Since:    q.Since,
-				Tail:     q.Tail,
-				Attempts: d.attempts,
-			}, func(e tasklog.Entry) error {
+			err := tasklog.Read(ctx, d.path, rd.localQuery(d, q), func(e tasklog.Entry) error {
+				if q.Masked && !rd.mask(d.task, &e) {
+					return nil
+				}
 				return line(logLine(d, e))
 			})
 			if err != nil {

@@ -56,7 +56,7 @@ func CheckpointFor(v *state.View, t state.Task, digests map[string]string) (api.
 		return request, isKnown && request.Previous != imagesOf(spec)
 	}
 	request.Previous = imagesOf(v.ServiceSpec(previous.Spec))
-	request.IsInterim = request.Previous != imagesOf(stable)
+	request.IsInterim = request.Previous != imagesOf(stable) || hasNeverWorked(v, &svc.Value)
 	if request.Previous != imagesOf(spec) {
 		return request, true
 	}
@@ -68,6 +68,12 @@ func CheckpointFor(v *state.View, t state.Task, digests map[string]string) (api.
 		}
 	}
 	return request, false
+}
+
+// hasNeverWorked reports whether the stable images of a service have crashed ever since they replaced others.
+func hasNeverWorked(v *state.View, svc *state.Service) bool {
+	worked := v.FindSpec(svc.Probation.Worked)
+	return svc.Probation.Crashed == svc.Stable && worked != nil && imagesOf(worked) != imagesOf(v.ServiceSpec(svc.Stable))
 }
 
 func hasCheckpoints(v *state.View, stack *state.Stack, spec *manifest.Service) bool {

@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -148,13 +149,14 @@ func lastBump(v *state.View, stack *state.Stack) (state.Outcome, bool) {
 func deployedBefore(v *state.View, c *state.Copy) (state.Outcome, bool) {
 	stack, _ := applied(v, c.Stack)
 	for _, o := range stack.History {
+		o.Release = o.WorkingRelease()
 		rel, exists := v.Releases.Get(o.Release)
 		ran := func(name string) bool { // a deployment leaves out a stopped service
 			hash := rel.Value.Services[name]
 			return hash == "" || strings.HasPrefix(c.Images[name], imagesOf(v.ServiceSpec(hash)))
 		}
 		service, _, _ := strings.Cut(strings.TrimPrefix(c.Task, c.Stack+"/"), ".")
-		if o.Kind == state.Deployed && o.Started.Before(c.Created) && exists && (c.IsInterim || c.Images[service] == "" || ran(service)) {
+		if o.Started.Before(c.Created) && exists && (c.IsInterim || c.Images[service] == "" || ran(service)) {
 			return o, true
 		}
 	}
@@ -173,7 +175,7 @@ func rollbackCommandFor(v *state.View, c *state.Copy) string {
 func copiesFor(v *state.View, stack *state.Stack, target state.Outcome) (found []state.Copy) {
 	since := target.Started
 	for _, o := range stack.History {
-		if o.Revision == target.Revision && o.Release == target.Release { // a rollback repeats an entry
+		if o.Revision == target.Revision && cmp.Or(o.Working, o.Release) == target.Release { // a rollback repeats an entry
 			since = o.Started
 		}
 	}
@@ -186,7 +188,9 @@ func copiesFor(v *state.View, stack *state.Stack, target state.Outcome) (found [
 		isMatch := len(c.Images) > 0 && hasImages(v, &rel.Value, c.Images) && c.Created.After(since)
 		// What a rollback has replaced helps only to return to the images that it took away.
 		isOfRestore := c.Kind != state.CopyCheckpoint && (c.IsInterim || hasImages(v, &rel.Value, current))
-		if !isMatch || isOfRestore || c.Source != stack.Source || seen[Key(c.Volume)] {
+		// After a failed update that was undone without its data, the old images have gone on with that data.
+		isOutlived := stack.Pinned == nil && len(proven) > 0 && c.Created.Before(proven[0].Created) && hasSameImages(c.Images, current)
+		if !isMatch || isOfRestore || isOutlived || c.Source != stack.Source || seen[Key(c.Volume)] {
 			continue
 		}
 		seen[Key(c.Volume)] = true
@@ -195,6 +199,10 @@ func copiesFor(v *state.View, stack *state.Stack, target state.Outcome) (found [
 		}
 	}
 	return found
+}
+
+func hasSameImages(some, all map[string]string) bool {
+	return !slices.ContainsFunc(state.Keys(some), func(name string) bool { return some[name] != all[name] })
 }
 
 // withCopies replaces snapshots by copies, which have the later writes. A snapshot stays if it has more volumes.

@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -132,21 +133,29 @@ func (c *coverage) describeBackup(row *api.DataStatus, now reconcile.Now, item D
 		row.Detail = "the last backup may be unusable: " + result.Suspect
 	case row.LastBackup.IsZero() || !isSaved:
 		row.State, row.Detail = api.DataUnsaved, "none yet; run `gitopsctl volume backup "+item.Stack+"`"
-	case doubt.ID != "":
-		row.Detail = doubt.Message
-	case part.isJointDump() && part.InPlace:
-		row.Detail = part.explainDumpOnly()
-	case result.VerifyError != "":
-		row.Detail = "the rehearsed restore failed: " + result.VerifyError
-	case e.Value.problem(key, now).ID == ReasonOverdue:
-		row.Detail = "the next backup is overdue"
-	case gap != "":
-		row.Detail = gap + "; " + fix
-	case part.isJointDump() && e.Value.incompleteness(part, result) != "":
-		row.Detail = e.Value.incompleteness(part, result)
 	default:
-		row.State = api.DataSaved
+		row.Detail = cmp.Or(doubt.Message, e.Value.describeRisk(key, part, result, now, gap, fix))
+		if row.Detail == "" {
+			row.State = api.DataSaved
+		}
 	}
+}
+
+// describeRisk says why a snapshot that exists may not be enough, or returns "".
+func (h *history) describeRisk(key string, part Part, result api.BackupResult, now reconcile.Now, gap, fix string) string {
+	switch {
+	case part.isJointDump() && part.InPlace:
+		return part.explainDumpOnly()
+	case result.VerifyError != "":
+		return "the rehearsed restore failed: " + result.VerifyError
+	case h.problem(key, now).ID == ReasonOverdue:
+		return "the next backup is overdue"
+	case gap != "":
+		return gap + "; " + fix
+	case part.isJointDump():
+		return h.incompleteness(part, result)
+	}
+	return ""
 }
 
 // explainUncovered says why no policy asks for a volume.

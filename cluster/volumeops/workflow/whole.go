@@ -73,7 +73,7 @@ func IsSpareCheckpoint(v *state.View, c *state.Copy) bool {
 // LackingParts describes the databases and the deleted parts that a checkpoint does not have.
 func LackingParts(v *state.View, id string) (lacks []string) {
 	for _, c := range state.CopiesOf(v, "") {
-		if c.ID == id && c.IsGap() && (c.IsIndirect || c.Skipped == state.SkippedEvicted) {
+		if c.ID == id && c.IsEssentialGap() {
 			lacks = append(lacks, c.Volume.Name+" "+c.Skipped)
 		}
 	}

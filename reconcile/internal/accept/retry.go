@@ -102,7 +102,7 @@ func (a *acceptance) retry(e *state.Entry[state.Stack]) {
 		switch {
 		case isWritten:
 			continue
-		case svc.Bad != "":
+		case deployment.HasJustFailed(&e.Value, &svc):
 			rollout.Retry(&svc)
 		case deployment.HasFailed(&svc) && svc.Reason.ID != rollout.ReasonMigrating:
 			deployment.Restart(&svc, a.now())

@@ -203,7 +203,8 @@ func (a *acceptance) checkFailedValue(old *state.Stack, spec *manifest.Stack, ne
 func hasBegunRollback(v *state.View, s *state.Stack, last state.Outcome) bool {
 	release, _ := v.Releases.Get(last.Release)
 	for _, name := range release.Value.Names() {
-		if e, _ := v.Services.Get(state.ServiceKey(s.Name, name)); e.Value.Bad == release.Value.Services[name] {
+		if e, _ := v.Services.Get(state.ServiceKey(s.Name, name)); deployment.HasJustFailed(s, &e.Value) &&
+			e.Value.Bad == release.Value.Services[name] {
 			return true
 		}
 	}

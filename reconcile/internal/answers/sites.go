@@ -240,7 +240,7 @@ func (c *siteCheck) hasGoneBack(s *state.Stack) bool {
 }
 
 func (c *siteCheck) hasRolledBack(s *state.Stack) bool {
-	return lookup.HasService(c.View, s.Name, func(svc *state.Service) bool { return svc.Bad != "" })
+	return lookup.HasService(c.View, s.Name, func(svc *state.Service) bool { return deployment.HasJustFailed(s, svc) })
 }
 
 // isServing reports whether a service has a ready task that gets traffic, other than some.

@@ -71,7 +71,7 @@ func AdviseOnErrors(s *state.Stack) string {
 // NotUndone returns a message suffix that names the jobs whose effects a rollback leaves in place,
 // or "" if none ran.
 func NotUndone(v *state.View, stack, from, to string) string {
-	if isRollingBackData(v, stack) {
+	if IsRollingBackData(v, stack) {
 		return ""
 	}
 	was, _ := v.Releases.Get(from)

@@ -42,8 +42,8 @@ func IsFinishedRun(v *state.View, t state.Task, r state.Report) bool {
 	return r.Phase == state.PhaseComplete || spec.Value.Service.Job()
 }
 
-// isRollingBackData reports whether a rollback of the stack also restores its data.
-func isRollingBackData(v *state.View, stack string) bool {
+// IsRollingBackData reports whether a rollback of the stack also restores its data.
+func IsRollingBackData(v *state.View, stack string) bool {
 	for _, e := range state.Holds.Below(v, stack+"/") {
 		if e.Value.SkipHooks {
 			return true

@@ -208,3 +208,17 @@ func StartOf(s *state.Stack) time.Time {
 	}
 	return start
 }
+
+// IsUndoneEarlier reports whether an earlier deployment of a stack has ended without a spec of a service.
+func IsUndoneEarlier(s *state.Stack, service, spec string) bool {
+	return slices.ContainsFunc(s.Undone, func(u state.Undone) bool {
+		return u.Service == service && u.Spec == spec && !u.By.Equal(s.Outcome.Started)
+	})
+}
+
+// HasJustFailed reports whether a service was rolled back by the current deployment of its stack.
+func HasJustFailed(s *state.Stack, svc *state.Service) bool {
+	return svc.Bad != "" && !slices.ContainsFunc(s.Undone, func(u state.Undone) bool {
+		return u.Spec == svc.Bad && !u.By.Equal(s.Outcome.Started)
+	})
+}

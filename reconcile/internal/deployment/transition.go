@@ -17,6 +17,8 @@ type Result struct {
 	Kind state.OutcomeKind
 	Why  state.Reason
 	To   manifest.Revision
+	// Working is stored when the kind changes; see [state.Outcome.Working].
+	Working string
 	// isUnfinished marks a rollback of the whole stack that has only begun. It is stored as RolledBack without an end.
 	IsUnfinished bool
 }
@@ -28,6 +30,9 @@ func Transition(o *state.Outcome, r Result, now time.Time) {
 		o.Ended = time.Time{}
 	case r.Kind != o.Kind || o.Ended.IsZero():
 		o.Ended = now
+	}
+	if r.Kind != o.Kind {
+		o.Working = r.Working
 	}
 	o.Kind = r.Kind
 	o.Reason = r.Why

@@ -38,9 +38,11 @@ func Collect(v *state.View) plan.Plan {
 				keep(a.Release)
 			}
 		}
+		keep(s.Value.Outcome.Working)
 		keep(s.Value.Wanted.Release) // it may be waiting at a gate
 		for _, o := range s.Value.History {
 			keep(o.Release)
+			keep(o.Working)
 		}
 	}
 	for _, s := range v.Services.All() {

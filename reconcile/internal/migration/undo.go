@@ -3,6 +3,7 @@ package migration
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
@@ -79,7 +80,7 @@ func findErrorPage(v *state.View, t *state.Task) state.Reason {
 // An empty service stands for any.
 func HasCheckpoint(v *state.View, stack, service string) bool {
 	history := lookup.Stack(v, stack).History
-	deployed := slices.IndexFunc(history, func(o state.Outcome) bool { return o.Kind == state.Deployed })
+	deployed := slices.IndexFunc(history, func(o state.Outcome) bool { return o.WorkingRelease() != "" })
 	return deployed >= 0 && slices.ContainsFunc(state.CopiesOf(v, stack), func(c state.Copy) bool {
 		isUnused := c.Kind == state.CopyCheckpoint && c.IsUsable() && !c.IsInterim && !c.IsRestored
 		return isUnused && c.Created.After(history[deployed].Started) && (service == "" || c.Images[service] != "")
@@ -119,6 +120,22 @@ func CheckpointLeftBy(v *state.View, stack string, spec *manifest.Service) *stat
 		return nil
 	}
 	return &all[at]
+}
+
+// RestorableSince returns when the checkpoint was taken with which a service left one of some specs, or zero if there
+// is none that has all its databases.
+func RestorableSince(v *state.View, stack string, specs ...*manifest.Service) time.Time {
+	isForeign := func(key string) bool { return lookup.StackName(key) != stack }
+	for _, spec := range specs {
+		c := CheckpointLeftBy(v, stack, spec)
+		if c == nil || slices.ContainsFunc(DatabasesOf(v, stack, spec), isForeign) {
+			continue
+		}
+		if !slices.ContainsFunc(state.CopiesOf(v, stack), func(o state.Copy) bool { return o.ID == c.ID && o.IsEssentialGap() }) {
+			return c.Taken
+		}
+	}
+	return time.Time{}
 }
 
 // ExplainUndone returns the end of the message about an undone spec that may be unable to read the data.

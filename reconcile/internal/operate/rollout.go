@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -54,7 +55,11 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 		if commit == "" && needsOtherRelease && o.Release == stack.Outcome.Release {
 			continue
 		}
-		if o.Kind == state.Deployed {
+		if working := o.WorkingRelease(); working != "" {
+			if commit == "" && probation.HasCrashedSpec(v, stack.Name, working) {
+				continue
+			}
+			o.Release = working
 			return o, true
 		}
 		isOfCommit := o.Trigger.Kind == "" // otherwise a new value or image has failed, which the commit does not have

@@ -212,6 +212,9 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 		}
 	}
 	s.URL = t.shownURL()
+	if r.v.Format >= state.MachinesFormat {
+		s.Link = t.shownLink()
+	}
 	s.Stack, s.Service, _ = strings.Cut(t.service, "/")
 	s.Proxy = t.proxy
 	switch siteID, _, isTrial := strings.Cut(id, "@"); {

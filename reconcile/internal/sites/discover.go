@@ -127,8 +127,14 @@ func (t *target) isNamedHost() bool {
 	return t.kind == kindProxied && strings.ContainsAny(t.Host, ".{")
 }
 
-// through returns the request for a host of this proxy.
+// through returns the site for a host of this proxy.
 func (m *member) through(h *host, owner *member) target {
+	t := m.requestFor(h, owner)
+	t.link = m.linkTo(h, &t)
+	return t
+}
+
+func (m *member) requestFor(h *host, owner *member) target {
 	t := h.target(kindProxied)
 	t.service = owner.key
 	t.isDisabled = h.lacksEnable && m.needsEnable

@@ -122,7 +122,7 @@ func (r *round) hasSettled(service string) bool {
 // isUndone reports whether any of the stack of a service has gone back.
 func (r *round) isUndone(service string) bool {
 	stack := lookup.Stack(r.v, lookup.StackName(service))
-	isRolledBack := func(svc *state.Service) bool { return svc.Bad != "" }
+	isRolledBack := func(svc *state.Service) bool { return deployment.HasJustFailed(stack, svc) }
 	return stack.Pinned != nil || lookup.HasService(r.v, stack.Name, isRolledBack)
 }
 

@@ -55,6 +55,7 @@ type target struct {
 	Request
 	kind         kind
 	url          string
+	link         string // see [state.Site.Link]
 	isSecret     bool   // the URL has the value of a secret variable
 	service      string // the key of the site's service
 	proxy        string // the key of the service that gets the request, if that is another one
@@ -131,7 +132,8 @@ func routeTargets(spec *manifest.Service) (all []target) {
 		}
 		t := target{kind: kindEntrance, url: r.Host + r.Path, route: r}
 		t.Request = Request{Host: strings.Replace(r.Host, "*", "www", 1), Path: cmp.Or(r.Path, "/"), H2C: r.H2C}
-		t.Scheme, _, _ = strings.Cut(r.URL(spec.Name), ":")
+		t.link = r.URL(spec.Name)
+		t.Scheme, _, _ = strings.Cut(t.link, ":")
 		if r.StripPrefix {
 			t.Path = "/"
 			t.StopsAtRedirect = true
@@ -189,6 +191,9 @@ func portTargets(key string, spec *manifest.Service) (all []target) {
 		if isOnAllAddresses := p.HostIP == "" && p.Mode == ""; p.Published == 0 || !isOnAllAddresses {
 			t.url = fmt.Sprintf("%s:%d", key, p.Target)
 		}
+		if p.Published != 0 {
+			t.link = formatLink(scheme, hostOfPort(p), p.Published, "")
+		}
 		t.setPort(p.Target, scheme == "https")
 		all = append(all, t)
 	}
@@ -230,6 +235,9 @@ func declaredTargets(spec *manifest.Service) (all []target) {
 		}
 		t := target{kind: kindDeclared, status: check.Status}
 		_, t.url, _ = strings.Cut(check.URL, "://")
+		if strings.Contains(a.host, ".") && !isOwnHost(a.host, spec) {
+			t.link, _, _ = strings.Cut(check.URL, "?")
+		}
 		t.isSecret = slices.Contains(spec.Sensitive, fmt.Sprintf("checks[%d].http", i))
 		t.Request = Request{Host: a.host, Path: cmp.Or(a.path, "/"), Text: check.Text, StopsAtRedirect: check.Status/100 == 3}
 		t.setPort(a.portOrDefault(), a.scheme == "https")

@@ -79,8 +79,11 @@ func (r *round) mayBeServedInside(s *state.Site, u unknownUpstream) bool {
 		return publishes || isOnNode && spec.NetworkMode == "host"
 	}
 	hasServer := func(stack *state.Stack) bool {
-		return slices.ContainsFunc(lookup.Specs(r.v, lookup.Release(r.v, stack.Stable)), serves) ||
-			slices.ContainsFunc(lookup.Specs(r.v, lookup.Release(r.v, stack.Applied)), serves)
+		releases := []*state.Release{lookup.Release(r.v, stack.Stable), lookup.Release(r.v, stack.Applied)}
+		for i := 0; isOnNode && i < len(stack.History); i++ { // a stack on other networks is deployed without this site
+			releases = append(releases, lookup.ReleaseByHash(r.v, stack.History[i].Release))
+		}
+		return slices.ContainsFunc(releases, func(rel *state.Release) bool { return slices.ContainsFunc(lookup.Specs(r.v, rel), serves) })
 	}
 	if !isOnNode {
 		return port != 80 && port != 443 && slices.ContainsFunc(r.groups.StacksOf(s), hasServer)

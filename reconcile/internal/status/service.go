@@ -61,7 +61,9 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 		Bad:      svc.BadRevision,
 		Reason:   svc.Reason,
 
-		NotStarted: !known && svc.Step == state.StepPaused,
+		DownSince:       svc.DownSince,
+		NotStarted:      !known && svc.Step == state.StepPaused,
+		IsUndoneEarlier: deployment.IsUndoneEarlier(&stack, name, wanted),
 	}
 	spec := v.Specs.Ref(svc.Target)
 	if spec == nil {
@@ -85,11 +87,20 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	}
 	awaited := b.awaitedDependency(&stack)
 	b.chooseReason(key, awaited)
-	pending := wanted != svc.Target && wanted != svc.Bad && stack.Outcome.Kind == ""
+	pending := wanted != svc.Target && wanted != svc.Bad && stack.Outcome.Kind == "" && !st.IsUndoneEarlier
 	if pending && st.Step == state.StepDone {
 		st.Step = state.StepUpdating
 	}
 	b.addAutoscale()
+	b.addHealth()
+	if st.Reason.ID == "" {
+		st.Reason = b.notice(&spec.Value, awaited)
+	}
+	return *st
+}
+
+func (b *statusBuilder) addHealth() {
+	svc, st := b.svc, &b.st
 	satisfied := *st
 	satisfied.Ready += b.oneShots
 	st.Asleep = svc.IsAsleep()
@@ -109,10 +120,6 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 		st.worsen(Suspended)
 		st.Reason = cmp.Or(st.Reason, b.stopped)
 	}
-	if st.Reason.ID == "" {
-		st.Reason = b.notice(&spec.Value, awaited)
-	}
-	return *st
 }
 
 // addTasks lists the tasks of the service and counts the current ones.
@@ -167,18 +174,21 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 		b.updatedSlot = t.Slot
 		st.Updated++
 	}
-	complete := t.Report.Phase == state.PhaseComplete
-	if complete || standsIn {
+	if t.Report.Phase == state.PhaseComplete || standsIn {
 		st.Completed++
 	}
+	b.addFindings(t, standsIn || serves)
+	b.countReady(t, standsIn || serves)
+}
+
+// addFindings records what is wrong with a task although it may be ready.
+func (b *statusBuilder) addFindings(t *TaskStatus, ready bool) {
 	if len(t.Report.Drift) > 0 {
-		if st.Drifted++; st.Drifted == 1 {
+		if b.st.Drifted++; b.st.Drifted == 1 {
 			why := converge.DriftReason(t.Report.Drift)
 			b.drift = plan.Reasonf(why.ID, "task %d: ", t.Slot).Quote(why)
 		}
 	}
-	exited := complete && !b.target.Job()
-	ready := standsIn || serves
 	if id := t.Report.Reason.ID; ready && (id == converge.ReasonCrashLoop || id == converge.ReasonReload) {
 		b.crashLoop = plan.Reasonf(id, "task %d: ", t.Slot).Quote(t.Report.Reason)
 	}
@@ -189,6 +199,12 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	if t.Report.Reason.ID == converge.ReasonJoinedStopped {
 		b.stopped = t.Report.Reason
 	}
+}
+
+// countReady counts a task's slot as ready, or records why it is not.
+func (b *statusBuilder) countReady(t *TaskStatus, ready bool) {
+	svc, st := &b.svc, &b.st
+	exited := t.Report.Phase == state.PhaseComplete && !b.target.Job()
 	isOpening := !ready && t.Report.Ready() && t.Desired == state.DesiredRun && svc.Step == state.StepDone
 	switch {
 	case exited && (wasServer(t, b.target) || replacesWorker(svc, b.target)):

@@ -99,6 +99,8 @@ type StackStatus struct {
 	StoppedBy string `json:"stoppedBy,omitempty"`
 	// DeniedAsDeployed is set if policy denies the release that the stack already runs, so that no commit is at fault.
 	DeniedAsDeployed bool `json:"deniedAsDeployed,omitempty"`
+	// Updates lists the changes of services that may explain why the stack is not ready.
+	Updates []Update `json:"updates,omitempty"`
 }
 
 // ServiceStatus is the current status of a service.
@@ -142,6 +144,10 @@ type ServiceStatus struct {
 	Containers map[string]string `json:"containers,omitempty"`
 	// Down says why clients cannot reach the service, or one of its ports.
 	Down state.Reason `json:"down,omitzero"`
+	// DownSince is from when an unfinished rollout has left it without a ready task.
+	DownSince time.Time `json:"downSince,omitzero"`
+	// IsUndoneEarlier is set if an earlier deployment than the stack's last one has ended without its update.
+	IsUndoneEarlier bool `json:"undoneEarlier,omitempty"`
 }
 
 // ScaleStatus is the autoscaling status of a service.
@@ -173,102 +179,121 @@ func (t TaskStatus) OwesStopReport(joined string) bool {
 
 // OfStack returns the status of a stack, or false if it does not exist.
 func OfStack(v *state.View, name string) (StackStatus, bool) {
-	e, ok := v.Stacks.Get(name)
-	if !ok {
+	e := v.Stacks.Ref(name)
+	if e == nil {
 		return StackStatus{}, false
 	}
-	s := e.Value
+	s := &e.Value
 	src, _ := v.Sources.Get(s.Source)
-	latest, _ := deployment.Latest(&s)
+	rel := lookup.Release(v, s.Applied)
+	latest, _ := deployment.Latest(s)
 	st := StackStatus{
-		Name:     name,
-		Source:   s.Source,
-		Revision: src.Value.Accepted,
-		Outcome:  latest,
-		Problems: s.Wanted.Problems,
-		Removing: s.Removing,
-		Sites:    sites.Of(v, name),
+		Name:             name,
+		Outcome:          latest,
+		Source:           s.Source,
+		Revision:         src.Value.Accepted,
+		Problems:         s.Wanted.Problems,
+		Removing:         s.Removing,
+		Sites:            sites.Of(v, name),
+		DependsOn:        rel.Stack.DependsOn,
+		Node:             v.ListedNode(s),
+		AbsentNode:       absentNode(v, s),
+		Suspended:        s.Suspended != nil || deployment.SuspendedInGit(s.Wanted),
+		DeniedAsDeployed: s.Applied != nil && deployment.PolicyDenial(s).ID != "",
 	}
 	if latest.Kind == state.RolledBack {
-		st.StillNew = deployment.StillNew(v, &s)
+		st.StillNew = deployment.StillNew(v, s)
 	}
-	rel := *lookup.Release(v, s.Applied)
-	st.DependsOn = rel.Stack.DependsOn
-	st.Node = v.ListedNode(&s)
-	st.AbsentNode = absentNode(v, &s)
-	for _, svc := range rel.Names() {
-		for _, attachment := range v.ServiceSpec(rel.Services[svc]).Networks {
+	st.addServices(v, s, rel)
+	st.addHealth(v, s, rel)
+	st.addSync(v, s, &src.Value)
+	st.addReasons(v, s, rel)
+	if st.Ready = st.Sync == Synced && st.Health == Healthy; !st.Ready {
+		st.Updates = findUpdates(v, s, rel)
+	}
+	return st, true
+}
+
+// addServices adds the services of the applied release.
+func (st *StackStatus) addServices(v *state.View, s *state.Stack, rel *state.Release) {
+	for _, name := range rel.Names() {
+		for _, attachment := range v.ServiceSpec(rel.Services[name]).Networks {
 			if !slices.Contains(st.Networks, attachment.Network) {
 				st.Networks = append(st.Networks, attachment.Network)
 			}
 		}
-		one := serviceStatus(v, s, svc, rel.Services[svc])
-		if change.IsKept(&s) && isStoppedForSuccessor(v, &s, svc) {
-			one = leavingStatus(v, s, svc, "it was stopped for its successor")
+		one := serviceStatus(v, *s, name, rel.Services[name])
+		if change.IsKept(s) && isStoppedForSuccessor(v, s, name) {
+			one = leavingStatus(v, *s, name, "it was stopped for its successor")
 		}
 		addHoldStatus(v, &one)
 		addUndoneStatus(v, &one)
-		if deployment.IsFailureHook(&rel, svc) && !deployment.HasRolloutFailed(&s) {
+		if deployment.IsFailureHook(rel, name) && !deployment.HasRolloutFailed(s) {
 			one.Health, one.Step, one.Reason = Healthy, state.StepDone, state.Reason{} // the hook is not needed
 			one.Desired, one.Updated, one.Ready, one.Completed = 0, 0, 0, 0
 		}
-		one.Reason = plan.OfService(svc, one.Reason)
+		one.Reason = plan.OfService(name, one.Reason)
 		st.Services = append(st.Services, one)
 	}
-	st.Suspended = s.Suspended != nil || deployment.SuspendedInGit(s.Wanted)
-	st.Down, st.DownSince = answers.Outage(v, name, st.Sites)
+}
+
+// addHealth adds the health, and then the services that do not affect it.
+func (st *StackStatus) addHealth(v *state.View, s *state.Stack, rel *state.Release) {
+	st.Down, st.DownSince = answers.Outage(v, st.Name, st.Sites)
 	if st.Down.ID == "" && stackHealth(s, st) == Healthy { // otherwise the errors have an explanation
-		st.Down = answers.RegressionOf(v, &s, &rel)
+		st.Down = answers.RegressionOf(v, s, rel)
 	}
 	st.Health = stackHealth(s, st)
 	if !s.Removing {
-		st.Services = append(st.Services, unlistedServices(v, s, rel)...)
+		st.Services = append(st.Services, unlistedServices(v, *s, *rel)...)
 	}
 	if slices.ContainsFunc(st.Sites, func(site state.Site) bool { return site.Grade == state.SiteFailing }) {
 		st.LastErrors = v.At
 	}
-	st.DiscountNodes(unheardNodes(v, &st))
-	st.Sync, st.Reasons = syncOf(s, src.Value)
-	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || builds.IsBuilding(&s))
-	st.Undecided = st.Sync == OutOfSync && mayFollow && !deployment.IsUpToDate(s, s.Wanted) || deployment.HasChangedSinceRevert(&s)
-	st.DeniedAsDeployed = s.Applied != nil && deployment.PolicyDenial(&s).ID != ""
+	st.DiscountNodes(unheardNodes(v, st))
+}
+
+func (st *StackStatus) addSync(v *state.View, s *state.Stack, src *state.Source) {
+	if st.Sync, st.Reasons = findHold(s, src); st.Sync == "" {
+		st.Sync, st.Reasons = syncOf(s)
+	}
+	mayFollow := !s.Removing && !st.Suspended && s.Pinned == nil && (s.Waits == nil || builds.IsBuilding(s))
+	st.Undecided = st.Sync == OutOfSync && mayFollow && !deployment.IsUpToDate(*s, s.Wanted) || deployment.HasChangedSinceRevert(s)
 	if s.Ties != nil {
 		others := ties.Checker{View: v}
-		st.StoppedBy = others.Culprit(&s)
-		st.Undecided = st.Undecided || others.MayResume(&s)
+		st.StoppedBy = others.Culprit(s)
+		st.Undecided = st.Undecided || others.MayResume(s)
 	}
+	differs := func(svc ServiceStatus) bool { return svc.Drifted > 0 || svc.IsUndoneEarlier }
+	if st.Sync == Synced && slices.ContainsFunc(st.Services, differs) {
+		st.Sync = OutOfSync
+	}
+}
+
+// addReasons adds those of the services, the unhealthy ones first, before the notice of progress.
+func (st *StackStatus) addReasons(v *state.View, s *state.Stack, rel *state.Release) {
 	if s.Unlisted && !s.Removing && s.Wanted.Release != "" {
-		st.Reasons = append(slices.Clip(st.Reasons),
-			plan.Reasonf(plan.ReasonPruned, "no longer in Git; kept because pruning is off"))
+		st.Reasons = append(slices.Clip(st.Reasons), plan.Reasonf(plan.ReasonPruned, "no longer in Git; kept because pruning is off"))
 	}
-	var own []state.Reason
-	if rel.Stack.HasBackups && volumes.IsSnapshotAwaited(v, &s) {
-		own = append(own, deployment.SnapshotAwaited)
+	var unwell, others []state.Reason
+	if rel.Stack.HasBackups && volumes.IsSnapshotAwaited(v, s) {
+		others = append(others, deployment.SnapshotAwaited)
 	}
-	unwell := 0 // reasons of unhealthy services come first
 	for _, svc := range st.Services {
-		said := func(r state.Reason) bool {
-			return r.ID == svc.Reason.ID && r.Repeats(svc.Reason)
-		}
-		if svc.Reason.ID != "" && !slices.ContainsFunc(st.Reasons, said) {
-			at := len(own)
-			if svc.Health != Healthy {
-				at = unwell
-				unwell++
-			}
-			own = slices.Insert(own, at, svc.Reason.Restate("%s: %s", svc.Name, svc.Reason.Message))
-		}
-		if svc.Drifted > 0 && st.Sync == Synced {
-			st.Sync = OutOfSync
+		isStated := func(r state.Reason) bool { return r.ID == svc.Reason.ID && r.Repeats(svc.Reason) }
+		switch {
+		case svc.Reason.ID == "" || slices.ContainsFunc(st.Reasons, isStated):
+		case svc.Health == Healthy:
+			others = append(others, svc.Reason.Restate("%s: %s", svc.Name, svc.Reason.Message))
+		default:
+			unwell = append(unwell, svc.Reason.Restate("%s: %s", svc.Name, svc.Reason.Message))
 		}
 	}
-	// specific causes come before the progress notice
-	if n := len(st.Reasons) - 1; n >= 0 && st.Reasons[n].ID == plan.ReasonProgress {
-		st.Reasons, own = st.Reasons[:n:n], append(own, st.Reasons[n])
+	end := len(st.Reasons)
+	if end > 0 && st.Reasons[end-1].ID == plan.ReasonProgress {
+		end--
 	}
-	st.Reasons = append(st.Reasons, own...)
-	st.Ready = st.Sync == Synced && st.Health == Healthy
-	return st, true
+	st.Reasons = slices.Concat(st.Reasons[:end], unwell, others, st.Reasons[end:])
 }
 
 // absentNode returns [StackStatus.AbsentNode].
@@ -350,7 +375,7 @@ func All(v *state.View) []StackStatus {
 	return out
 }
 
-func stackHealth(s state.Stack, st StackStatus) Health {
+func stackHealth(s *state.Stack, st *StackStatus) Health {
 	switch {
 	case s.Removing: // its services are expected to be down
 		return Progressing
@@ -372,13 +397,10 @@ func stackHealth(s state.Stack, st StackStatus) Health {
 	return h
 }
 
-func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
-	var why, goes []state.Reason
-	if s.Wanted.Removal() {
-		goes = s.Wanted.Reasons
-	}
+// findHold returns what keeps a stack from following its source, or nothing.
+func findHold(s *state.Stack, src *state.Source) (Sync, []state.Reason) {
 	switch {
-	case deployment.IsRemovalWatched(&s) && s.Outcome.Kind == state.Stalled:
+	case deployment.IsRemovalWatched(s) && s.Outcome.Kind == state.Stalled:
 		return OutOfSync, []state.Reason{s.Outcome.Reason}
 	case s.Removing:
 		return OutOfSync, []state.Reason{{
@@ -393,19 +415,32 @@ func syncOf(s state.Stack, src state.Source) (Sync, []state.Reason) {
 		return Failed, []state.Reason{*src.Trouble}
 	case s.Wanted.Decision == state.DecisionBlocked:
 		return Blocked, s.Wanted.Reasons
-	case deployment.IsUnrestored(&s), deployment.IsUnfinishedRollback(s.Outcome):
-		latest, _ := deployment.Latest(&s)
+	case deployment.IsUnrestored(s), deployment.IsUnfinishedRollback(s.Outcome):
+		latest, _ := deployment.Latest(s)
 		return OutOfSync, []state.Reason{latest.Reason}
 	case s.Pinned != nil:
-		return OutOfSync, append([]state.Reason{*s.Pinned}, goes...)
-	case s.Waits != nil && s.Waits.ID == plan.ReasonApproval, builds.IsBlocked(&s):
-		return Blocked, append([]state.Reason{*s.Waits}, goes...)
+		return OutOfSync, withRemoval(s, s.Pinned)
+	case s.Waits != nil && s.Waits.ID == plan.ReasonApproval, builds.IsBlocked(s):
+		return Blocked, withRemoval(s, s.Waits)
 	case s.Waits != nil:
-		return OutOfSync, append([]state.Reason{*s.Waits}, goes...)
-	case s.Suspended != nil:
-		why = append([]state.Reason{*s.Suspended}, goes...)
-	default:
-		why = slices.Clone(s.Wanted.Reasons) // suspend: true in Git
+		return OutOfSync, withRemoval(s, s.Waits)
+	}
+	return "", nil
+}
+
+// withRemoval returns a hold, followed by the reasons of the removal that it delays.
+func withRemoval(s *state.Stack, hold *state.Reason) []state.Reason {
+	if s.Wanted.Removal() {
+		return append([]state.Reason{*hold}, s.Wanted.Reasons...)
+	}
+	return []state.Reason{*hold}
+}
+
+// syncOf compares a stack without a hold with Git.
+func syncOf(s *state.Stack) (Sync, []state.Reason) {
+	why := slices.Clone(s.Wanted.Reasons) // suspend: true in Git
+	if s.Suspended != nil {
+		why = withRemoval(s, s.Suspended)
 	}
 	if s.Delay.ID != "" {
 		why = append([]state.Reason{s.Delay}, why...)

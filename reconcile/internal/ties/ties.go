@@ -259,7 +259,7 @@ func (c *Checker) hasService(s *state.Stack, matches func(*state.Service) bool) 
 func (c *Checker) hasRolledBack(s *state.Stack) bool {
 	applied := c.View.AppliedRelease(s)
 	return c.hasService(s, func(svc *state.Service) bool {
-		return svc.Bad != "" && svc.Bad == applied.Services[c.View.ServiceSpec(svc.Target).Name]
+		return deployment.HasJustFailed(s, svc) && svc.Bad == applied.Services[c.View.ServiceSpec(svc.Target).Name]
 	})
 }
 

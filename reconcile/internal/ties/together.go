@@ -13,7 +13,7 @@ import (
 // isUndoneBySite reports whether the version that Git wants of a stack was rolled back for the answer of a site.
 func isUndoneBySite(v *state.View, s *state.Stack) bool {
 	last, _ := deployment.Latest(s)
-	isRolledBack := func(svc *state.Service) bool { return svc.Bad != "" }
+	isRolledBack := func(svc *state.Service) bool { return deployment.HasJustFailed(s, svc) }
 	hasEnded := last.Kind == state.RolledBack || last.Kind == state.Stalled
 	isUndone := deployment.WentBack(*s) || last.Kind == state.RolledBack || lookup.HasService(v, s.Name, isRolledBack)
 	return hasEnded && isUndone && last.Reason.ID == plan.ReasonRouteErrors
@@ -76,6 +76,6 @@ func HasFailedItself(v *state.View, s *state.Stack) bool {
 		}
 	}
 	return last.Reason.Cause.Code != state.CauseOtherStack && lookup.HasService(v, s.Name, func(svc *state.Service) bool {
-		return svc.Bad != "" && !svc.Along
+		return deployment.HasJustFailed(s, svc) && !svc.Along
 	})
 }

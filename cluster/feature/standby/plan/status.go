@@ -128,31 +128,12 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 			cause += ", but " + failure
 		}
 	}
-	failover := "run `gitopsctl failover " + name + "`"
-	withoutCopy := ""
-	if st.FromLost {
-		withoutCopy = "if " + st.From + " is lost for good, "
-		if reconcile.HasSnapshot(v, state.ServiceKey(s.Stack, s.Service)) {
-			withoutCopy += "restore a backup with `gitopsctl volume restore " + s.Stack + " --node-lost`, or "
-		}
-		withoutCopy += "start empty with " + forgetCommands(s.Volumes.On(s.From()))
-	}
 	switch {
 	case (s.Phase == Dropping || st.State == api.StandbyFailedOver) && cause != "":
 		return noticef(ReasonCleanup, "", "%s cannot clean up after the standby of %s%s",
 			v.NodeName(s.Worker()), name, cause)
-	case s.Phase == Retiring && st.Switch && !st.FromLost:
-		return api.Notice{}
-	case s.Phase == Retiring && !st.FromLost:
-		return noticef(ReasonFailedOver, "", "%s; %s is setting its old data aside", describeFailover(v, s), st.From)
-	case s.Phase == Retiring:
-		return noticef(ReasonFailedOver, "", "%s; %s keeps its old data aside when it returns", describeFailover(v, s), st.From)
-	case s.Phase == Retired && len(st.OldData) == 0:
-		return noticef(ReasonFailedOver, "to end this warning, run `gitopsctl standby discard "+s.ID+"`",
-			"%s; %s did not find the old data, which is at the volume's path if its disk returns", describeFailover(v, s), st.From)
-	case s.Phase == Retired:
-		return noticef(ReasonFailedOver, "when you no longer need it, run `gitopsctl standby discard "+s.ID+"`",
-			"%s; the old data is on %s in %s", describeFailover(v, s), st.From, state.ListSome(st.OldData))
+	case s.Phase == Retiring || s.Phase == Retired:
+		return s.retirementNotice(v, &st)
 	case s.Phase == Dropping || s.Phase == Discarding:
 		return api.Notice{}
 	case s.isStalled(v):
@@ -166,39 +147,45 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 		n := noticef(ReasonHeld, "", "%s is failing over from %s to %s%s", name, st.From, st.To, cause)
 		n.Severity = api.SeverityError
 		return n
+	}
+	return s.copyNotice(v, now, &st, cause)
+}
+
+// retirementNotice is about the old data, after a failover.
+func (s *Standby) retirementNotice(v *state.View, st *api.Standby) api.Notice {
+	switch {
+	case s.Phase == Retiring && st.Switch && !st.FromLost:
+		return api.Notice{}
+	case s.Phase == Retiring && !st.FromLost:
+		return noticef(ReasonFailedOver, "", "%s; %s is setting its old data aside", describeFailover(v, s), st.From)
+	case s.Phase == Retiring:
+		return noticef(ReasonFailedOver, "", "%s; %s keeps its old data aside when it returns", describeFailover(v, s), st.From)
+	case len(st.OldData) == 0:
+		return noticef(ReasonFailedOver, "to end this warning, run `gitopsctl standby discard "+s.ID+"`",
+			"%s; %s did not find the old data, which is at the volume's path if its disk returns", describeFailover(v, s), st.From)
+	}
+	return noticef(ReasonFailedOver, "when you no longer need it, run `gitopsctl standby discard "+s.ID+"`",
+		"%s; the old data is on %s in %s", describeFailover(v, s), st.From, state.ListSome(st.OldData))
+}
+
+// copyNotice says what would keep a standby from taking over, or that it should.
+func (s *Standby) copyNotice(v *state.View, now reconcile.Now, st *api.Standby, cause string) api.Notice {
+	name := s.Name()
+	switch {
 	case st.State == api.StandbyMissing:
-		return noticef(ReasonMissing, withoutCopy, "%s has no standby copy%s", name, cause)
+		return noticef(ReasonMissing, s.adviseWithoutCopy(v, st), "%s has no standby copy%s", name, cause)
 	case st.State == api.StandbyBlocked:
-		action := ""
-		if n := v.Nodes.Ref(s.To); n != nil && n.Value.Availability != state.Active {
-			action = "when " + st.To + " can run tasks, run `gitopsctl node resume " + st.To + "`"
-		}
-		if kept := s.lastCopies(v); len(kept) > 0 && s.haveVolumesChanged(v) {
-			cause += ", and it gets no new standby while this one is the last copy of " + state.ListSome(namesOf(kept))
-			action = "bring that data back on " + st.From + ", or give it up with " + forgetCommands(kept)
-		}
-		return noticef(ReasonBlocked, action, "%s cannot fail over%s", name, cause)
+		return s.blockedNotice(v, st, cause)
 	case st.CanSwitch && s.Failure != "" && isDrained(v, s.From()):
 		return noticef(ReasonAbandoned, "to run it there meanwhile, run `gitopsctl node resume "+st.From+"`",
 			"%s has not switched over from the drained node %s, and will try again: %s", name, st.From, s.Failure)
 	case st.BeforeRestore && st.FromLost:
-		return noticef(ReasonStale, withoutCopy+"; to undo the restore instead, "+failover,
+		return noticef(ReasonStale, s.adviseWithoutCopy(v, st)+"; to undo the restore instead, run `gitopsctl failover "+name+"`",
 			"%s does not fail over by itself: %s", name, beforeRestore)
 	case st.BeforeRestore:
 		return noticef(ReasonStale, "", "%s needs a new standby pass%s", name, cause)
 	case st.FromLost || st.FromMissing:
-		cause = ""
-		if s.Policy.Automatic && st.FromMissing {
-			cause = "; it does not fail over by itself, because the disk of " + st.From + " may only need to be mounted"
-		} else if s.Policy.Automatic {
-			cause = "; it does not fail over by itself: " + cmp.Or(checkAutomatic(v, now, s), s.Failure, "not yet")
-		}
-		if len(st.UndoneJobs) > 0 {
-			cause = ", perhaps also those of the job " + strings.Join(st.UndoneJobs, " and of ") + cause
-		}
-		action := "bring back " + st.From + " and its data to lose nothing, or " + failover
-		return noticef(ReasonAvailable, action, "%s has a standby copy on %s that lacks at most %s of writes%s",
-			name, st.To, countSeconds(st.Loss), cause)
+		return s.availableNotice(v, now, st)
 	case st.State == api.StandbyStale:
 		return noticef(ReasonStale, "", "the standby copy of %s on %s is older than %s%s", name, st.To, s.Policy.MaxAge, cause)
 	case s.Progress(v).Failures >= maxFailures:
@@ -206,6 +193,45 @@ func (s *Standby) notice(v *state.View, now reconcile.Now) api.Notice {
 			name, st.To, countSeconds(st.Loss), cause)
 	}
 	return api.Notice{}
+}
+
+func (s *Standby) adviseWithoutCopy(v *state.View, st *api.Standby) string {
+	if !st.FromLost {
+		return ""
+	}
+	advice := "if " + st.From + " is lost for good, "
+	if reconcile.HasSnapshot(v, state.ServiceKey(s.Stack, s.Service)) {
+		advice += "restore a backup with `gitopsctl volume restore " + s.Stack + " --node-lost`, or "
+	}
+	return advice + "start empty with " + forgetCommands(s.Volumes.On(s.From()))
+}
+
+func (s *Standby) blockedNotice(v *state.View, st *api.Standby, cause string) api.Notice {
+	action := ""
+	if n := v.Nodes.Ref(s.To); n != nil && n.Value.Availability != state.Active {
+		action = "when " + st.To + " can run tasks, run `gitopsctl node resume " + st.To + "`"
+	}
+	if kept := s.lastCopies(v); len(kept) > 0 && s.haveVolumesChanged(v) {
+		cause += ", and it gets no new standby while this one is the last copy of " + state.ListSome(namesOf(kept))
+		action = "bring that data back on " + st.From + ", or give it up with " + forgetCommands(kept)
+	}
+	return noticef(ReasonBlocked, action, "%s cannot fail over%s", s.Name(), cause)
+}
+
+// availableNotice offers the failover of a standby whose original is lost or missing.
+func (s *Standby) availableNotice(v *state.View, now reconcile.Now, st *api.Standby) api.Notice {
+	cause := ""
+	if s.Policy.Automatic && st.FromMissing {
+		cause = "; it does not fail over by itself, because the disk of " + st.From + " may only need to be mounted"
+	} else if s.Policy.Automatic {
+		cause = "; it does not fail over by itself: " + cmp.Or(checkAutomatic(v, now, s), s.Failure, "not yet")
+	}
+	if len(st.UndoneJobs) > 0 {
+		cause = ", perhaps also those of the job " + strings.Join(st.UndoneJobs, " and of ") + cause
+	}
+	action := "bring back " + st.From + " and its data to lose nothing, or run `gitopsctl failover " + s.Name() + "`"
+	return noticef(ReasonAvailable, action, "%s has a standby copy on %s that lacks at most %s of writes%s",
+		s.Name(), st.To, countSeconds(st.Loss), cause)
 }
 
 // ServerNotices warns about each service whose standby depends on a single machine.

@@ -1,28 +1,26 @@
-package api
+package verdict
 
 import (
 	"cmp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file finds the concerns that only follow from another one, so that people are told each cause once.
 
-// reasonNoTasks is the notice of a route whose service has no ready task.
-const reasonNoTasks = "route.no-tasks"
-
-// reasonDataMissing is given by a waiting task, and by the notice of its volume, which lists the remedies.
-const reasonDataMissing = "volume.data-missing"
-
 func (c Concern) isRestatedBy(notice Concern) bool {
 	return c.Kind == ConcernService && notice.Kind == ConcernFeature && notice.Reason == c.Reason &&
 		notice.Subject == c.Subject && notice.Severity.AtLeast(c.Severity)
+}
+
+// service returns the name of the service that a concern is about, or "".
+func (c Concern) service() string {
+	_, name, _ := strings.Cut(c.Subject, "/")
+	return name
 }
 
 func (c Concern) is(class state.ReasonClass) bool { return state.TraitsOf(c.Reason).Is(class) }
@@ -45,7 +43,7 @@ func (c Concern) canCause() bool {
 }
 
 // traceCauses records what each concern directly follows from.
-func traceCauses(all []Concern, stacks []reconcile.StackStatus) {
+func traceCauses(all []Concern, statuses map[string]*reconcile.StackStatus) {
 	var lostNodes []string
 	ofStack := map[string][]*Concern{} // those that can be causes
 	for i := range all {
@@ -54,10 +52,6 @@ func traceCauses(all []Concern, stacks []reconcile.StackStatus) {
 		} else if c.canCause() {
 			ofStack[c.Stack] = append(ofStack[c.Stack], c)
 		}
-	}
-	statuses := make(map[string]*reconcile.StackStatus, len(stacks))
-	for i := range stacks {
-		statuses[stacks[i].Name] = &stacks[i]
 	}
 	for i := range all {
 		c, s := &all[i], statuses[all[i].Stack]
@@ -116,12 +110,9 @@ func dependencyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*Co
 		})
 	}
 	if !c.isDependent { // a running service fails when one that it needs is down
-		i := slices.IndexFunc(s.Services, func(svc reconcile.ServiceStatus) bool {
-			return state.ServiceKey(s.Name, svc.Name) == c.Subject
-		})
+		needed := findService(s, c.service()).DependsOn
 		return find(s.Name, func(o *Concern) bool {
-			isNeeded := i >= 0 && slices.Contains(s.Services[i].DependsOn, strings.TrimPrefix(o.Subject, s.Name+"/"))
-			return isNeeded && o.Severity == SeverityCritical && c.MayLackDependency()
+			return slices.Contains(needed, o.service()) && o.Severity == SeverityCritical && c.MayLackDependency()
 		})
 	}
 	isOwnFault := func(o *Concern) bool { return !o.isDependent && o.Severity.AtLeast(SeverityError) }
@@ -213,60 +204,4 @@ func Causes(all []Concern) []Concern {
 	}
 	sortConcerns(out)
 	return out
-}
-
-// adviseOnStalledBackends gives a failing site the next step of a deployment that has stalled for it.
-func adviseOnStalledBackends(all []Concern, stacks []reconcile.StackStatus) {
-	for i := range all {
-		c := &all[i]
-		if c.site == "" || c.Action == "" { // without an action, it has the advice of its own stack
-			continue
-		}
-		for k := range stacks {
-			other, o := &stacks[k], &stacks[k].Outcome
-			if other.Source == c.Source && o.Kind == state.Stalled && o.Reason.Cause.Site == c.site {
-				c.Hint = "it began to fail when stack " + other.Name + " got " + ShortCommits(o.Change())
-				_, c.Action = SplitReason(o.Reason)
-				c.Next = c.Action
-			}
-		}
-	}
-}
-
-// crashInterval is the longest average time between crashes for which a crash loop counts as going back to a deployment.
-const crashInterval = 10 * time.Minute
-
-// hintAtOwnChange points from a crash loop to the update that has started it, after the rollout's monitor period.
-func hintAtOwnChange(all []Concern, stacks []reconcile.StackStatus) {
-	for i := range all {
-		c := &all[i]
-		if !c.IsCrash() || c.follows != "" {
-			continue
-		}
-		at := slices.IndexFunc(stacks, func(s reconcile.StackStatus) bool { return s.Name == c.Stack })
-		if at < 0 || !hasCrashedSinceUpdate(&stacks[at], c.Subject) {
-			continue
-		}
-		o := stacks[at].Outcome
-		c.Hint = joinAdvice("the crashes began after the deployment of "+ShortCommits(o.Change()), c.Hint)
-		if o.Trigger.Kind == "" {
-			undo := "if that change is the cause, run `gitopsctl rollback " + c.Stack + "`"
-			c.Action = joinAdvice(c.Action, undo)
-			c.Next = joinAdvice(c.Next, undo)
-		}
-	}
-}
-
-func hasCrashedSinceUpdate(s *reconcile.StackStatus, service string) bool {
-	o := &s.Outcome
-	isPinned := slices.ContainsFunc(s.Reasons, func(why state.Reason) bool { return why.ID == reconcile.ReasonPinned })
-	if o.Kind != state.Deployed || isPinned {
-		return false
-	}
-	isLooping := func(t reconcile.TaskStatus) bool {
-		isOfUpdate := t.Key() == service && t.Why.ID == rollout.ReasonUpdate && !t.Made.Before(o.Started) && !t.Made.After(o.Ended)
-		failures := t.Report.Failures
-		return isOfUpdate && failures >= converge.CrashLoopFailures && t.Since.Sub(o.Ended) <= time.Duration(failures)*crashInterval
-	}
-	return slices.ContainsFunc(s.Services, func(svc reconcile.ServiceStatus) bool { return slices.ContainsFunc(svc.Tasks, isLooping) })
 }

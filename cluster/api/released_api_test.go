@@ -1,0 +1,94 @@
+package api_test
+
+import (
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func is[T any](T) {}
+
+func isComparable[T comparable]() {}
+
+// These released types are aliases of internal ones, which apidiff cannot follow (see .ci/compat-moved).
+// This function compiles only while they keep their released fields and methods.
+func _() {
+	is[api.Severity]("")
+	is[func(api.Severity) bool](new(api.Severity).AtLeast)
+
+	is[api.ConcernKind]("")
+
+	is[api.Ending]("")
+
+	is[api.ConcernKind](new(api.Concern).Kind)
+	is[string](new(api.Concern).Subject)
+	is[string](new(api.Concern).Reason)
+	is[api.Severity](new(api.Concern).Severity)
+	is[string](new(api.Concern).Message)
+	is[string](new(api.Concern).Action)
+	is[time.Time](new(api.Concern).Since)
+	is[string](new(api.Concern).Stack)
+	is[string](new(api.Concern).Source)
+	is[string](new(api.Concern).Node)
+	is[string](new(api.Concern).Task)
+	is[string](new(api.Concern).Volume)
+	is[string](new(api.Concern).Title)
+	is[string](new(api.Concern).Cause)
+	is[[]string](new(api.Concern).Findings)
+	is[string](new(api.Concern).Hint)
+	is[string](new(api.Concern).Next)
+	is[string](new(api.Concern).CausedBy)
+	is[[]string](new(api.Concern).Affects)
+	is[bool](new(api.Concern).Inherited)
+	is[func() string](new(api.Concern).Sentence)
+	is[func() state.Reason](new(api.Concern).AsReason)
+	is[func() bool](new(api.Concern).IsWaiting)
+	is[func() bool](new(api.Concern).MayLackDependency)
+	is[func() bool](new(api.Concern).IsCrash)
+	is[func() bool](new(api.Concern).IsOutage)
+	is[func() api.Concern](new(api.Concern).Described)
+
+	is[string](new(api.Progress).Stack)
+	is[manifest.Revision](new(api.Progress).Revision)
+	is[api.Ending](new(api.Progress).End)
+	is[manifest.Revision](new(api.Progress).To)
+	is[state.Reason](new(api.Progress).Reason)
+	is[int](new(api.Progress).Services)
+	is[int](new(api.Progress).Desired)
+	is[int](new(api.Progress).Updated)
+	is[int](new(api.Progress).Ready)
+	is[string](new(api.Progress).Change)
+	is[string](new(api.Progress).StillNew)
+	is[string](new(api.Progress).Next)
+	is[bool](new(api.Progress).IsWatched)
+	is[func() api.Concern](new(api.Progress).Explained)
+	is[func() bool](new(api.Progress).IsHeld)
+	isComparable[api.Progress]()
+
+	is[api.Progress](new(api.Verdict).Progress)
+	is[api.Ending](new(api.Verdict).Applied)
+	is[*api.Concern](new(api.Verdict).Failure)
+	is[bool](new(api.Verdict).IsConfirming)
+	is[bool](new(api.Verdict).IsSettled)
+	is[func() bool](new(api.Verdict).Works)
+	is[func(reconcile.StackStatus, reconcile.ServiceStatus) (api.Ending, state.Reason)](new(api.Verdict).OfService)
+	isComparable[api.Verdict]()
+
+	is[string](new(api.Notice).Stack)
+	is[state.Reason](new(api.Notice).Reason)
+	is[string](new(api.Notice).Service)
+	is[string](new(api.Notice).Node)
+	is[string](new(api.Notice).Volume)
+	is[api.Severity](new(api.Notice).Severity)
+	is[string](new(api.Notice).Action)
+	is[time.Time](new(api.Notice).Since)
+	is[string](new(api.Notice).Users)
+	isComparable[api.Notice]()
+
+	is[state.Outcome](new(api.Deployment).Outcome)
+	is[api.Progress](new(api.Deployment).Progress)
+	isComparable[api.Deployment]()
+}

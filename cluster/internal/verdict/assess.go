@@ -1,0 +1,81 @@
+package verdict
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// Evidence is everything that concerns are derived from. Its times are wall times.
+type Evidence struct {
+	Now        time.Time
+	Stacks     []reconcile.StackStatus
+	Sources    []Source
+	Nodes      []state.Node
+	Conditions []state.Reason // outages of the whole cluster
+	Notices    []Notice
+	Network    []reconcile.NetworkNotice
+}
+
+// maxMessage limits a message, in bytes. Messages quote programs, registries and other nodes.
+const maxMessage = 2000
+
+// Concerns returns everything that is not as it should be, most serious first.
+func Concerns(e Evidence) []Concern {
+	all := clusterConcerns(e)
+	stacks := make(map[string]*reconcile.StackStatus, len(e.Stacks))
+	for i := range e.Stacks {
+		stacks[e.Stacks[i].Name] = &e.Stacks[i]
+		all = append(all, stackConcerns(&e.Stacks[i], e.Sources)...)
+	}
+	for _, n := range e.Notices {
+		all = append(all, n.concern())
+	}
+	all = append(all, networkConcerns(e.Network)...)
+	for i := range all {
+		c := &all[i]
+		if s := stacks[c.Stack]; s != nil {
+			c.Source = cmp.Or(c.Source, s.Source)
+		}
+		c.Message = clip(c.Message)
+		c.limitPreview(SeverityError) // a broken preview is no outage
+		if _, advice := c.splitMessage(); c.Action == "" && advice == "" && c.Reason != "" && c.Severity != SeverityInfo {
+			c.Action = "see `gitopsctl explain " + c.Reason + "`"
+			if c.IsCrash() {
+				c.Action = state.TraitsOf(c.Reason).Next(c.Subject)
+			}
+		}
+		*c = c.Described()
+	}
+	sortConcerns(all)
+	traceCauses(all, stacks)
+	traceExpiries(all)
+	for i := range all {
+		all[i].addFailure(stacks[all[i].Stack], e.Stacks)
+	}
+	attributeCauses(all)
+	return all
+}
+
+// LowerPreviews keeps the problems of previews from failing the status of the cluster.
+func LowerPreviews(all []Concern) {
+	for i := range all {
+		all[i].limitPreview(SeverityWarning)
+	}
+	sortConcerns(all)
+}
+
+func (c *Concern) limitPreview(limit Severity) {
+	if _, isPreview := state.ParentSource(c.Source); isPreview {
+		c.Severity = c.Severity.atMost(limit)
+	}
+}
+
+func clip(text string) string {
+	if len(text) > maxMessage {
+		return text[:maxMessage] + "…"
+	}
+	return text
+}

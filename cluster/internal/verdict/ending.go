@@ -1,0 +1,275 @@
+package verdict
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/routes"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file decides how far a stack is with a change.
+
+// facts are what the rules know about one stack.
+type facts struct {
+	state.Stack
+	view    *state.View
+	source  *state.Source
+	status  *reconcile.StackStatus
+	awaited string       // the release whose result is wanted
+	first   state.Reason // of the status
+}
+
+// endRules are checked in order, and the first that applies decides. One without a result leaves the stack in progress.
+var endRules = []struct {
+	name    string
+	applies func(*facts) bool
+	result  func(*facts, *Progress)
+}{
+	{"removal broke a site", func(f *facts) bool { return f.Removing && f.first.ID == reconcile.ReasonRouteErrors }, endAs(EndStalled)},
+	{"being removed", func(f *facts) bool { return f.Removing }, nil},
+	{"returning after its successor failed", (*facts).isReturning, nil},
+	{"source held", func(f *facts) bool { return SourceHold(f.source.Waiting, f.source.Trouble).End != "" }, (*facts).endWithSource},
+	{"not rendered", func(f *facts) bool { return f.Wanted.Decision == state.DecisionFailed }, endAs(EndFailed)},
+	{"blocked", func(f *facts) bool { return f.Wanted.Decision == state.DecisionBlocked }, endAs(EndBlocked)},
+	{"superseded", (*facts).isSuperseded, (*facts).endSuperseded},
+	{"about to continue", func(f *facts) bool { return f.status.Undecided && (f.wentBack() || f.Ties != nil) }, nil},
+	{"another stack may repair its site", (*facts).awaitsOtherStack, nil},
+	{"rolled back as a whole", (*facts).wentBack, (*facts).endWentBack},
+	{"not applied", func(f *facts) bool { return !f.isApplied() }, (*facts).endHeld},
+	{"rolling out", func(f *facts) bool { return f.Outcome.Kind == "" }, (*facts).countRollout},
+	{"replacing its tasks", (*facts).isReplacingTasks, nil},
+	{"ended", func(*facts) bool { return true }, (*facts).endWithOutcome},
+}
+
+// ProgressToward returns how far a stack is with a revision, whose release for it was awaited.
+func ProgressToward(v *state.View, status *reconcile.StackStatus, revision manifest.Revision, awaited string) Progress {
+	p := Progress{Stack: status.Name, Revision: revision, Services: len(status.Services)}
+	e, exists := v.Stacks.Get(status.Name)
+	if !exists {
+		p.End, p.Reason = EndRemoved, state.Reason{ID: reconcile.ReasonPruned, Message: "the stack was removed"}
+		return p
+	}
+	for _, svc := range status.Services {
+		if svc.Reason.ID != reconcile.ReasonPruned { // otherwise it is not part of the revision
+			p.Desired, p.Updated, p.Ready = p.Desired+svc.Desired, p.Updated+svc.Updated, p.Ready+svc.Ready
+		}
+	}
+	if len(status.Reasons) > 0 {
+		p.Reason = status.Reasons[0]
+	}
+	src, _ := v.Sources.Get(e.Value.Source)
+	f := facts{Stack: e.Value, view: v, source: &src.Value, status: status, awaited: awaited, first: p.Reason}
+	for _, rule := range endRules {
+		if rule.applies(&f) {
+			if rule.result != nil {
+				rule.result(&f, &p)
+			}
+			break
+		}
+	}
+	return p
+}
+
+// CurrentProgress returns how far a stack is with the newest revision of its source.
+func CurrentProgress(v *state.View, status *reconcile.StackStatus) Progress {
+	e, _ := v.Stacks.Get(status.Name)
+	src, _ := v.Sources.Get(e.Value.Source)
+	return ProgressToward(v, status, src.Value.Seen, AwaitedRelease(&e.Value))
+}
+
+// AwaitedRelease returns the release whose result is that of the stack's newest change, or "".
+func AwaitedRelease(s *state.Stack) string {
+	isHeld := IsPinned(s) || s.Suspended != nil || s.Waits != nil && !reconcile.IsBuilding(s)
+	switch {
+	case s.Wanted.Decision == state.DecisionAccepted && !isHeld && !s.Removing:
+		return s.Wanted.Release // a stack with sync windows applies it shortly after acceptance
+	case s.Applied != nil:
+		return s.Applied.Release
+	}
+	return ""
+}
+
+// IsPinned reports whether a user has rolled the stack back.
+func IsPinned(s *state.Stack) bool { return s.Pinned != nil && !reconcile.WentBack(*s) }
+
+// SourceHold returns the ending of a revision that its source does not accept as a whole. It is empty for any other.
+func SourceHold(waiting []state.Reason, trouble *state.Reason) Progress {
+	switch {
+	case len(waiting) > 0:
+		return Progress{End: EndBlocked, Reason: waiting[0]}
+	case trouble != nil && trouble.ID == reconcile.ReasonRender:
+		return Progress{End: EndFailed, Reason: *trouble}
+	}
+	return Progress{}
+}
+
+func endAs(end Ending) func(*facts, *Progress) { return func(_ *facts, p *Progress) { p.End = end } }
+
+func (f *facts) wentBack() bool { return reconcile.WentBack(f.Stack) }
+
+// isApplied reports whether the stack has the wanted release. One that a user rolls back is Pinned once that has ended.
+func (f *facts) isApplied() bool {
+	return f.Applied != nil && (f.Applied.Release == f.Wanted.Release || IsPinned(&f.Stack) && f.Outcome.Kind == "")
+}
+
+func (f *facts) isReturning() bool {
+	isStarting := func(svc reconcile.ServiceStatus) bool { return svc.Step == state.StepUpdating }
+	return f.status.StoppedBy != "" && f.Wanted.Removal() && slices.ContainsFunc(f.status.Services, isStarting)
+}
+
+func (f *facts) isSuperseded() bool {
+	return f.Applied != nil && f.Applied.Release != f.awaited && (IsPinned(&f.Stack) || f.Wanted.Release != f.awaited)
+}
+
+// awaitsOtherStack reports whether the result rests on a failing site, while a stack on its networks is being deployed.
+func (f *facts) awaitsOtherStack() bool {
+	isStalled := f.Outcome.Kind == state.Stalled && f.Outcome.Reason.ID == reconcile.ReasonRouteErrors
+	isFailing := f.Outcome.Kind == state.Deployed && f.status.Down.ID == reconcile.ReasonRouteErrors
+	if !isStalled && !isFailing || !f.isApplied() && !f.wentBack() {
+		return false
+	}
+	var routed routes.Index
+	for _, e := range f.view.Stacks.All() {
+		if e.Value.Applied != nil && e.Value.Outcome.Kind == "" && routed.IsBehind(f.view, &e.Value, &f.Stack) {
+			return true
+		}
+	}
+	return false
+}
+
+// isReplacingTasks reports whether the outcome is that of tasks which a restart or new credentials are replacing.
+func (f *facts) isReplacingTasks() bool {
+	return f.Outcome.Kind == state.Deployed && (isRestarting(f.view, f.Name) || slices.ContainsFunc(f.status.Services, isRotating))
+}
+
+func (f *facts) endWithSource(p *Progress) {
+	hold := SourceHold(f.source.Waiting, f.source.Trouble)
+	p.End, p.Reason = hold.End, hold.Reason
+}
+
+// endSuperseded finds the outcome of the awaited release after a newer one has replaced it.
+func (f *facts) endSuperseded(p *Progress) {
+	p.End = EndSuperseded
+	p.Reason = state.Reason{ID: reconcile.ReasonRevision, Message: f.Outcome.Change() + " arrived before the rollout finished"}
+	all := reconcile.Deployments(f.Stack)
+	if at := slices.IndexFunc(all, func(o state.Outcome) bool { return o.Release == f.awaited }); at >= 0 {
+		p.Reason = state.Reason{}
+		p.endWith(all[at])
+	}
+}
+
+func (f *facts) endWentBack(p *Progress) {
+	if f.status.Outcome.Kind == state.Deployed { // releases up to 0.4.0 kept no outcome of a value
+		p.End, p.Reason = EndRolledBack, *f.Pinned
+		return
+	}
+	f.endWithOutcome(p)
+}
+
+// endHeld says why the wanted release is not applied. Without a hold, it follows in a moment.
+func (f *facts) endHeld(p *Progress) {
+	switch {
+	case f.Pinned != nil:
+		p.End, p.Reason = EndPinned, *f.Pinned
+	case f.Suspended != nil:
+		p.End, p.Reason = EndSuspended, *f.Suspended
+	case f.Waits != nil && !reconcile.IsBuilding(&f.Stack):
+		p.End, p.Reason = EndBlocked, *f.Waits
+	case f.status.Suspended:
+		p.End, p.Reason = EndSuspended, state.Reason{ID: reconcile.ReasonSuspended, Message: "gitops.yaml sets suspend: true"}
+	}
+}
+
+func (f *facts) endWithOutcome(p *Progress) {
+	o := &f.status.Outcome
+	if findService(f.status, p.Reason.Cause.Service).IsUndoneEarlier {
+		p.Reason = state.Reason{}
+	}
+	p.endWith(*o)
+	p.StillNew = state.ListSome(f.status.StillNew)
+	hasFailed := p.End == EndRolledBack || p.End == EndStalled && !o.Reason.Is(state.ClassWaiting)
+	if failed, found := findFailure(f.status, o.Reason.Cause.Service); found && hasFailed {
+		p.Update = failed.String()
+		p.Commit = failed.Revision.Commit
+		p.Now = describeNow(f.status, "")
+		if _, advice := SplitReason(p.Reason); p.End == EndStalled {
+			p.Next = cmp.Or(failed.next(), advice, p.Next)
+		}
+	}
+}
+
+// countRollout counts the tasks of the applied release. A step of a canary ends the wait for it.
+func (f *facts) countRollout(p *Progress) {
+	p.Desired, p.Updated = 0, 0
+	if p.Reason.ID == reconcile.ReasonPruned || findService(f.status, p.Reason.Cause.Service).IsUndoneEarlier {
+		p.Reason = state.Reason{} // it is not about this rollout
+	}
+	p.IsWatched = slices.ContainsFunc(f.status.Services, func(svc reconcile.ServiceStatus) bool { return svc.Step == state.StepMonitoring })
+	for _, svc := range f.status.Services {
+		desired, updated, begun := releaseTaskCounts(f.view, f.Stack, svc)
+		isUp := svc.Step == state.StepDone || svc.Step == state.StepMonitoring && svc.Ready >= desired && servesTarget(f.view, svc)
+		p.IsWatched = p.IsWatched && (begun && isUp || svc.Reason.ID == reconcile.ReasonPruned)
+		p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
+		if begun && svc.Reason.Is(state.ClassStep) { // otherwise an older revision's rollout is waiting, and this one ends it
+			p.End, p.Reason = EndBlocked, svc.Reason
+		}
+	}
+}
+
+// servesTarget reports whether the node of each task has applied its spec, as by a reload, and sees it listen on the ports
+// that are published or routed to it.
+func servesTarget(v *state.View, svc reconcile.ServiceStatus) bool {
+	for i := range svc.Tasks {
+		t := &svc.Tasks[i]
+		isClosed := func(e converge.Entrance) bool {
+			return t.Report.Sockets == nil || !slices.Contains(t.Report.Sockets.Open, e.Port)
+		}
+		if t.Desired != state.DesiredRun {
+			continue
+		}
+		isApplied := t.Over() || t.Report.Spec == t.Spec && t.Report.Reason.ID != converge.ReasonReload
+		if !isApplied || slices.ContainsFunc(converge.Entrances(v.ServiceSpec(t.Spec), &t.Report), isClosed) {
+			return false
+		}
+	}
+	return true
+}
+
+// isRestarting reports whether a restart of one of the stack's services is under way and needs no operator.
+func isRestarting(v *state.View, stack string) bool {
+	for _, e := range v.Services.Below(stack + "/") {
+		svc := &e.Value
+		spec, _ := v.Specs.Get(svc.Target)
+		isActive := svc.Step == state.StepUpdating || svc.Step == state.StepMonitoring
+		isHeld := svc.Hold == state.HoldStopped || svc.Halted != nil || svc.Removing
+		if svc.Restart > 0 && isActive && !isHeld && !spec.Value.Service.Job() {
+			return true
+		}
+	}
+	return false
+}
+
+// isRotating reports whether the tasks of a service are getting new credentials, and nothing has gone wrong so far.
+func isRotating(svc reconcile.ServiceStatus) bool {
+	isSuccessor := func(t reconcile.TaskStatus) bool {
+		return t.Why.ID == rollout.ReasonRotated && t.Desired != state.DesiredStop && t.Done.IsZero()
+	}
+	return svc.Reason.ID == rollout.ReasonRotated || svc.Health == reconcile.Progressing && slices.ContainsFunc(svc.Tasks, isSuccessor)
+}
+
+// releaseTaskCounts returns how many tasks of a service the applied release wants, and how many run it. The service's
+// own counts refer to its target spec, which differs before the rollout starts and after it fails.
+func releaseTaskCounts(v *state.View, s state.Stack, svc reconcile.ServiceStatus) (desired, updated int, begun bool) {
+	rel, _ := v.Releases.Get(s.Applied.Release)
+	want := rel.Value.Services[svc.Name]
+	if now, ok := v.Services.Get(state.ServiceKey(s.Name, svc.Name)); ok && now.Value.Target == want || svc.IsUndoneEarlier {
+		return svc.Desired, svc.Updated, true
+	}
+	spec, _ := v.Specs.Get(want)
+	return reconcile.Desired(v, s.Name, &spec.Value), 0, false
+}

@@ -1,0 +1,255 @@
+package verdict
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file connects a failure to the update behind it, and chooses the next step.
+
+// StepKind is a command that can follow a failure.
+type StepKind string
+
+// The kinds of steps.
+const (
+	StepRetry        StepKind = "retry"
+	StepAccept       StepKind = "accept" // check --accept
+	StepRollback     StepKind = "rollback"
+	StepRollbackData StepKind = "rollback-with-data"
+)
+
+// Step is a command that a concern advises.
+type Step struct {
+	Kind     StepKind `json:"kind"`
+	Stack    string   `json:"stack"`
+	Service  string   `json:"service,omitempty"`
+	Revision string   `json:"revision,omitempty"`
+	// ThenRetry is set if the stack was rolled back for the answer that the step accepts.
+	ThenRetry bool `json:"thenRetry,omitempty"`
+	// Deployment makes the operation fail once the stack has a newer one.
+	Deployment string `json:"deployment"`
+}
+
+// DeploymentID identifies an attempt to deploy a release.
+func DeploymentID(o *state.Outcome) string {
+	return manifest.Hash([]any{o.Revision, o.Release, o.Kind})[:12]
+}
+
+func (s Step) command() string {
+	target := strings.TrimSuffix(s.Stack+"/"+s.Service, "/") + strings.TrimSuffix(fmt.Sprintf(" %.8s", s.Revision), " ")
+	switch s.Kind {
+	case StepAccept:
+		return "`gitopsctl check " + target + " --accept`"
+	case StepRollbackData:
+		return "`gitopsctl rollback " + target + " --with-data`"
+	}
+	return "`gitopsctl " + string(s.Kind) + " " + target + "`"
+}
+
+// failure is a failed update, as the rules see it.
+type failure struct {
+	reconcile.Update
+	stack *reconcile.StackStatus
+}
+
+// stepRules choose the next step after a failed update. The first that applies decides. If none does, the failure's
+// reason has the step.
+var stepRules = []struct {
+	name    string
+	applies func(failure) bool
+	advise  func(failure) string
+}{
+	{"a new value has failed", func(f failure) bool { return f.stack.Outcome.Trigger.IsValue() }, nil},
+	{"still migrating", func(f failure) bool { return f.Phase == reconcile.UpdateMigrating }, func(f failure) string {
+		return fmt.Sprintf("wait, because it may still be migrating; if `gitopsctl logs %s/%s` shows that it fails, run %s",
+			f.stack.Name, f.Service, f.rollback().command())
+	}},
+	{"it may yet go back by itself", func(f failure) bool { return f.stack.Outcome.Kind == "" }, nil},
+	{"data has a checkpoint", failure.needsData, func(f failure) string {
+		return fmt.Sprintf("run %s, which sets aside the writes since %s, or push a fix",
+			f.rollback().command(), f.Checkpoint.UTC().Format(time.RFC3339))
+	}},
+	{"crashed after its deployment", func(f failure) bool { return f.Phase == reconcile.UpdateCrashed }, func(f failure) string {
+		return "run " + f.rollback().command() + ", or push a fix"
+	}},
+}
+
+// needsData reports whether a failure lasts, and a checkpoint has the data of the last version that worked.
+func (f failure) needsData() bool {
+	isStalled := f.stack.Outcome.Kind == state.Stalled && !reconcile.AwaitsData(f.stack.Outcome.Reason)
+	isFailing := findService(f.stack, f.Service).Step == state.StepPaused || f.Phase == reconcile.UpdateOpen && f.isForSite()
+	return !f.Checkpoint.IsZero() && (isStalled && isFailing || f.Phase == reconcile.UpdateCrashed)
+}
+
+func (f failure) isForSite() bool { return f.stack.Outcome.Reason.ID == reconcile.ReasonRouteErrors }
+
+func (f failure) rollback() Step {
+	step := Step{Kind: StepRollback, Stack: f.stack.Name, Revision: f.Back}
+	if !f.Checkpoint.IsZero() {
+		step.Kind = StepRollbackData
+	}
+	return step
+}
+
+// next returns the advice of the first rule that applies, or "".
+func (f failure) next() string {
+	for _, rule := range stepRules {
+		switch {
+		case !rule.applies(f):
+		case rule.advise == nil:
+			return ""
+		case f.isForSite() && f.stack.Outcome.Kind == state.Stalled:
+			return rule.advise(f) + "; if that answer is intended, run " + Step{Kind: StepAccept, Stack: f.stack.Name}.command()
+		default:
+			return rule.advise(f)
+		}
+	}
+	return ""
+}
+
+func (f failure) String() string {
+	if f.From == f.To {
+		return f.Service + ", with the same image " + FamiliarName(f.To)
+	}
+	return f.Service + ", from " + FamiliarName(f.From) + " to " + FamiliarName(f.To)
+}
+
+// FamiliarName leaves out what Docker does, and shortens a digest.
+func FamiliarName(image string) string {
+	name, digest, hasDigest := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(image, "docker.io/"), "library/"), "@")
+	if hasDigest {
+		return fmt.Sprintf("%s@%.19s", name, digest)
+	}
+	return name
+}
+
+// findFailure returns the update of a service. If the stack has failed as a whole, another one of its deployment counts
+// too, preferably with data.
+func findFailure(s *reconcile.StackStatus, service string) (f failure, found bool) {
+	hasFailed := s.Outcome.Kind == state.Stalled || s.Outcome.To.Commit != ""
+	isCause := service == "" || service == s.Outcome.Reason.Cause.Service || s.Outcome.Reason.Cause.Site != ""
+	for _, u := range s.Updates {
+		if u.Service == service {
+			return failure{u, s}, true
+		}
+		isOfDeployment := hasFailed && isCause && u.Phase != reconcile.UpdateCrashed && !findService(s, u.Service).IsUndoneEarlier
+		if isOfDeployment && (!found || f.Checkpoint.IsZero() && !u.Checkpoint.IsZero()) {
+			f, found = failure{u, s}, true
+		}
+	}
+	return f, found
+}
+
+// addFailure names the update behind a concern of a stack, says what clients get now, and sets the next step.
+func (c *Concern) addFailure(s *reconcile.StackStatus, all []reconcile.StackStatus) {
+	if s == nil || c.Severity == SeverityInfo {
+		return
+	}
+	own := s
+	if culprit := c.findCulprit(all); culprit != nil {
+		s = culprit
+		c.Hint = "it began to fail when stack " + s.Name + " got " + ShortCommits(s.Outcome.Change())
+		_, c.Action = SplitReason(s.Outcome.Reason)
+		c.Next = c.Action
+	}
+	isStalled := s.Outcome.Kind == state.Stalled
+	if isStalled && c.Kind == ConcernService && hasTaskFailed(c.Reason) && !c.isDependent && c.advice == "" && !c.hasOutcomeAdvice {
+		c.Next = joinAdvice(c.Next, adviseOnStall(s.Name))
+	}
+	if f, found := c.findOwnFailure(s); found {
+		c.Update = f.String()
+		c.Commit = f.Revision.Commit
+		c.Now = describeNow(own, c.service())
+		c.Task = cmp.Or(c.Task, s.Outcome.Reason.Task(s.Name))
+		c.advise(f)
+	}
+	c.addSteps(own, s)
+}
+
+// findOwnFailure returns the update that a concern is about. One that follows from another concern has none.
+func (c *Concern) findOwnFailure(s *reconcile.StackStatus) (failure, bool) {
+	isStall := c.Kind == ConcernDeployment && s.Outcome.Kind == state.Stalled && c.Reason == s.Outcome.Reason.ID
+	isOutage := c.Kind == ConcernService && isError(*c) && !c.isDependent
+	if c.follows != "" || !isStall && !isOutage && c.Kind != ConcernRollback {
+		return failure{}, false
+	}
+	service := c.service()
+	if service == "" || c.Stack != s.Name {
+		service = s.Outcome.Reason.Cause.Service
+	}
+	f, found := findFailure(s, service)
+	isPast := isOutage && f.Phase == reconcile.UpdateUndone && findService(s, f.Service).Step == state.StepDone
+	return f, found && !isPast
+}
+
+func (c *Concern) advise(f failure) {
+	if next := f.next(); next != "" && c.Kind != ConcernRollback {
+		c.Next = next
+		c.Action = next
+	}
+}
+
+// findCulprit returns the stack that has stalled for a site, if that has no advice of its own stack.
+func (c *Concern) findCulprit(all []reconcile.StackStatus) (found *reconcile.StackStatus) {
+	for i := 0; i < len(all) && c.site != "" && c.Action != ""; i++ {
+		if o := &all[i].Outcome; all[i].Source == c.Source && o.Kind == state.Stalled && o.Reason.Cause.Site == c.site {
+			found = &all[i]
+		}
+	}
+	return found
+}
+
+// addSteps lists the commands that the next step names.
+func (c *Concern) addSteps(own, culprit *reconcile.StackStatus) {
+	candidates := []Step{{Kind: StepAccept, Stack: own.Name}}
+	for _, kind := range []StepKind{StepRollbackData, StepRollback, StepRetry, StepAccept} {
+		candidates = append(candidates, Step{Kind: kind, Stack: culprit.Name})
+	}
+	for _, u := range culprit.Updates {
+		candidates = append(candidates, failure{u, culprit}.rollback(), Step{Kind: StepRetry, Stack: culprit.Name, Service: u.Service})
+	}
+	for _, step := range candidates {
+		outcome := &culprit.Outcome
+		if step.Stack == own.Name {
+			outcome = &own.Outcome
+		}
+		step.Deployment = DeploymentID(outcome)
+		step.ThenRetry = step.Kind == StepAccept && outcome.Kind == state.RolledBack
+		if strings.Contains(c.Next, step.command()) && !slices.Contains(c.Steps, step) {
+			c.Steps = append(c.Steps, step)
+		}
+	}
+	slices.SortStableFunc(c.Steps, func(a, b Step) int { return strings.Index(c.Next, a.command()) - strings.Index(c.Next, b.command()) })
+}
+
+// describeNow says what the clients of a service get, or those of a stack if service is empty.
+func describeNow(s *reconcile.StackStatus, service string) string {
+	for i := range s.Services {
+		if svc := &s.Services[i]; (service == "" || svc.Name == service) && isDown(svc, nil) {
+			return "down: " + svc.Name + " has no ready task"
+		}
+	}
+	graded := func(grade state.SiteGrade) []state.Site {
+		return slices.DeleteFunc(slices.Clone(s.Sites), func(site state.Site) bool {
+			return site.Grade != grade || service != "" && site.Service != service
+		})
+	}
+	if failing := graded(state.SiteFailing); len(failing) > 0 {
+		return "down: " + describeSites(failing[:1])
+	}
+	if svc := findService(s, service); svc.Reason.ID == converge.ReasonCrashLoop {
+		return "running between two crashes"
+	}
+	if working := graded(state.SiteWorking); len(working) > 0 {
+		return "up: " + describeSites(working[:1])
+	}
+	return "running, and no site is checked"
+}

@@ -1,0 +1,66 @@
+package verdict
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+func TestNextStepAfterAFailedUpdate(t *testing.T) {
+	taken := time.Unix(1e9, 0)
+	for name, c := range map[string]struct {
+		outcome state.OutcomeKind
+		update  reconcile.Update
+		want    string // the start of the advice
+		step    StepKind
+	}{
+		"late crash": {state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed}, "run `gitopsctl rollback shop`,", StepRollback},
+		"late crash with data, before later commits": {
+			state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed, Checkpoint: taken, Back: "0123456789"},
+			"run `gitopsctl rollback shop 01234567 --with-data`, which sets aside the writes since 2001-09-09", StepRollbackData,
+		},
+		"failed migration": {
+			state.Stalled, reconcile.Update{Phase: reconcile.UpdateOpen, Checkpoint: taken},
+			"run `gitopsctl rollback shop --with-data`", StepRollbackData,
+		},
+		"no copy":   {state.Stalled, reconcile.Update{Phase: reconcile.UpdateOpen}, "see `gitopsctl logs shop/web`", StepRetry},
+		"migrating": {state.Stalled, reconcile.Update{Phase: reconcile.UpdateMigrating, Checkpoint: taken}, "wait, ", StepRollbackData},
+	} {
+		c.update.Service, c.update.From, c.update.To = "web", "app:1", "app:2"
+		why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1"}
+		task := reconcile.TaskStatus{Report: state.Report{Failures: 2, Reason: why, Ended: why}}
+		svc := reconcile.ServiceStatus{
+			Stack: "shop", Name: "web", Health: reconcile.Degraded, Desired: 1, Reason: why, Tasks: []reconcile.TaskStatus{task},
+		}
+		if c.outcome == state.Stalled {
+			svc.Step = state.StepPaused
+		}
+		got := Concerns(Evidence{Stacks: []reconcile.StackStatus{{
+			Name: "shop", Outcome: state.Outcome{Kind: c.outcome}, Services: []reconcile.ServiceStatus{svc},
+			Updates: []reconcile.Update{c.update},
+		}}})[0]
+		if !strings.HasPrefix(got.Next, c.want) || len(got.Steps) != 1 || got.Steps[0].Kind != c.step {
+			t.Errorf("%s: next %q, steps %+v", name, got.Next, got.Steps)
+		}
+		if got.Update != "web, from app:1 to app:2" || got.Now != "down: web has no ready task" {
+			t.Errorf("%s: update %q, now %q", name, got.Update, got.Now)
+		}
+	}
+}
+
+func TestDeploymentIDChangesWithTheResult(t *testing.T) {
+	first := state.Outcome{Revision: manifest.Revision{Commit: "a"}, Release: "r", Kind: state.Stalled}
+	for _, later := range []state.Outcome{
+		{Revision: manifest.Revision{Commit: "b"}, Release: "r", Kind: state.Stalled},
+		{Revision: first.Revision, Release: "r", Kind: state.Deployed},
+	} {
+		if DeploymentID(&first) == DeploymentID(&later) {
+			t.Errorf("%+v has the ID of %+v", later, first)
+		}
+	}
+}

@@ -1,0 +1,223 @@
+package verdict
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file has the concerns of single services.
+
+// serviceConcern returns the most serious concern of a service.
+func serviceConcern(stack *reconcile.StackStatus, svc *reconcile.ServiceStatus) (Concern, bool) {
+	if stack.Removing || svc.Reason.ID == reconcile.ReasonPruned || svc.Health == reconcile.Suspended {
+		return Concern{}, false
+	}
+	task := failingTask(svc)
+	isUnreachable := svc.Down.ID != "" && svc.Down.ID != reconcile.ReasonPortUnused
+	isPaused := svc.Step == state.StepPaused
+	switch {
+	case isUnreachable && !(isPaused && isDown(svc, task)): // otherwise the reason of the pause says more
+		why := svc.Down
+		if isPaused {
+			why = svc.Reason
+		}
+		c := newServiceConcern(svc, SeverityCritical, why)
+		c.Title = c.Subject + " is down"
+		c.Since = svc.DownSince
+		return c, true
+	case isUnhealthy(svc), cannotStart(svc, task): // a rollout that cannot start a task is Progressing until its deadline
+		return outageConcern(svc, task), true
+	}
+	return lesserConcern(svc)
+}
+
+func newServiceConcern(svc *reconcile.ServiceStatus, severity Severity, why state.Reason) Concern {
+	c := newStackConcern(ConcernService, state.ServiceKey(svc.Stack, svc.Name), severity, why)
+	c.Task = why.Task(svc.Stack)
+	return c
+}
+
+func isUnhealthy(svc *reconcile.ServiceStatus) bool {
+	return svc.Health == reconcile.Degraded || svc.Health == reconcile.Missing
+}
+
+func isUnknown(task *reconcile.TaskStatus) bool {
+	return task != nil && task.Report.Reason.ID == reconcile.ReasonRuntime
+}
+
+func isDown(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) bool {
+	return isUnknown(task) || svc.Ready == 0 && svc.Desired > 0 && !IsJob(svc) && !svc.NotStarted
+}
+
+func cannotStart(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) bool {
+	return svc.Reason.ID == reconcile.ReasonNoPlace && svc.Health != reconcile.Healthy ||
+		task != nil && (task.Report.Retry || task.Report.Phase == state.PhaseUnknown)
+}
+
+// IsJob reports whether the tasks of a service are meant to exit.
+func IsJob(s *reconcile.ServiceStatus) bool {
+	return s.Mode == manifest.ReplicatedJob || s.Mode == manifest.GlobalJob || s.Schedule != nil
+}
+
+// outageConcern is that of a service whose tasks fail or are missing.
+func outageConcern(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) Concern {
+	c := newServiceConcern(svc, SeverityWarning, svc.Reason)
+	if isDown(svc, task) {
+		c.Severity = SeverityCritical
+	} else if isUnhealthy(svc) {
+		c.Severity = SeverityError
+	}
+	describeOutage(&c, svc, task)
+	c.Title = c.Subject + " " + outageState(svc, task)
+	why := svc.Reason
+	if task != nil && c.Reason == task.Report.Reason.ID {
+		why = task.Report.Reason
+	}
+	c.isDependent = svc.NotStarted || converge.Gated(why) && why.ID == c.Reason && why.ID != converge.ReasonSuperseded
+	c.awaitsStack = c.isDependent && converge.OfStack(why)
+	c.blamedTask = why.Task(svc.Stack)
+	return c
+}
+
+// lesserConcern returns that of a service that runs.
+func lesserConcern(svc *reconcile.ServiceStatus) (Concern, bool) {
+	c := newServiceConcern(svc, SeverityWarning, svc.Reason)
+	switch {
+	case svc.Reason.Is(state.ClassStep):
+		c.Kind = ConcernDeployment
+		if c.Reason == rollout.ReasonFailing {
+			c.Severity = SeverityError
+		}
+	case svc.Drifted > 0:
+		c.Kind, c.Action = ConcernDrift, "see `gitopsctl diff "+svc.Stack+"`"
+	case svc.Reason.ID == reconcile.ReasonUnmeasured:
+	case svc.Down.ID != "":
+		c.Reason = svc.Down.ID
+		c.quote(c.Subject+": ", svc.Down)
+	case svc.Reason.ID == converge.ReasonUnhealthy && svc.Health == reconcile.Healthy: // it has recovered
+		c.Severity = SeverityInfo
+		c.Title = c.Subject + " was restarted"
+	default:
+		return Concern{}, false
+	}
+	return c, true
+}
+
+// outageState says in a few words how a service fails.
+func outageState(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) string {
+	switch {
+	case isUnknown(task):
+		return "may be down"
+	case isDown(svc, task):
+		return "is down"
+	case svc.NotStarted:
+		return "has not started"
+	case IsJob(svc):
+		return "did not complete"
+	case svc.Ready < svc.Desired:
+		return "is partly down"
+	case svc.Step == state.StepDone:
+		return "is failing"
+	}
+	return "cannot finish its update"
+}
+
+// IsCrash reports whether a concern is about a service whose tasks keep ending or failing their health check.
+func (c Concern) IsCrash() bool {
+	return c.Kind == ConcernService && c.Severity.AtLeast(SeverityError) && c.is(state.ClassCrash)
+}
+
+// IsOutage reports whether a concern fails a deployment. A task that exited with code 0 may have been meant to.
+func (c Concern) IsOutage() bool {
+	return c.Severity == SeverityCritical && c.Reason != reconcile.ReasonStopped || c.IsCrash()
+}
+
+// failingTask returns the task that best explains why a service is not healthy, or nil.
+func failingTask(svc *reconcile.ServiceStatus) *reconcile.TaskStatus {
+	var found *reconcile.TaskStatus
+	for i := range svc.Tasks {
+		t := &svc.Tasks[i]
+		r := t.Report
+		isFailing := r.Reason.ID == converge.ReasonCrashLoop || r.Reason.ID == converge.ReasonReload ||
+			!r.Ready() && (r.Reason.ID != "" || r.Failures > 0)
+		if !isFailing || t.Earlier || t.Desired == state.DesiredStop || svc.Schedule != nil {
+			continue
+		}
+		if r.Reason.ID == reconcile.ReasonRuntime {
+			return t
+		}
+		if found == nil || r.Failures > found.Report.Failures {
+			found = t
+		}
+	}
+	return found
+}
+
+// describeOutage words the concern of a service whose tasks fail or are missing.
+func describeOutage(c *Concern, svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) {
+	key := c.Subject
+	switch {
+	case svc.NotStarted:
+		c.Reason, c.Message = ReasonStackMissing, "no task is running for "+key+": the stack's rollout is stalled"
+		c.Action = "fix the service that it waits for"
+		return
+	case svc.Health == reconcile.Missing:
+		c.Reason = cmp.Or(c.Reason, ReasonStackMissing)
+		c.Message = strings.TrimSuffix("no task is running for "+key+": "+svc.Reason.Message, ": ")
+		return
+	case task != nil && (c.Reason == "" || !IsJob(svc) && isBetterExplained(svc, task.Report)):
+		describeTask(c, task)
+	case c.Reason == "":
+		c.Reason, c.Message = rollout.ReasonMissing, key+" is waiting for its tasks to start"
+	}
+	if svc.Ready > 0 && svc.Ready < svc.Desired {
+		c.Message = fmt.Sprintf("%s (%d of %d ready)%s", key, svc.Ready, svc.Desired, strings.TrimPrefix(c.Message, key))
+	}
+}
+
+// isBetterExplained reports whether a task's report says more than its service's reason. That is not so if the
+// service waits for something else, such as a user's decision.
+func isBetterExplained(svc *reconcile.ServiceStatus, r state.Report) bool {
+	why := svc.Reason
+	isAboutTask := strings.HasPrefix(why.ID, "rollout.") || why.ID == r.Reason.ID || why.ID == r.Ended.ID
+	awaitsUser := svc.NeedsDecision || why.Is(state.ClassStep)
+	return r.Reason.ID == reconcile.ReasonRuntime || isAboutTask && !awaitsUser
+}
+
+// describeTask words a concern after a task's report. The reason of a crashing task is that of its last exit, so that
+// it does not change with every start.
+func describeTask(c *Concern, t *reconcile.TaskStatus) {
+	key, r := c.Subject, t.Report
+	why, logs := cmp.Or(r.Reason, r.Ended), "see `gitopsctl logs "+key+"`"
+	c.Reason = why.ID
+	c.Task = t.ID
+	c.Since = t.Since
+	c.quote(key+": ", why)
+	isBetweenCrashes := why.ID == r.Ended.ID || why.ID == converge.ReasonCrashLoop || why.ID == converge.ReasonStarting
+	switch {
+	case isBetweenCrashes && r.Failures >= converge.CrashLoopFailures && r.Ended.ID != "" && !t.Over():
+		c.Reason, c.Action = r.Ended.ID, logs
+		restarts := state.Count(max(1, r.Restarts()), "restart")
+		switch {
+		case why.ID == converge.ReasonCrashLoop:
+			c.Message = key + " " + why.Message
+		case r.Ended.ID == converge.ReasonExit:
+			c.Message = fmt.Sprintf("%s keeps exiting with code %d (%s)", key, r.ExitCode, restarts)
+		default:
+			c.quote(fmt.Sprintf("%s keeps failing (%s): it ", key, restarts), r.Ended)
+		}
+	case why.ID == converge.ReasonExit, why.ID == converge.ReasonOOM, why.ID == converge.ReasonUnhealthy,
+		why.ID == converge.ReasonUnready, why.ID == converge.ReasonAttempts:
+		c.Message, c.Action = key+" "+why.Message, logs
+	case why.ID == converge.ReasonStarting:
+		c.Message = key + " " + why.Message
+	}
+	c.Action = cmp.Or(state.TraitsOf(c.Reason).Next(key), c.Action)
+}

@@ -1,0 +1,118 @@
+package status
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// UpdatePhase says what has become of an [Update].
+type UpdatePhase string
+
+// The phases of an update.
+const (
+	UpdateUndone    UpdatePhase = "undone"    // the service is back on its last working version, or on its way there
+	UpdateMigrating UpdatePhase = "migrating" // it is overdue, but has not crashed and may be migrating data
+	UpdateOpen      UpdatePhase = "open"      // its deployment is in progress or has stalled
+	UpdateCrashed   UpdatePhase = "crashed"   // soon after its deployment
+)
+
+// Update is the change of a service from its last working version.
+type Update struct {
+	Service  string            `json:"service"`
+	Phase    UpdatePhase       `json:"phase"`
+	From     string            `json:"from"` // the images are the same if something else has changed
+	To       string            `json:"to"`
+	Revision manifest.Revision `json:"revision"` // that has brought it
+	// Back is the commit that a rollback must name, because later ones have been deployed since.
+	Back string `json:"back,omitempty"`
+	// Checkpoint is when the copy was taken that `rollback --with-data` would restore, or zero without a complete one.
+	Checkpoint time.Time `json:"checkpoint,omitzero"`
+}
+
+func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Update) {
+	for _, name := range rel.Names() {
+		key := state.ServiceKey(s.Name, name)
+		svc := lookup.Service(v, key)
+		u := Update{Service: name, Revision: svc.Revision}
+		var from, to string
+		u.Phase, from, to = classifyUpdate(v, s, key, svc)
+		old, next := v.FindSpec(from), v.FindSpec(to)
+		if from == to || old == nil || next == nil || next.Job() {
+			continue
+		}
+		u.From, u.To = changedImages(old, next)
+		switch {
+		case svc.Bad != "":
+			u.Revision = svc.BadRevision
+		case u.Phase == UpdateUndone:
+			u.Revision = s.History[0].Revision
+		case u.Revision != s.Outcome.Revision:
+			u.Back = lastCommitWith(v, s, name, from)
+		}
+		if u.From != u.To {
+			u.Checkpoint = migration.RestorableSince(v, s.Name, old, v.ServiceSpec(svc.Target))
+		}
+		all = append(all, u)
+	}
+	return all
+}
+
+// classifyUpdate returns the specs before and after the latest change of a service that is not known to work.
+func classifyUpdate(v *state.View, s *state.Stack, key string, svc *state.Service) (phase UpdatePhase, from, to string) {
+	name := key[len(s.Name)+1:]
+	isOpen := s.Outcome.Kind == "" || s.Outcome.Kind == state.Stalled
+	switch {
+	case svc.Bad != "":
+		return UpdateUndone, svc.Target, svc.Bad
+	case deployment.WentBack(*s) && deployment.HasRevertEntry(s):
+		return UpdateUndone, change.StableSpec(v, s, name), lookup.ReleaseByHash(v, s.History[0].Release).Services[name]
+	case isOverdueMigration(v, key, svc):
+		return UpdateMigrating, svc.Stable, svc.Target
+	case svc.Stable != svc.Target:
+		return UpdateOpen, svc.Stable, svc.Target
+	case isOpen && change.StableSpec(v, s, name) != svc.Target:
+		return UpdateOpen, change.StableSpec(v, s, name), svc.Target
+	case probation.HasCrashed(v, key, svc):
+		return UpdateCrashed, svc.Probation.Worked, svc.Target
+	}
+	return "", "", ""
+}
+
+// isOverdueMigration reports whether an update has stalled or is reported as down, while its task has neither become ready
+// nor crashed. A program that keeps failing under a supervisor looks the same, so only its log can tell.
+func isOverdueMigration(v *state.View, key string, svc *state.Service) bool {
+	if svc.Step == state.StepPaused {
+		return svc.Reason.ID == rollout.ReasonMigrating && !probation.HasCrashed(v, key, svc)
+	}
+	return svc.Down.ID != "" && migration.MigratingData(v, svc, []rollout.Slot{{Tasks: deployment.TasksOf(v, key)}}) != ""
+}
+
+// changedImages returns those of the first container whose image differs, or else those of the main one.
+func changedImages(old, next *manifest.Service) (from, to string) {
+	for i := range next.Containers {
+		if was := old.Container(next.Containers[i].Name); was != nil && was.Image != next.Containers[i].Image {
+			return was.Image, next.Containers[i].Image
+		}
+	}
+	return old.Main().Image, next.Main().Image
+}
+
+// lastCommitWith returns the newest commit that has run a service with a spec, or "".
+func lastCommitWith(v *state.View, s *state.Stack, service, spec string) string {
+	at := slices.IndexFunc(s.History, func(o state.Outcome) bool {
+		return lookup.ReleaseByHash(v, o.WorkingRelease()).Services[service] == spec
+	})
+	if at < 0 {
+		return ""
+	}
+	return s.History[at].Revision.Commit
+}
