@@ -1,4 +1,4 @@
-import type { Concern as Reported } from "./api/concerns";
+import type { Concern as Reported, Step } from "./api/concerns";
 import type { Operation, Overview, Reason } from "./api/types";
 import { href, taskHref } from "./router";
 import type { Tone } from "./status";
@@ -13,8 +13,11 @@ export interface Concern {
   details?: Record<string, string | undefined>;
   link?: { label: string; href: string };
   operation?: Operation;
+  steps?: Step[];
+  /** The change that has failed. */
+  update?: { text: string; stack: string; commit?: string };
   /** The failed task whose last log lines are shown. */
-  output?: { stack: string; task: string; previous?: boolean };
+  output?: { stack: string; task: string };
 }
 
 const toneBySeverity = { critical: "bad", error: "bad", warning: "warn", info: "neutral" } as const;
@@ -60,17 +63,15 @@ function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Conce
   switch (kind) {
     case "service":
       return { link: investigate, output };
-    case "rollback":
-      return {
-        link: investigate,
-        output,
-        operation: isOnStackPage ? { kind: "retry", stack } : undefined,
-      };
+    case "rollback": {
+      const lacksRetry = isOnStackPage && !concern.steps?.some((step) => step.kind === "retry");
+      return { link: investigate, output, operation: lacksRetry ? { kind: "retry", stack } : undefined };
+    }
     case "drift":
       return { title: `${stack} has drifted`, link: tab("See drift", "changes") };
     case "deployment": {
       const [headline, label, name] = deploymentWording[reason] ?? [undefined, "Review changes", "changes"];
-      return { title: headline && `${stack} ${headline}`, link: tab(label, name) };
+      return { title: headline && `${stack} ${headline}`, link: tab(label, name), output };
     }
     default:
       return { link: stack && !isOnStackPage ? investigate : undefined };
@@ -78,7 +79,22 @@ function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Conce
 }
 
 export function display(concern: Reported, overview: Overview, isOnStackPage = false): Concern {
-  const { kind, reason, message, title, cause, findings, affects, hint, next } = concern;
+  const {
+    kind,
+    reason,
+    message,
+    title,
+    cause,
+    findings,
+    affects,
+    hint,
+    next,
+    now,
+    steps,
+    update,
+    commit,
+    stack = "",
+  } = concern;
   const own: Partial<Concern> =
     kind === "node"
       ? { link: { label: "See nodes", href: href("nodes") } }
@@ -91,26 +107,10 @@ export function display(concern: Reported, overview: Overview, isOnStackPage = f
     title: own.title ?? title,
     reason: { id: reason, message: cause ?? message },
     findings,
-    details: { Affects: affects?.join(", "), Hint: hint, Next: next },
+    steps,
+    update: update ? { text: update, stack, commit } : undefined,
+    details: { Now: now, Affects: affects?.join(", "), Hint: hint, Next: next },
   };
-}
-
-const severities = Object.keys(toneBySeverity);
-
-function bySeverity(a: Reported, b: Reported) {
-  return severities.indexOf(a.severity) - severities.indexOf(b.severity);
-}
-
-/** Folds each concern into the one that it follows from, which takes the worse severity. */
-export function causesOf(all: Reported[]): Reported[] {
-  const causes = all.filter(({ causedBy }) => !causedBy).map((cause) => ({ ...cause }));
-  for (const effect of all.filter(({ causedBy }) => causedBy)) {
-    const candidates = causes.filter(({ subject }) => subject === effect.causedBy);
-    const cause = candidates.find(({ affects }) => affects) ?? candidates[0];
-    if (!cause) causes.push(effect);
-    else if (bySeverity(effect, cause) < 0) cause.severity = effect.severity;
-  }
-  return causes.sort(bySeverity);
 }
 
 /** Reports whether a concern is a warning or worse. The banner shows a lost quorum. */
@@ -120,7 +120,5 @@ export function needsAttention({ severity, reason }: Reported) {
 
 /** Lists what needs attention in the whole cluster, most urgent first. */
 export function concernsOf({ overview }: { overview: Overview }): Concern[] {
-  return causesOf(overview.concerns)
-    .filter(needsAttention)
-    .map((concern) => display(concern, overview));
+  return (overview.causes ?? []).filter(needsAttention).map((concern) => display(concern, overview));
 }

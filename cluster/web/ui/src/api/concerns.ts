@@ -16,17 +16,35 @@ export interface Concern {
   findings?: string[];
   hint?: string;
   next?: string;
+  steps?: Step[];
+  /** The service and the images of the change that has failed, and the commit that has brought it. */
+  update?: string;
+  commit?: string;
+  /** What clients get at present. */
+  now?: string;
   /** The subject of the concern that this one only follows from. */
   causedBy?: string;
   affects?: string[];
 }
 
+/** A command that a concern advises. */
+export interface Step {
+  kind: "retry" | "accept" | "rollback" | "rollback-with-data";
+  stack: string;
+  service?: string;
+  revision?: string;
+  thenRetry?: boolean;
+  deployment: string;
+}
+
 declare module "./types" {
   interface Overview {
     concerns: Concern[];
+    causes?: Concern[];
   }
   interface Stack {
     concerns: Concern[];
+    causes?: Concern[];
     ready: boolean;
   }
 }

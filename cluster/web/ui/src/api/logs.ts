@@ -13,6 +13,8 @@ export interface LogSource {
   service?: string;
   task?: string;
   previous?: boolean;
+  /** Selects what the task wrote before it failed. */
+  failure?: boolean;
   follow?: boolean;
 }
 

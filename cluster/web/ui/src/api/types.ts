@@ -86,6 +86,10 @@ export interface Stack extends StackState {
 
 export interface Site {
   url: string;
+  stack: string;
+  service: string;
+  node?: string;
+  link?: string;
   proxy?: string;
   answer?: string;
   grade?: string;
@@ -382,6 +386,16 @@ export interface Operation {
   secret?: object;
   scope?: object;
   payload?: object;
+  deployment?: string;
+}
+
+export interface DataRollback {
+  backup: string;
+  revision: Revision;
+  time: string;
+  volumes: string[];
+  untouched?: string[];
+  lacks?: string[];
 }
 
 export interface SourceReport {
@@ -531,6 +545,8 @@ export interface Responses {
   explain: { title: string; text: string };
   policy: Policy;
   routes: Route[];
+  sites: Site[];
+  "volumes/rollback": DataRollback;
   traffic: Traffic[];
   stats: Stats;
   "pull-requests": PullRequest[];

@@ -1,11 +1,14 @@
+import { get } from "../api/client";
 import { useLog } from "../api/logs";
-import { useQuery } from "../api/query";
+import { useLoader, useQuery } from "../api/query";
+import type { Commit } from "../api/types";
 import type { Concern } from "../attention";
 import { Action } from "./Action";
 import { Icon } from "./Icon";
 import { Loaded, usePaging } from "./layout";
 import { Dialog, dialog } from "./overlay";
-import { Message } from "./text";
+import { StepButton } from "./Step";
+import { CommitID, Message } from "./text";
 
 function Explanation({ id }: { id: string }) {
   const entry = useQuery("explain", { reason: id }, "never");
@@ -37,11 +40,22 @@ function Heading({ title, reason }: { title?: string; reason?: string }) {
   );
 }
 
+function Update({ text, stack, commit }: NonNullable<Concern["update"]>) {
+  const path = `/v1/commits?${new URLSearchParams({ stack })}`;
+  const commits = useLoader(`${stack}@${commit}`, (signal) => get<Commit[]>(path, signal), "never");
+  return (
+    <p class="muted">
+      <strong>Update:</strong> {text}, by <CommitID revision={{ commit }} />{" "}
+      {commits.data?.find((c) => c.commit === commit)?.subject}
+    </p>
+  );
+}
+
 const lastLines = 5;
 
 /** The task's page reports a log that cannot be read. */
 function LastLines(source: NonNullable<Concern["output"]>) {
-  const [{ lines }] = useLog({ ...source, follow: false }, lastLines);
+  const [{ lines }] = useLog({ ...source, follow: false, failure: true }, lastLines);
   const texts = lines.slice(-lastLines).map(({ text }) => text.slice(0, 500));
   return texts.length > 0 ? <pre class="mono">{texts.join("\n")}</pre> : null;
 }
@@ -50,13 +64,14 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
   const [shown, more] = usePaging(concerns, 6);
   return (
     <>
-      {shown.map(({ tone, title, reason, findings, details = {}, link, operation, output }, i) => (
+      {shown.map(({ tone, title, reason, findings, details = {}, link, operation, steps, update, output }, i) => (
         <div class="concern" key={`${i} ${title ?? reason?.id}`}>
           <span class={`emblem ${tone}`}>
             <Icon name={tone} />
           </span>
           <div class="grow">
             <Heading title={title} reason={reason?.id} />
+            {update && <Update {...update} />}
             <p class="muted">
               <Message text={reason?.message} />
             </p>
@@ -79,12 +94,17 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
             )}
             {output && <LastLines {...output} />}
           </div>
-          {link && (
-            <a class="button" href={link.href}>
-              {link.label}
-            </a>
-          )}
-          {operation && <Action operation={operation} />}
+          <div class="steps">
+            {link && (
+              <a class="button" href={link.href}>
+                {link.label}
+              </a>
+            )}
+            {operation && <Action operation={operation} />}
+            {steps?.map((step, n) => (
+              <StepButton key={step.kind + step.stack} step={step} primary={n === 0} />
+            ))}
+          </div>
         </div>
       ))}
       {more}

@@ -143,7 +143,7 @@ function Sidebar({ section }: { section?: string }) {
           .map((name) => (
             <a key={name} href={href(name)} aria-current={name === current ? "page" : undefined}>
               <Icon name={name} />
-              {humanize(name)}
+              {name === "routes" ? "Sites" : humanize(name)}
               {name === "overview" && concerns[0] && (
                 <span class={`counter ${concerns[0].tone}`}>{concerns.length}</span>
               )}

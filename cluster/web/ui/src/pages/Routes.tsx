@@ -1,9 +1,10 @@
 import { useQuery } from "../api/query";
 import type { Route } from "../api/types";
-import { Card, Empty, Loaded, PageHeader, Search, Table } from "../components/layout";
+import { Card, Empty, Loaded, PageHeader, Table } from "../components/layout";
 import { Badge, Dash, ExternalLink, Message, ServiceLink, Time } from "../components/text";
 import { count, matches } from "../format";
 import { useParameter } from "../router";
+import { Sites } from "./Sites";
 
 const issuers: Record<string, string> = { acme: "ACME", internal: "Internal CA", custom: "Your own", off: "Off" };
 
@@ -39,19 +40,20 @@ export function RoutesPage() {
   const [search] = useParameter("q");
   return (
     <>
-      <PageHeader title="Routes">What the ingress serves, and its certificates.</PageHeader>
+      <PageHeader title="Sites">What your services serve, also behind your own proxy.</PageHeader>
+      <Sites />
       <Loaded query={useQuery("routes")}>
         {(all) => {
           const routes = all.filter((r) => matches(search, r.url, r.stack, r.service));
-          return (
+          return all.length === 0 ? null : (
             <>
-              <Card title={count(all.length, "route")} tools={<Search label="Filter routes" />}>
+              <Card title={count(all.length, "route")}>
                 <Table
                   rows={routes}
                   rowKey={(r) => String(all.indexOf(r))}
                   empty={
-                    <Empty icon="route" title={search ? "No matching routes" : "No routes"}>
-                      Add <code>x-gitops: route</code> to a service to publish it.
+                    <Empty icon="route" title="No matching routes">
+                      Try another filter.
                     </Empty>
                   }
                   columns={{

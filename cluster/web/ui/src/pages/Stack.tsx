@@ -1,8 +1,8 @@
 import type { FunctionComponent } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { useQuery } from "../api/query";
-import type { Overview, Site, Stack } from "../api/types";
-import { type Concern, causesOf, display } from "../attention";
+import type { Overview, Stack } from "../api/types";
+import { type Concern, display } from "../attention";
 import { useCluster } from "../cluster";
 import { Action, ServiceActions } from "../components/Action";
 import { Concerns } from "../components/Concerns";
@@ -18,6 +18,7 @@ import { Events } from "./Events";
 import { Files } from "./Files";
 import { History } from "./History";
 import { Rollouts } from "./Rollout";
+import { Sites } from "./Sites";
 import { Tasks } from "./Task";
 import { Volumes } from "./Volumes";
 
@@ -47,24 +48,13 @@ const tabs = new Map<string, FunctionComponent<Props>>([
   ["events", ({ stack }) => <Events stack={stack.name} />],
 ]);
 
-/** A task can outlive its rollback. Its newest lines then say nothing about the failure, but its previous attempt does. */
-function withFailedOutput(concern: Concern, stack: Stack): Concern {
-  const { output } = concern;
-  const task = stack.services.flatMap(({ tasks = [] }) => tasks).find(({ id }) => id === output?.task);
-  if (!output || task?.report.phase !== "running" || task.desired === "stop") return concern;
-  return { ...concern, output: (task.report.attempt ?? 1) > 1 ? { ...output, previous: true } : undefined };
-}
-
 /** Lists the stack's concerns. A stack that is ready may also have remarks, such as a kept service. */
 function stackConcerns(stack: Stack, overview: Overview): Concern[] {
   const remarks = stack.ready ? (stack.reasons ?? []) : [];
   return [
-    ...causesOf(stack.concerns)
+    ...(stack.causes ?? [])
       .filter(({ reason }) => reason !== "cluster.no-leader")
-      .map((c) => {
-        const shown = display(c, overview, true);
-        return c.kind === "rollback" ? withFailedOutput(shown, stack) : shown;
-      }),
+      .map((c) => display(c, overview, true)),
     ...remarks
       .filter(({ id }) => !stack.concerns.some(({ reason }) => reason === id))
       .map((reason): Concern => ({ tone: "neutral", reason })),
@@ -105,26 +95,8 @@ function Summary({ stack }: Props) {
           }}
         />
       </Card>
-      {stack.sites && <Sites sites={stack.sites} />}
+      {stack.sites && <Sites stack={stack.name} />}
     </>
-  );
-}
-
-function Sites({ sites }: { sites: Site[] }) {
-  return (
-    <Card title="Sites">
-      <Table
-        rows={sites}
-        rowKey={(s) => JSON.stringify(s)}
-        columns={{
-          Site: (s) => <code>{s.url}</code>,
-          Through: (s) => s.proxy ?? <Dash />,
-          Answer: (s) => s.answer ?? <Dash />,
-          Result: (s) => (s.grade ? <Badge status={s.grade} /> : <Dash />),
-          Requested: (s) => (s.asked ? <Time at={s.asked} /> : <Dash />),
-        }}
-      />
-    </Card>
   );
 }
 

@@ -1,0 +1,36 @@
+import { useQuery } from "../api/query";
+import { Card, Empty, Loaded, Search, Table } from "../components/layout";
+import { Badge, Dash, ExternalLink, NodeLink, ServiceLink, Time } from "../components/text";
+import { matches } from "../format";
+import { useParameter } from "../router";
+
+/** Lists the sites of one stack, or of all. */
+export function Sites({ stack }: { stack?: string }) {
+  const [search] = useParameter("q");
+  return (
+    <Card title="Sites" tools={!stack && <Search label="Filter sites and routes" />}>
+      <Loaded query={useQuery("sites")}>
+        {(all) => (
+          <Table
+            rows={all.filter((s) => (stack ? s.stack === stack : matches(search, s.url, s.stack, s.service, s.node)))}
+            rowKey={(s) => String(all.indexOf(s))}
+            empty={
+              <Empty icon="route" title={search ? "No matching sites" : "No sites"}>
+                The hosts of your proxy, routes and published web ports appear here.
+              </Empty>
+            }
+            columns={{
+              Site: (s) => <ExternalLink url={s.link}>{s.url}</ExternalLink>,
+              Service: (s) => <ServiceLink stack={s.stack} name={s.service} withStack />,
+              Machine: (s) => <NodeLink name={s.node} />,
+              Through: (s) => s.proxy ?? <Dash />,
+              Answer: (s) => s.answer ?? <Dash />,
+              Result: (s) => (s.grade ? <Badge status={s.grade} /> : <Dash />),
+              Requested: (s) => <Time at={s.asked} />,
+            }}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
