@@ -27,10 +27,13 @@ func (n *Node) beginDisabledService(ctx context.Context, s *state.Stack, op api.
 		return api.Result{}, err
 	}
 	spec := onlyService(*rendered.Stack, op.Service)
+	_, err = n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, _ api.Operation) (api.Result, error) {
+		return api.Result{}, l.sealOwnSecrets(ctx, spec)
+	})
+	if err != nil {
+		return api.Result{}, err
+	}
 	return n.operateWithFindings(ctx, op, func(l *leader, ctx context.Context, v *state.View, op api.Operation) (api.Result, error) {
-		if err := l.sealOwnSecrets(ctx, spec); err != nil {
-			return api.Result{}, err
-		}
 		release, stored, err := reconcile.StoreRelease(v, &spec, rendered.Platforms)
 		if err != nil {
 			return api.Result{}, api.Conflictf("cannot run %s/%s: %v; %s", op.Stack, op.Service, err, scaleZeroAdvice)
