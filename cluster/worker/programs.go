@@ -36,16 +36,8 @@ func (w *Worker) RecordEvent(ctx context.Context, e state.Event) {
 // MaskCommand hides every secret that a service was given, and all that looks like one, in a command that it ran.
 func (w *Worker) MaskCommand(spec *manifest.Service, command string) string {
 	var r manifest.Redactor
-	for _, value := range w.leasedValues(w.cfg.Log.View(), spec) {
-		r.Add(value)
-	}
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
-		for name, value := range c.Env {
-			if manifest.Sensitive("env." + name) {
-				r.Add(value)
-			}
-		}
 		for _, use := range slices.DeleteFunc(slices.Clone(c.Secrets), manifest.SecretUse.HoldsValues) {
 			_, e, _ := w.cfg.Log.View().SecretOf(use)
 			value, err := w.cfg.OpenSecret(e.Value)

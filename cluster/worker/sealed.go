@@ -100,26 +100,35 @@ func (w *Worker) MaskOutput(spec *manifest.Service, text string) string {
 	return text
 }
 
-// Mask hides a service's sealed and sensitive values in a text, and the lines of its secret files.
+// Mask hides a service's sealed, leased and sensitive values in a text, its variables that are named like secrets, and the
+// lines of its secret files.
 func (w *Worker) Mask(spec *manifest.Service, text string) (string, error) {
 	values, err := w.sealedValues(&converge.Assignment{Spec: *spec})
 	if err != nil {
 		return "", err
 	}
-	var files manifest.Redactor
+	var known manifest.Redactor
 	view := w.cfg.Log.View()
+	for _, value := range w.leasedValues(view, spec) {
+		known.Add(value)
+	}
 	for i := range spec.Containers {
+		for name, value := range spec.Containers[i].Env {
+			if manifest.Sensitive("env." + name) {
+				known.Add(value)
+			}
+		}
 		for _, use := range spec.Containers[i].Secrets {
 			if _, e, isStored := view.SecretOf(use); isStored && !use.HoldsValues() {
 				data, err := view.OpenFilled(e.Value, w.cfg.OpenSecret)
 				if err != nil {
 					return "", err
 				}
-				files.Add(string(data))
+				known.Add(string(data))
 			}
 		}
 	}
-	return spec.MaskValues(maskSealed(values, files.Redact(text))), nil
+	return spec.MaskValues(maskSealed(values, known.Redact(text))), nil
 }
 
 var variableUse = regexp.MustCompile(`\{\$\w+\}`)
