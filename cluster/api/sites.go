@@ -54,6 +54,9 @@ func sitesOf(_ context.Context, r Reader, _ struct{}) ([]SiteInfo, error) {
 				continue
 			}
 			task, _ := v.Tasks.Get(site.Task)
+			for _, successor := range v.TasksOf(state.ServiceKey(site.Stack, site.Service)) {
+				task.Value.Node = cmp.Or(task.Value.Node, successor.Value.Node)
+			}
 			node, _ := v.Nodes.Get(task.Value.Node)
 			site.Link = strings.Replace(site.Link, state.NodeInLink, hostOf(&node.Value), 1)
 			all = append(all, SiteInfo{site, cmp.Or(node.Value.Name, stack.Node)})

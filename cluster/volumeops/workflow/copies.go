@@ -226,8 +226,8 @@ func explainNoData(v *state.View, stack string, target state.Outcome) error {
 		switch {
 		case c.Kind != state.CopyCheckpoint || !hasImages(v, &rel.Value, c.Images):
 		case c.IsRestored:
-			return api.Conflictf("the data of %s has already gone back to %s; see `gitopsctl volume copies %[1]s`",
-				stack, target.Revision)
+			return api.Conflictf("the data of %s has already gone back to %s; to undo an earlier update, "+
+				"name a revision of `gitopsctl history %[1]s`", stack, target.Revision)
 		case c.IsGap():
 			return api.Conflictf("%s has no checkpoint of %s, because %s %s; roll back without --with-data, and restore "+
 				"a backup", stack, target.Revision, c.Volume.Name, c.Skipped)

@@ -75,10 +75,11 @@ func Begin(s *state.Stack, to state.Applied, trigger state.Trigger, now time.Tim
 	}
 }
 
-// isSeparateDeployment reports whether next gets its own entry in the history. A retry does not, and neither does a
-// value that an unfinished commit was waiting for.
+// isSeparateDeployment reports whether next gets its own entry in the history. A retry does not, unless a later commit
+// was deployed without the failed update. Neither does a value that an unfinished commit was waiting for.
 func isSeparateDeployment(last, next state.Outcome) bool {
-	if last.Revision != next.Revision || IsUnfinishedRollback(last) || next.Trigger.Kind == state.TriggerImage {
+	isPartial := last.Kind == state.Deployed && last.Working != ""
+	if last.Revision != next.Revision || isPartial || IsUnfinishedRollback(last) || next.Trigger.Kind == state.TriggerImage {
 		return true
 	}
 	return last.Release != next.Release && (last.Trigger.Kind != "" || next.Trigger.Kind != "")

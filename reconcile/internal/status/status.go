@@ -244,6 +244,7 @@ func (st *StackStatus) addHealth(v *state.View, s *state.Stack, rel *state.Relea
 		st.Down = answers.RegressionOf(v, s, rel)
 	}
 	st.Health = stackHealth(s, st)
+	st.dropOutdatedAnswers()
 	if !s.Removing {
 		st.Services = append(st.Services, unlistedServices(v, *s, *rel)...)
 	}
@@ -456,4 +457,18 @@ func syncOf(s *state.Stack) (Sync, []state.Reason) {
 		return OutOfSync, append(why, deployment.DescribeRollback(cmp.Or(s.Outcome.Reason.ID, plan.ReasonRolledBack), s.Name, s.Outcome))
 	}
 	return OutOfSync, append(why, s.Outcome.Reason)
+}
+
+// dropOutdatedAnswers hides the good answers of services that have failed since.
+func (st *StackStatus) dropOutdatedAnswers() {
+	for i := range st.Sites {
+		site := &st.Sites[i]
+		isDown := func(svc ServiceStatus) bool {
+			return svc.Name == site.Service && svc.Ready == 0 && svc.Health == Degraded
+		}
+		if site.Grade == state.SiteWorking && slices.ContainsFunc(st.Services, isDown) {
+			site.Grade = ""
+			site.Answer = state.AnswerIdle
+		}
+	}
 }

@@ -58,6 +58,7 @@ func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Updat
 		case u.Revision != s.Outcome.Revision:
 			u.Back = lastCommitWith(v, s, name, from)
 		}
+		u.Revision = firstRevisionWith(v, s, name, to, u.Revision)
 		if u.From != u.To {
 			u.Checkpoint = migration.RestorableSince(v, s.Name, old, v.ServiceSpec(svc.Target))
 		}
@@ -115,4 +116,22 @@ func lastCommitWith(v *state.View, s *state.Stack, service, spec string) string 
 		return ""
 	}
 	return s.History[at].Revision.Commit
+}
+
+// firstRevisionWith returns the revision that brought a spec, if later ones have only tried it again.
+func firstRevisionWith(v *state.View, s *state.Stack, service, spec string, latest manifest.Revision) manifest.Revision {
+	for _, o := range s.History {
+		hasSpec := lookup.ReleaseByHash(v, o.Release).Services[service] == spec
+		if hasSpec && o.Kind == state.RolledBack {
+			latest = o.Revision
+		} else if !hasSpec && !isRepeated(s, o) {
+			break
+		}
+	}
+	return latest
+}
+
+// isRepeated reports whether an entry of the history is a user's rollback to an earlier one.
+func isRepeated(s *state.Stack, o state.Outcome) bool {
+	return slices.ContainsFunc(s.History, func(e state.Outcome) bool { return e.Revision == o.Revision && e.Started.Before(o.Started) })
 }
