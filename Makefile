@@ -39,14 +39,28 @@ test-dirs  = $(if $(filter-out $(EXCEPT),$(2)),$(1) $(TESTFLAGS) $(addprefix ./,
 .PHONY: help check race-check build core kubernetes deps unit test acceptance groups current compat cross vuln soak soak-data dist lab sim
 .PHONY: histories race race-all lint fmt cover bench demo demo-stop vm ci clean
 
-help: ## show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
-
 check:
 	@.ci/check-tools
 
 race-check:
 	@.ci/check-tools race
+
+##@ Get started
+
+help: ## show this list
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
+		/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+deps: check ## install containerd, runc and nftables where they are missing
+	@.ci/deps
+
+demo: deps core ## run the guided demo and leave it running; NODES=3 runs a cluster
+	@$(GO) run -trimpath -buildvcs=false ./fixtures/demo/tour up
+
+demo-stop: core ## remove every trace of the demo, of either kind
+	@$(GO) run -trimpath -buildvcs=false ./fixtures/demo/tour stop
+
+##@ Build
 
 build: core ## build gitopsd, gitopsctl and their helper programs into ./bin
 	GOGC=400 $(GO) build -C cmd/gitops-render -trimpath -buildvcs=false -ldflags '-s -w' -o $(CURDIR)/bin/ .
@@ -56,8 +70,18 @@ core: check
 	GOGC=400 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' \
 		-ldflags './cmd/gitops-keeper=$(LDFLAGS) $(ENTRY)' -o bin/ ./cmd/...
 
-deps: check ## install containerd, runc and nftables where they are missing
-	@.ci/deps
+dist: check ## build release archives and packages into ./dist
+	@VERSION=$(VERSION) .ci/dist
+
+cross: check ## compile for the other platforms
+	GOOS=linux GOARCH=arm64 $(GO) build -o /dev/null ./...
+	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/gitopsctl
+	GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./cmd/gitopsctl
+
+clean: ## remove what make built
+	rm -rf bin dist cover.out
+
+##@ Test
 
 # Two packages per CPU, because many tests wait for timers and disks.
 unit: check ## run the quick tests; needs no root and installs nothing
@@ -71,6 +95,41 @@ test: check ## run the package tests and, as root, one real deployment
 		+ $(call test-dirs,-short,$(as-root)) \
 		+ -count=1 -run '$(deployment)' $(TESTFLAGS) ./fixtures/lab
 
+sim: check ## run SIM_SEEDS seeds of the simulation
+	@GO=$(GO) SIM_SEEDS=$(SIM_SEEDS) .ci/test -count=1 -timeout 30m $(TESTFLAGS) ./$(sim)/...
+
+race: race-check ## run the race detector on the packages that have concurrency
+	@.ci/race $(TESTFLAGS)
+
+race-all: race-check ## run the race detector on the other packages too
+	@.ci/race --all $(TESTFLAGS)
+
+cover: check ## write cover.out and print the coverage of each package
+	$(GO) test -vet=off -short -timeout 9m -coverprofile=cover.out $(TESTFLAGS) ./...
+	$(GO) tool cover -func=cover.out | tail -n 1
+
+##@ Check a change
+
+ci: ## run all checks that a change must pass
+	@.ci/run
+
+lint: check ## check formatting, vet and lint, and the GitHub workflows
+	@.ci/lint
+
+fmt: check ## format all Go files
+	gofmt -w $(folders)
+
+compat: check ## compare exported names with each release
+	@.ci/compat
+
+vuln: check ## check both modules for known vulnerabilities; needs the online database
+	@govulncheck=$$(.ci/tool golang.org/x/vuln/cmd/govulncheck v1.10.0) || exit; failed=0; \
+	"$$govulncheck" ./cmd/... || failed=1; \
+	(cd cmd/gitops-render && "$$govulncheck" ./...) || failed=1; \
+	exit $$failed
+
+##@ Test on real nodes
+
 lab: check deps ## run the tests of containers and networks, and the core of the lab; needs root
 	@.ci/deps --optional
 	@GO=$(GO) .ci/test $(call test-dirs,-count=1 -timeout 15m,$(as-root)) \
@@ -82,27 +141,19 @@ acceptance: check deps ## test with third-party programs and run the long lab sc
 groups: ## list the groups of acceptance tests
 	@GROUP='$(GROUP)' LAB_CORE='$(lab-core)' .ci/acceptance --list
 
-kubernetes: check deps ## run the conformance cases on real Kubernetes too; needs root and micromamba
-	@GO=$(GO) GITOPSD_KUBERNETES=1 .ci/peers .ci/test -tags acceptance -count=1 -timeout 30m $(TESTFLAGS) ./fixtures/conform/kubernetes
-
 current: check deps ## run the core of the lab, the host tests and adoption with containerd 2 and a current Docker
 	@GO=$(GO) .ci/peers .ci/current .ci/test -tags acceptance -count=1 -p 1 -timeout 30m \
 		-run '$(lab-core)|Host|Adopt' $(TESTFLAGS) ./fixtures/acceptance ./fixtures/conform/engine ./fixtures/lab
 	@GO=$(GO) .ci/current .ci/test -count=1 $(TESTFLAGS) ./cluster/containerd
 
-compat: check ## compare exported names with each release
-	@.ci/compat
+kubernetes: check deps ## run the conformance cases on real Kubernetes too; needs root and micromamba
+	@GO=$(GO) GITOPSD_KUBERNETES=1 .ci/peers .ci/test -tags acceptance -count=1 -timeout 30m $(TESTFLAGS) ./fixtures/conform/kubernetes
 
-cross: check ## compile for the other platforms
-	GOOS=linux GOARCH=arm64 $(GO) build -o /dev/null ./...
-	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/gitopsctl
-	GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./cmd/gitopsctl
+vm: check ## test the demo, the package and a reboot in Debian 12 and 13 and on arm64, under qemu
+	@.ci/vm
+	@.ci/vm-arm64
 
-vuln: check ## check both modules for known vulnerabilities; needs the online database
-	@govulncheck=$$(.ci/tool golang.org/x/vuln/cmd/govulncheck v1.10.0) || exit; failed=0; \
-	"$$govulncheck" ./cmd/... || failed=1; \
-	(cd cmd/gitops-render && "$$govulncheck" ./...) || failed=1; \
-	exit $$failed
+##@ Run long searches and benchmarks
 
 soak: check ## run 5000 simulation seeds, random property tests, strict index and concern tests, soak-data, histories, then each fuzz target for FUZZTIME
 	SIM_DATA=2000 SIM_CONCERNS=1000 $(MAKE) sim SIM_SEEDS=5000 TESTFLAGS='-timeout 3h'
@@ -120,43 +171,5 @@ soak-data: ## run PostgreSQL on three nodes through 30 operations and faults for
 histories: ## try new seeds of generated commit histories on real nodes for HISTORY_TIME; needs root
 	$(MAKE) acceptance GROUP=histories HISTORY_TIME=$(or $(HISTORY_TIME),30m) TESTFLAGS='-run Generated -timeout 0 -v $(TESTFLAGS)'
 
-dist: check ## build release archives and packages into ./dist
-	@VERSION=$(VERSION) .ci/dist
-
-sim: check ## run SIM_SEEDS seeds of the simulation
-	@GO=$(GO) SIM_SEEDS=$(SIM_SEEDS) .ci/test -count=1 -timeout 30m $(TESTFLAGS) ./$(sim)/...
-
-race: race-check ## run the race detector on the packages that have concurrency
-	@.ci/race $(TESTFLAGS)
-
-race-all: race-check ## run the race detector on the other packages too
-	@.ci/race --all $(TESTFLAGS)
-
-lint: check ## check formatting, vet and lint, and the GitHub workflows
-	@.ci/lint
-
-fmt: check ## format all Go files
-	gofmt -w $(folders)
-
-cover: check ## write cover.out and print the coverage of each package
-	$(GO) test -vet=off -short -timeout 9m -coverprofile=cover.out $(TESTFLAGS) ./...
-	$(GO) tool cover -func=cover.out | tail -n 1
-
 bench: check deps ## measure speed and memory against their targets
 	.ci/peers $(GO) run ./fixtures/bench $(BENCHFLAGS)
-
-demo: deps core ## run the guided demo and leave it running; NODES=3 runs a cluster
-	@$(GO) run -trimpath -buildvcs=false ./fixtures/demo/tour up
-
-demo-stop: core ## remove every trace of the demo, of either kind
-	@$(GO) run -trimpath -buildvcs=false ./fixtures/demo/tour stop
-
-vm: check ## test the demo, the package and a reboot in Debian 12 and 13 and on arm64, under qemu
-	@.ci/vm
-	@.ci/vm-arm64
-
-ci: ## run all checks that a change must pass
-	@.ci/run
-
-clean: ## remove what make built
-	rm -rf bin dist cover.out
