@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 )
 
 // gitea covers Gitea and Forgejo, whose API mostly follows GitHub's.
@@ -19,7 +22,21 @@ func (g *gitea) CheckAccess(ctx context.Context) error {
 	if !repository.Permissions.Push {
 		return errors.New("the token's user cannot set commit statuses; give it write access to the repository")
 	}
-	return errors.Join(g.probeWrite(ctx, g.repo+"/pulls"), g.probeWrite(ctx, g.repo+"/issues/0/comments"))
+	return errors.Join(g.probePulls(ctx), g.probeWrite(ctx, g.repo+"/issues/0/comments"))
+}
+
+// probePulls waits for Gitea to process a first push. Until then, the repository has no pull requests.
+func (g *gitea) probePulls(ctx context.Context) error {
+	const attempts = 8
+	for attempt := 1; ; attempt++ {
+		err := g.probeWrite(ctx, g.repo+"/pulls")
+		if !HasStatus(err, http.StatusNotFound) {
+			return err
+		}
+		if attempt == attempts || !ctxtime.Sleep(ctx, time.Second) {
+			return fmt.Errorf("%w; the repository is empty, or its pull requests are turned off", err)
+		}
+	}
 }
 
 func (g *gitea) CanWrite(ctx context.Context, user User) (bool, error) {
