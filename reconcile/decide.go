@@ -142,7 +142,7 @@ func (s *stackRun) conclude() {
 		return
 	}
 	routes := s.checkAnswers(s.prune())
-	if s.rollBackStack(&routes) {
+	if s.rollBackStack(&routes) || s.requestUndoForSite(&routes) {
 		return
 	}
 	s.updateOutcome(&routes)

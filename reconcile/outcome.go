@@ -69,7 +69,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		case s.isUndoneEarlier(name) && (turn == turnNever || svc.Bad == want && svc.Step == state.StepDone):
 		case turn == turnNever:
 			isHeldBack = true
-		case deployment.HasFailed(svc) && migration.IsUndoing(s.v, state.ServiceKey(s.name, name), svc), s.isRecovering(name, svc):
+		case (deployment.HasFailed(svc) || deployment.IsOpen(&s.next)) && migration.IsUndoing(s.v, state.ServiceKey(s.name, name), svc), s.isRecovering(name, svc):
 			return serviceResults{pending: true}
 		case turn == turnNow && svc.Step == state.StepPaused:
 			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause

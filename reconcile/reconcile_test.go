@@ -85,6 +85,9 @@ func TestReconcile(t *testing.T) {
 			if text, _ := os.ReadFile(path); format < state.TiesFormat && strings.Contains(string(text), needsTies) {
 				continue
 			}
+			if text, _ := os.ReadFile(path); format < state.MachinesFormat && strings.Contains(string(text), "# Needs log format 11.") {
+				continue
+			}
 			w := &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
 			w.format = format
 			if text, _ := os.ReadFile(path); regexp.MustCompile(`\nerrors |env\.CALLS`).Match(text) {

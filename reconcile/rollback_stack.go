@@ -190,7 +190,10 @@ func (s *stackRun) splitsServices(d change.Deployment) bool {
 }
 
 // rollbackObstacle returns why the stack must not return to the stable release by itself, or "".
-func (s *stackRun) rollbackObstacle(d change.Deployment) string {
+func (s *stackRun) rollbackObstacle(d change.Deployment) string { return s.obstacleApartFrom(d, "") }
+
+// obstacleApartFrom is rollbackObstacle if the data of one service went back too.
+func (s *stackRun) obstacleApartFrom(d change.Deployment, restored string) string {
 	if other := s.ties.ReleasedBy(&s.next); other != "" && !s.tie.MustReturn {
 		return "its previous version needs that of " + other
 	}
@@ -218,8 +221,9 @@ func (s *stackRun) rollbackObstacle(d change.Deployment) string {
 			return "the data of " + name + " has moved to another node"
 		case spec.Update.FailureAction == "":
 			own := migration.MigratedSince(s.v, state.ServiceKey(s.name, name), oldHash)
-			if what := cmp.Or(own, s.databasesOfWorkingImage(svc, old, spec)); what != "" {
-				return "the new image of " + name + " may have migrated " + what
+			if what := cmp.Or(own, s.databasesOfWorkingImage(svc, old, spec)); what != "" && name != restored {
+				refusal := state.UndoOf(s.v, state.ServiceKey(s.name, name), svc).Refusal
+				return strings.TrimSuffix("the new image of "+name+" may have migrated "+what+", and "+refusal, ", and ")
 			}
 		case spec.Update.FailureAction != manifest.ActionRollback:
 			return name + " has failure_action: " + string(spec.Update.FailureAction)

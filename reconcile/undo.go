@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -41,13 +43,39 @@ func (s *stackRun) requestUndos() {
 	}
 }
 
+// requestUndoForSite asks for the checkpoint of the one service whose data keeps a deployment that has broken a site from
+// going back, and reports whether it did. Its node agrees if, for example, that data has not changed.
+func (s *stackRun) requestUndoForSite(routes *answers.Result) bool {
+	stable := s.rollbackRelease()
+	mayGoBack := routes.MustUndo && stable != nil && s.next.Pinned == nil && deployment.IsOpen(&s.next)
+	if !mayGoBack || s.v.Format < state.MachinesFormat {
+		return false
+	}
+	for _, name := range s.names {
+		key, svc := state.ServiceKey(s.name, name), s.plannedService(name)
+		task := migration.SoleMigrator(s.v, key, stable.Services[name])
+		isCandidate := task != "" && svc.Step == state.StepDone && s.v.ServiceSpec(svc.Target).Update.FailureAction == ""
+		if !isCandidate || state.UndoOf(s.v, key, svc).Task != "" || s.obstacleApartFrom(s.changeSince(stable), name) != "" {
+			continue
+		}
+		old, _ := state.Undos.Get(s.v, key)
+		undo := state.Undo{Task: task, Why: answers.Describe(routes.Site, s.name), Deployment: s.next.Outcome.Started}
+		s.plan.Items = append(s.plan.Items, state.Item{state.Undos.Put(key, old.Version, undo)})
+		return true
+	}
+	return false
+}
+
 // rollBackAfterUndo rolls the service back if its data has been restored, and reports whether it did.
 func (s *serviceRun) rollBackAfterUndo(svc *state.Service) bool {
 	undo := state.UndoOf(s.v, s.key, svc)
+	if undo.SetAside != "" && !undo.Deployment.IsZero() { // its own rollout has ended
+		svc.Stable, svc.StableRevision = change.StableSpec(s.v, &s.next, s.service), s.next.Stable.Revision
+	}
 	if undo.SetAside == "" || !deployment.CanRollBack(s.v, svc) {
 		return false
 	}
-	svc.Reason = undo.Why.Restate("%s; no client had reached the new version, so its data went back too, "+
+	svc.Reason = undo.Why.Restate("%s; no client had written to the new version, so its data went back too, "+
 		"and what it wrote is set aside as copy %s", undo.Why.Message, undo.SetAside)
 	svc.Reason.Message += migration.ExplainUndone(s.v, s.name, s.v.ServiceSpec(svc.Target))
 	s.rollback(svc)

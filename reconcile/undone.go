@@ -20,7 +20,7 @@ func (s *stackRun) isUndoneEarlier(name string) bool {
 // trackUndone records the updates that a rolled-back deployment has ended without. It forgets those that Git has
 // changed, and those that are being retried.
 func (s *stackRun) trackUndone() {
-	if s.dry != nil || s.v.Format < state.MachinesFormat || s.release.Stack.RollbackStack {
+	if s.dry != nil || s.v.Format < state.MachinesFormat {
 		return
 	}
 	isRolledBack := s.next.Outcome.Kind == state.RolledBack && !deployment.IsUnfinishedRollback(s.next.Outcome)
@@ -28,7 +28,7 @@ func (s *stackRun) trackUndone() {
 		return
 	}
 	hasBad := func(name string) bool { return s.plannedService(name).Bad == s.release.Services[name] }
-	if !slices.ContainsFunc(s.names, hasBad) {
+	if s.release.Stack.RollbackStack || !slices.ContainsFunc(s.names, hasBad) {
 		s.next.Undone = nil
 		return
 	}

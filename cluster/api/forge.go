@@ -6,7 +6,6 @@ import (
 	"io"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
-
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
-
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"

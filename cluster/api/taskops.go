@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
-
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

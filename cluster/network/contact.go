@@ -1,9 +1,12 @@
 package network
 
 import (
+	"cmp"
 	"context"
 	"net"
+	"net/netip"
 	"os"
+	"slices"
 	"syscall"
 
 	"github.com/google/nftables"
@@ -31,7 +34,8 @@ func DialCheck(ctx context.Context, protocol, address string) (net.Conn, error) 
 	return dialer.DialContext(ctx, protocol, address)
 }
 
-func (m *Manager) withContactChain(task string, f func(*nftables.Conn, *nftables.Chain) error) error {
+// withTables calls f with a connection to the packet filter of a task.
+func (m *Manager) withTables(task string, f func(*nftables.Conn) error) error {
 	ns, err := os.Open(m.pin(task))
 	if err != nil {
 		return err
@@ -41,60 +45,156 @@ func (m *Manager) withContactChain(task string, f func(*nftables.Conn, *nftables
 	if err != nil {
 		return err
 	}
-	return f(conn, &nftables.Chain{
-		Table: &nftables.Table{Name: contactTable, Family: nftables.TableFamilyINet}, Name: "input",
-		Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter,
-	})
+	return f(conn)
 }
 
-// WatchContact begins to count the packets that bring data to a task. The count outlasts restarts of the task and of
-// the agent, but not of the machine.
-func (m *Manager) WatchContact(task string) error {
-	meta := func(key expr.MetaKey, op expr.CmpOp, value byte) []expr.Any {
-		return []expr.Any{&expr.Meta{Key: key, Register: 1}, compare(op, []byte{value})}
+func taskChain(table string, hook *nftables.ChainHook) *nftables.Chain {
+	return &nftables.Chain{
+		Table: &nftables.Table{Name: table, Family: nftables.TableFamilyINet}, Type: nftables.ChainTypeFilter,
+		Name: map[bool]string{true: "input", false: "output"}[hook == nftables.ChainHookInput], Hooknum: hook,
+		Priority: nftables.ChainPriorityFilter,
 	}
-	protocol := func(number byte) []expr.Any { return meta(expr.MetaKeyL4PROTO, expr.CmpOpEq, number) }
-	header := func(base expr.PayloadBase, offset, length uint32) expr.Any {
-		return &expr.Payload{DestRegister: 1, Base: base, Offset: offset, Len: length}
-	}
-	ignored := [][]expr.Any{
-		iif("lo\x00"),
-		meta(expr.MetaKeyPKTTYPE, expr.CmpOpNeq, unix.PACKET_HOST), // broadcasts
-		protocol(unix.IPPROTO_ICMP),
-		protocol(unix.IPPROTO_ICMPV6),
-		append(protocol(unix.IPPROTO_UDP), // answers of name servers
-			header(expr.PayloadBaseTransportHeader, 0, 2), compare(expr.CmpOpEq, []byte{0, 53})),
-		append(protocol(unix.IPPROTO_TCP), // handshakes; the last segment of each write has PSH (RFC 9293, 3.9.1.2)
-			header(expr.PayloadBaseTransportHeader, 13, 1),
-			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{tcpPush}, Xor: []byte{0}},
-			compare(expr.CmpOpEq, []byte{0})),
-		append(meta(expr.MetaKeyNFPROTO, expr.CmpOpEq, unix.NFPROTO_IPV4),
-			header(expr.PayloadBaseNetworkHeader, 8, 1), compare(expr.CmpOpEq, []byte{checkTTL})),
-	}
-	return m.withContactChain(task, func(conn *nftables.Conn, chain *nftables.Chain) error {
-		conn.AddTable(chain.Table)
-		conn.AddChain(chain)
-		for _, match := range ignored {
-			conn.AddRule(&nftables.Rule{Table: chain.Table, Chain: chain, Exprs: append(match, verdict(expr.VerdictReturn, ""))})
+}
+
+// dropTable deletes a table, whether or not it exists.
+func dropTable(conn *nftables.Conn, table *nftables.Table) {
+	conn.AddTable(table)
+	conn.DelTable(table)
+}
+
+func addTaskRule(conn *nftables.Conn, chain *nftables.Chain, exprs ...[]expr.Any) {
+	conn.AddRule(&nftables.Rule{Table: chain.Table, Chain: chain, Exprs: slices.Concat(exprs...)})
+}
+
+func matchMeta(key expr.MetaKey, op expr.CmpOp, value byte) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: key, Register: 1}, compare(op, []byte{value})}
+}
+
+func matchProtocol(number byte) []expr.Any {
+	return matchMeta(expr.MetaKeyL4PROTO, expr.CmpOpEq, number)
+}
+
+func loadHeader(base expr.PayloadBase, offset, length uint32) expr.Any {
+	return &expr.Payload{DestRegister: 1, Base: base, Offset: offset, Len: length}
+}
+
+// matchIPv4 matches some bytes of the IPv4 header.
+func matchIPv4(offset uint32, value ...byte) []expr.Any {
+	return append(matchMeta(expr.MetaKeyNFPROTO, expr.CmpOpEq, unix.NFPROTO_IPV4),
+		loadHeader(expr.PayloadBaseNetworkHeader, offset, uint32(len(value))), compare(expr.CmpOpEq, value))
+}
+
+// matchFlags matches the TCP segments that have exactly some of the flags in a mask.
+func matchFlags(mask, flags byte) []expr.Any {
+	return append(matchProtocol(unix.IPPROTO_TCP), loadHeader(expr.PayloadBaseTransportHeader, 13, 1),
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{mask}, Xor: []byte{0}}, compare(expr.CmpOpEq, []byte{flags}))
+}
+
+// Offsets in the IPv4 header.
+const (
+	offsetTTL         = 8
+	offsetSource      = 12
+	offsetDestination = 16
+)
+
+// Contact says with what a task has exchanged data.
+type Contact struct {
+	Members bool // the other tasks of its unit
+	Others  bool
+	// Servers is set if one of them has sent data on a connection that the task had opened.
+	Servers bool
+}
+
+// WatchContact begins to count the packets that bring data to a task.
+func (m *Manager) WatchContact(task string) error { return m.WatchUnit(task, nil, false) }
+
+// WatchUnit is [Manager.WatchContact] for a task that forms a unit with those at some addresses. What a database sends
+// counts too, because it may acknowledge a write that it had received before. The counts begin at zero, and outlast
+// restarts of the task and of the agent, but not of the machine.
+func (m *Manager) WatchUnit(task string, members []netip.Addr, isDatabase bool) error {
+	return m.withTables(task, func(conn *nftables.Conn) error {
+		input := taskChain(contactTable, nftables.ChainHookInput)
+		dropTable(conn, input.Table)
+		conn.AddTable(input.Table)
+		count, leave := []expr.Any{&expr.Counter{}}, []expr.Any{verdict(expr.VerdictReturn, "")}
+		fill := func(chain *nftables.Chain, peerOffset, portOffset uint32, ignored ...[]expr.Any) {
+			conn.AddChain(chain)
+			for _, match := range append(ignored, matchProtocol(unix.IPPROTO_ICMP), matchProtocol(unix.IPPROTO_ICMPV6),
+				matchFlags(tcpPush, 0), // handshakes; the last segment of each write has PSH (RFC 9293, 3.9.1.2)
+				append(matchProtocol(unix.IPPROTO_UDP), // name servers
+					loadHeader(expr.PayloadBaseTransportHeader, portOffset, 2), compare(expr.CmpOpEq, []byte{0, 53}))) {
+				addTaskRule(conn, chain, match, leave)
+			}
+			if !isDatabase {
+				addTaskRule(conn, chain, []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, compare(expr.CmpOpEq, []byte{ctReplyDirection})}, count)
+			}
+			for _, addr := range members {
+				if addr.Is4() {
+					addTaskRule(conn, chain, matchIPv4(peerOffset, addr.AsSlice()...), count, leave)
+				}
+			}
+			addTaskRule(conn, chain, count)
 		}
-		conn.AddRule(&nftables.Rule{Table: chain.Table, Chain: chain, Exprs: []expr.Any{&expr.Counter{}}})
+		isBroadcast := matchMeta(expr.MetaKeyPKTTYPE, expr.CmpOpNeq, unix.PACKET_HOST)
+		fill(input, offsetSource, 0, iif("lo\x00"), isBroadcast, matchIPv4(offsetTTL, checkTTL))
+		if isDatabase {
+			fill(taskChain(contactTable, nftables.ChainHookOutput), offsetDestination, 2, oif("lo\x00"), matchProtocol(unix.IPPROTO_IGMP))
+		}
 		return conn.Flush()
 	})
 }
 
-// HasContact reports whether a task may have received data since [Manager.WatchContact]. Without a count, it may have.
-func (m *Manager) HasContact(task string) bool {
-	var rules []*nftables.Rule
-	err := m.withContactChain(task, func(conn *nftables.Conn, chain *nftables.Chain) (err error) {
-		rules, err = conn.GetRules(chain.Table, chain)
-		return err
+// EndWatch removes the counts of a task.
+func (m *Manager) EndWatch(task string) error {
+	return m.withTables(task, func(conn *nftables.Conn) error {
+		dropTable(conn, taskChain(contactTable, nil).Table)
+		return conn.Flush()
 	})
-	for _, rule := range rules {
-		for _, e := range rule.Exprs {
-			if counter, ok := e.(*expr.Counter); ok {
-				return err != nil || counter.Packets > 0
+}
+
+// HasContact reports whether a task may have received data since [Manager.WatchContact].
+func (m *Manager) HasContact(task string) bool { return m.ContactOf(task, false) != Contact{} }
+
+// ContactOf returns what the counts of a task show. Without them, it may have had any contact.
+func (m *Manager) ContactOf(task string, isDatabase bool) (c Contact) {
+	hooks := []*nftables.ChainHook{nftables.ChainHookInput}
+	if isDatabase {
+		hooks = append(hooks, nftables.ChainHookOutput)
+	}
+	err := m.withTables(task, func(conn *nftables.Conn) error {
+		for _, hook := range hooks {
+			chain := taskChain(contactTable, hook)
+			rules, err := conn.GetRules(chain.Table, chain)
+			if err != nil || len(rules) == 0 {
+				return cmp.Or(err, os.ErrNotExist)
+			}
+			for _, rule := range rules {
+				c.add(rule.Exprs)
 			}
 		}
+		return nil
+	})
+	if err != nil {
+		return Contact{Members: true, Others: true, Servers: true}
 	}
-	return true
+	return c
+}
+
+// add reads one rule of [Manager.WatchUnit].
+func (c *Contact) add(rule []expr.Any) {
+	isPositive := func(e expr.Any) bool {
+		counter, isCounter := e.(*expr.Counter)
+		return isCounter && counter.Packets > 0
+	}
+	if !slices.ContainsFunc(rule, isPositive) {
+		return
+	}
+	switch rule[0].(type) {
+	case *expr.Ct:
+		c.Servers = true
+	case *expr.Meta:
+		c.Members = true
+	default:
+		c.Others = true
+	}
 }

@@ -7,9 +7,8 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/gitopsd/gitopsd/cluster/api/report"
-
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

@@ -61,7 +61,7 @@ func (h handlers) locate(
 			return nil, 0, api.Invalidf("%s uses the runtime %s; use `gitopsctl exec` instead", access.Task, c.Runtime)
 		}
 	}
-	h.Worker.NoteAccess(access.Task)
+	context.AfterFunc(ctx, h.Worker.BeginAccess(access.Task)) // it ends with the request
 	c, err := h.Worker.Container(ctx, access.Task, name)
 	if errors.Is(err, worker.ErrNotFound) || (err == nil && c.Phase != worker.Running) {
 		err = api.Conflictf("task %s has no running container %.100q; see `gitopsctl ps`", access.Task, name)

@@ -310,6 +310,7 @@ func (j *job) runCommand(ctx context.Context, container, hash, purpose string, r
 	if req.Stdout == nil {
 		req.Stdout = io.Discard
 	}
+	defer j.Worker.BeginAccess(j.Worker.RunningContainers()[container])()
 	code, err := j.Worker.Exec(ctx, container, req)
 	if err == nil && code != 0 {
 		err = fmt.Errorf("exit code %d: %s", code, cmp.Or(stderr.String(), "no error output"))

@@ -50,10 +50,11 @@ type keeper struct {
 	*service
 	store copies.Store
 
-	stacks   sync.Map // a *sync.Mutex by stack, for its drafts and the entries of its checkpoints
-	drafts   sync.Map // *draft by the name of its copy
-	requests sync.Map // api.CheckpointRequest by task, from its creation; the task is empty if none is due
-	watches  sync.Map // *watch by task
+	stacks    sync.Map // a *sync.Mutex by stack, for its drafts and the entries of its checkpoints
+	drafts    sync.Map // *draft by the name of its copy
+	requests  sync.Map // api.CheckpointRequest by task, from its creation; the task is empty if none is due
+	watches   sync.Map // *watch by task
+	databases sync.Map // *database by task
 
 	publishing sync.Mutex
 }
@@ -175,6 +176,10 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 	}
 
 	stopped, running := k.splitByWriters(drafts)
+	var unit []*database
+	if isFirst { // before their pause, so that no write is both missing from the copy and unnoticed
+		unit = k.watchDatabases(request.Task, targets, drafts)
+	}
 	k.finishPaused(ctx, running)
 	for _, d := range stopped {
 		d.fail(d.pass(ctx, filetree.Pass{}))
@@ -188,7 +193,7 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 		}
 	}
 	if isFirst {
-		k.beginWatch(request.Task, drafts, stopped)
+		k.beginWatch(request.Task, drafts, stopped, unit)
 	}
 	return k.commit(ctx, drafts)
 }

@@ -5,14 +5,18 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/treepatch"
+	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -22,17 +26,29 @@ import (
 // This file proves that restoring a failed task's checkpoints hides no write that anybody relies on. The evidence is in
 // memory, so the stack stalls if the agent restarts meanwhile.
 
-// watch follows a task from its checkpoint until its rollout has ended.
-type watch struct {
-	task  state.Task
-	since time.Time
-	// volumes are restored. The task can also write to the paths in others, which must thus stay unchanged.
-	volumes []state.Volume
-	places  []*place // of volumes
-	others  []string
+// observed is a task whose contacts are counted.
+type observed struct {
+	task   state.Task
+	drafts []*draft // of the volumes that only it uses
 
-	objection  atomic.Pointer[string]
-	hasStopped atomic.Bool
+	objection atomic.Pointer[string]
+	final     atomic.Pointer[network.Contact] // set once it has stopped
+}
+
+// database is a member of a new task's unit.
+type database struct{ observed }
+
+// watch follows a new task from its checkpoint until its deployment has ended.
+type watch struct {
+	observed
+	since time.Time
+	// others are the paths without a checkpoint of their own to which it can write. They must stay unchanged.
+	others []string
+	unit   []*database
+
+	withholding sync.Mutex
+	withheld    string // describes the rules in force
+	renewAt     time.Time
 }
 
 // clockTick covers the coarse clock from which the kernel takes the times of files.
@@ -43,7 +59,18 @@ const (
 	objectionSocket  = "a client may have reached it through a Unix socket"
 )
 
-func (w *watch) object(why string) { w.objection.CompareAndSwap(nil, &why) }
+func (o *observed) object(why string) { o.objection.CompareAndSwap(nil, &why) }
+
+// observedAs returns what follows a task: as a new one, as a database, or both.
+func (k *keeper) observedAs(task string) (all []*observed) {
+	if w := k.watchOf(task); w != nil {
+		all = append(all, &w.observed)
+	}
+	if db, isWatched := k.databases.Load(task); isWatched {
+		all = append(all, &db.(*database).observed)
+	}
+	return all
+}
 
 func (k *keeper) watchOf(task string) *watch {
 	stored, _ := k.watches.Load(task)
@@ -51,12 +78,64 @@ func (k *keeper) watchOf(task string) *watch {
 	return w
 }
 
-// beginWatch marks the drafts that only a task uses as exclusive, if all its other effects can be observed.
-func (k *keeper) beginWatch(task string, drafts, stopped []*draft) {
-	v := k.View()
+// watchDatabases begins to count the contacts of the databases that may form a unit with a new task.
+func (k *keeper) watchDatabases(task string, targets []workflow.CheckpointTarget, drafts []*draft) (unit []*database) {
+	v, nets := k.View(), k.Worker.TaskNetwork()
+	e, _ := v.Tasks.Get(task)
+	if nets == nil || !slices.ContainsFunc(drafts, func(d *draft) bool { return !d.IsIndirect }) {
+		return nil
+	}
+	for _, member := range workflow.UnitOf(v, e.Value, targets) {
+		db := &database{observed{task: member}}
+		isOwn := func(t workflow.CheckpointTarget) bool { return t.Service == member.Service }
+		db.drafts = slices.DeleteFunc(slices.Clone(drafts), func(d *draft) bool { return !isOwn(d.CheckpointTarget) })
+		isWhole := len(db.drafts) == len(slices.DeleteFunc(slices.Clone(targets), func(t workflow.CheckpointTarget) bool { return !isOwn(t) }))
+		if !isWhole || k.watchOf(member.ID) != nil { // an earlier task has taken its checkpoint, or it is new itself
+			continue
+		}
+		if earlier, isWatched := k.databases.Swap(member.ID, db); isWatched {
+			earlier.(*database).object("another update has used it")
+		}
+		if k.Worker.IsAccessed(member.ID) {
+			k.NoteAccess(member.ID)
+		}
+		if nets.WatchUnit(member.ID, workflow.AddressesOf(v, false, e.Value), true) == nil {
+			unit = append(unit, db)
+		}
+	}
+	return unit
+}
+
+// beginWatch marks the drafts that only a task and its unit use as exclusive, if all its other effects can be observed.
+func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*database) {
+	v, nets := k.View(), k.Worker.TaskNetwork()
 	e, _ := v.Tasks.Get(task)
 	spec := v.ServiceSpec(e.Value.Spec)
-	w := &watch{task: e.Value, since: time.Now().Add(-clockTick)}
+	w := &watch{observed: observed{task: e.Value}, since: time.Now().Add(-clockTick)}
+	isObservable := nets != nil && spec.NetworkMode != "host" && workflow.SharedStorageOf(v, e.Value.Stack, spec) == ""
+	if !w.sort(drafts, stopped) || !isObservable || spec.Job() {
+		return
+	}
+	var members []state.Task
+	for _, db := range unit {
+		if !slices.ContainsFunc(db.drafts, func(d *draft) bool { return d.Skipped != "" || d.hadSocket || len(d.LeftOut) > 0 }) {
+			w.unit = append(w.unit, db)
+			members = append(members, db.task)
+		}
+	}
+	if err := nets.WatchUnit(task, workflow.AddressesOf(v, true, members...), false); err != nil {
+		k.Logger.Warn("cannot watch for clients; a failure will not be undone automatically", "task", task, "err", err)
+		return
+	}
+	k.watches.Store(task, w)
+	k.withhold(v, w)
+	for _, d := range w.parts(true) {
+		d.IsExclusive = true
+	}
+}
+
+// sort divides the task's own drafts into those that can be restored and the others. It reports whether any can.
+func (w *watch) sort(drafts, stopped []*draft) bool {
 	for _, d := range drafts {
 		if d.hadSocket && !d.IsIndirect {
 			w.object(objectionSocket)
@@ -64,74 +143,97 @@ func (k *keeper) beginWatch(task string, drafts, stopped []*draft) {
 		switch {
 		case d.IsIndirect: // a connection shows its use
 		case d.place == nil:
-			return
+			return false
 		case d.Skipped != "" || d.IsShared || !slices.Contains(stopped, d):
 			w.others = append(w.others, d.place.outside(d.place.path))
 		default:
-			w.volumes = append(w.volumes, d.Volume)
-			w.places = append(w.places, d.place)
+			w.drafts = append(w.drafts, d)
 			for _, rel := range d.LeftOut {
 				w.others = append(w.others, filepath.Join(d.place.outside(d.place.path), rel))
 			}
 		}
 	}
 	w.others = slices.DeleteFunc(w.others, func(path string) bool { // one host path of the task inside another
-		return slices.ContainsFunc(w.volumes, func(vol state.Volume) bool { return vol.Name == path })
+		return slices.ContainsFunc(w.drafts, func(d *draft) bool { return d.Volume.Name == path })
 	})
-	isObservable := spec.NetworkMode != "host" && workflow.SharedStorageOf(v, e.Value.Stack, spec) == ""
-	if len(w.volumes) == 0 || !isObservable || spec.Job() {
-		return
+	return len(w.drafts) > 0
+}
+
+// parts returns the drafts that an undo restores.
+func (w *watch) parts(withDatabases bool) []*draft {
+	all := slices.Clone(w.drafts)
+	for i := 0; withDatabases && i < len(w.unit); i++ {
+		all = append(all, w.unit[i].drafts...)
 	}
-	if err := k.Worker.WatchContact(task); err != nil {
-		k.Logger.Warn("cannot watch for clients; a failure will not be undone automatically", "task", task, "err", err)
-		return
-	}
-	k.watches.Store(task, w)
-	for _, d := range drafts {
-		d.IsExclusive = slices.Contains(w.volumes, d.Volume)
-	}
+	return all
 }
 
 // noteStart objects to restoring the volumes on which another task starts.
 func (k *keeper) noteStart(task state.Task) {
 	spec := k.View().ServiceSpec(task.Spec)
-	for _, stored := range k.watches.Range {
-		w := stored.(*watch)
-		isMounted := func(vol state.Volume) bool { return reconcile.MountsVolume(task, spec, vol) }
-		if w.task.ID != task.ID && slices.ContainsFunc(w.volumes, isMounted) {
-			w.object(task.ID + " has used the data since")
+	note := func(o *observed) {
+		isMounted := func(d *draft) bool { return reconcile.MountsVolume(task, spec, d.Volume) }
+		if o.task.ID != task.ID && slices.ContainsFunc(o.drafts, isMounted) {
+			o.object(task.ID + " has used the data since")
 		}
+	}
+	for _, w := range k.watches.Range {
+		note(&w.(*watch).observed)
+	}
+	for _, db := range k.databases.Range {
+		note(&db.(*database).observed)
 	}
 }
 
 // NoteAccess implements [worker.DataKeeper].
 func (k *keeper) NoteAccess(task string) {
-	if w := k.watchOf(task); w != nil {
-		w.object("an operator has worked in the new task")
+	for _, o := range k.observedAs(task) {
+		o.object("an operator or a backup has worked in " + task)
 	}
 }
 
 // AfterStop implements [worker.DataKeeper].
 func (k *keeper) AfterStop(task string) {
 	k.requests.Delete(task)
-	if w := k.watchOf(task); w != nil && !w.hasStopped.Load() {
-		if k.Worker.HasContact(task) {
-			w.object(objectionContact)
-		}
-		w.hasStopped.Store(true)
+	for _, o := range k.observedAs(task) {
+		o.final.CompareAndSwap(nil, new(k.contactOf(o, false)))
 	}
 }
 
-// dropWatches forgets the tasks whose rollouts have ended.
+// contactOf returns what a task has had so far. If it must have stopped and was not seen to, it may have had any.
+func (k *keeper) contactOf(o *observed, mustHaveStopped bool) network.Contact {
+	if final := o.final.Load(); final != nil {
+		return *final
+	}
+	if mustHaveStopped {
+		return network.Contact{Members: true, Others: true, Servers: true}
+	}
+	w := k.watchOf(o.task.ID)
+	return k.Worker.TaskNetwork().ContactOf(o.task.ID, w == nil || &w.observed != o)
+}
+
+// dropWatches forgets the tasks whose deployments have ended.
 func (k *keeper) dropWatches(v *state.View) {
 	for task, stored := range k.watches.Range {
-		if svc, _ := v.Services.Get(stored.(*watch).task.Key()); svc.Value.Step == state.StepDone {
-			k.watches.Delete(task)
+		w := stored.(*watch)
+		svc, _ := v.Services.Get(w.task.Key())
+		stack, _ := v.Stacks.Get(w.task.Stack)
+		mayFail := stack.Value.Applied != nil && stack.Value.Outcome.Kind == "" && v.Tasks.Has(w.task.ID)
+		if svc.Value.Step != state.StepDone || mayFail || state.UndoOf(v, w.task.Key(), &svc.Value).IsPending() {
+			continue
+		}
+		k.withhold(v, w)
+		k.watches.Delete(task)
+		_ = k.Worker.TaskNetwork().EndWatch(w.task.ID) // the task may be gone
+		for _, db := range w.unit {
+			if k.databases.CompareAndDelete(db.task.ID, db) && k.watchOf(db.task.ID) == nil {
+				_ = k.Worker.TaskNetwork().EndWatch(db.task.ID)
+			}
 		}
 	}
 }
 
-// checkUndo returns why an automatic restore must not go on. It is called before the task stops, and again after.
+// checkUndo returns why an automatic restore must not go on. It is called before the tasks stop, and again after.
 func (j *job) checkUndo(ctx context.Context) error {
 	if j.op.Undoes == "" || j.op.Phase != workflow.Preparing && j.op.Phase != workflow.Swapping {
 		return nil
@@ -144,15 +246,13 @@ func (j *job) checkUndo(ctx context.Context) error {
 	if w == nil {
 		return errors.New("the agent has restarted, and cannot tell whether a client has reached the new version")
 	}
-	if len(w.volumes) != len(j.op.Parts) {
-		w.object("a part of its checkpoint was deleted")
-	}
-	if !w.hasStopped.Load() && (j.op.Phase == workflow.Swapping || j.Worker.HasContact(w.task.ID)) {
-		w.object(objectionContact)
-	}
 	ctx, cancel := context.WithTimeout(ctx, finalTimeout)
 	defer cancel()
-	if slices.ContainsFunc(w.places, func(p *place) bool { return mayHaveSocket(ctx, p) }) {
+	parts := w.parts(undo.Value.WithDatabases)
+	if len(parts) != len(j.op.Parts) {
+		w.object("a part of its checkpoint was deleted")
+	}
+	if slices.ContainsFunc(parts, func(d *draft) bool { return mayHaveSocket(ctx, d.place) }) {
 		w.object(objectionSocket)
 	}
 	for _, path := range w.others {
@@ -163,7 +263,64 @@ func (j *job) checkUndo(ctx context.Context) error {
 	if why := w.objection.Load(); why != nil {
 		return errors.New(*why)
 	}
+	return j.checkContact(ctx, w, undo.Value.WithDatabases)
+}
+
+// checkContact returns an error unless nothing outside a task's unit has reached it, or it has changed no data.
+func (j *job) checkContact(ctx context.Context, w *watch, withDatabases bool) error {
+	hasStopped := j.op.Phase == workflow.Swapping
+	switch contact := j.keeper.contactOf(&w.observed, hasStopped); {
+	case contact.Others:
+		mayHaveMigratedServer := contact.Servers && !workflow.IsProxy(j.View(), w.task)
+		if withDatabases || contact.Members || mayHaveMigratedServer || slices.ContainsFunc(w.drafts, hasChanged(ctx)) {
+			return errors.New(objectionContact)
+		}
+	case contact.Members:
+		for _, db := range w.unit {
+			if why := db.objection.Load(); why != nil {
+				return errors.New("it has used its database, and " + *why)
+			}
+			if j.keeper.contactOf(&db.observed, hasStopped && withDatabases).Others || !hasStopped && j.keeper.hasIdleClient(db, w) {
+				return errors.New("it has used its database " + db.task.Key() + ", and so has another client")
+			}
+		}
+		if !withDatabases {
+			return errors.New(workflow.RefusalNeedsDatabases)
+		}
+	}
 	return nil
+}
+
+// hasIdleClient reports whether a task outside the unit is connected to a database. A stop would cut it off, and the
+// database's farewell would then count as contact.
+func (k *keeper) hasIdleClient(db *database, w *watch) bool {
+	own := workflow.AddressesOf(k.View(), false, w.task, db.task)
+	peers, _ := k.Worker.TaskNetwork().IdleClients(db.task.ID, 0) // the counts decide in any case
+	for peer := range peers {
+		if addr := peer.Addr().Unmap(); !addr.IsLoopback() && !slices.Contains(own, addr) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasChanged returns a function that reports whether data may differ from its checkpoint, apart from the times of
+// directories.
+func hasChanged(ctx context.Context) func(*draft) bool {
+	isDir := func(tree, name string) bool {
+		info, err := os.Lstat(filepath.Join(tree, name))
+		return err == nil && info.IsDir()
+	}
+	return func(d *draft) bool {
+		return withPlaces([]*place{d.place}, func() error {
+			patch := treepatch.Patch{Source: d.data, Live: d.place.path, Skip: d.place.skips}
+			diff, err := patch.Compare(ctx, treepatch.Diff{})
+			if slices.ContainsFunc(diff.Paths, func(name string) bool { return !isDir(patch.Source, name) || !isDir(patch.Live, name) }) {
+				return fs.ErrExist
+			}
+			return err
+		}) != nil
+	}
 }
 
 // mayHaveChanged reports whether a tree has changed after a time, has a socket, or cannot be read completely.

@@ -54,6 +54,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			control.OnNode("volume agent", s.runAgent),
 			control.OnNode("snapshot presence", s.runPresenceLoop),
 			control.OnNode("copies of data", s.keeper.runSweeper),
+			control.OnNode("withheld tasks", s.keeper.runWithholding),
 			control.OnNode("links of host paths", s.keeper.runLinkSurvey),
 		},
 		Operations: []feature.Operation{

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -73,6 +74,12 @@ func (w *Worker) WatchContact(task string) error {
 func (w *Worker) HasContact(task string) bool {
 	watcher, ok := w.cfg.Network.(contactWatcher)
 	return !ok || watcher.HasContact(task)
+}
+
+// TaskNetwork returns the part of the network that observes and withholds the traffic of tasks, or nil if it has none.
+func (w *Worker) TaskNetwork() *network.Manager {
+	m, _ := w.cfg.Network.(*network.Manager)
+	return m
 }
 
 // PreparePause starts the helper that [Worker.WhilePaused] needs, and waits some seconds for it.
@@ -154,4 +161,21 @@ func (j *job) needsFilesOf(ctx context.Context, layer string, rec *layerRecord) 
 	old, err := j.cfg.Runtime.Get(ctx, rec.ID)
 	dir, _ := locator.LayerDir(ctx, layer) // without it, the files are set aside later
 	return err == nil && dir != "" && j.dataKeeper.HasData(ctx, dir, old.StartedAt)
+}
+
+// BeginAccess is [Worker.NoteAccess] for an access that lasts until end is called.
+func (w *Worker) BeginAccess(task string) (end func()) {
+	w.accesses.Store(&task, nil)
+	w.NoteAccess(task)
+	return func() { w.accesses.Delete(&task) }
+}
+
+// IsAccessed reports whether an access to a task has begun and not ended.
+func (w *Worker) IsAccessed(task string) bool {
+	for key := range w.accesses.Range {
+		if *key.(*string) == task {
+			return true
+		}
+	}
+	return false
 }

@@ -73,7 +73,7 @@ func (w *Worker) Container(ctx context.Context, task, name string) (Container, e
 func (w *Worker) Exec(ctx context.Context, id string, req ExecRequest) (int, error) {
 	if req.ByOperator {
 		c, _ := w.cfg.Runtime.Get(ctx, id) // the command reports a missing container
-		w.NoteAccess(c.Labels[labelTask])
+		defer w.BeginAccess(c.Labels[labelTask])()
 	}
 	for {
 		began := time.Now()

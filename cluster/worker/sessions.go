@@ -123,7 +123,9 @@ func (w *Worker) runSessionLoop(ctx context.Context) {
 			w.log.Warn("failed to resume a command", "command", entry.Name(), "err", err)
 			continue
 		}
+		endAccess := w.BeginAccess(c.Task)
 		serving.Go(func() {
+			defer endAccess()
 			res := c.Serve(ctx, runtime.FindProcess(c.Container, c.Exec), console.Client{})
 			w.reportCommand(ctx, c, res.Summary)
 		})
@@ -135,6 +137,7 @@ func (w *Worker) runSessionLoop(ctx context.Context) {
 		case s := <-w.newSessions:
 			serving.Go(func() {
 				defer w.sessions.Delete(s.ID)
+				defer w.BeginAccess(s.Task)()
 				s.results <- w.serveSession(ctx, runtime, s)
 			})
 		}

@@ -41,6 +41,7 @@ type Worker struct {
 	workCopies workcopy.Store
 
 	sessions    sync.Map // of *session, by ID
+	accesses    sync.Map // each key points to the ID of a task
 	newSessions chan *session
 
 	// The loop owns the remaining fields.

@@ -145,7 +145,7 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, parti
 	if len(plan.Lacks) > 0 && !partial {
 		return api.PartialRestoreError(plan.Lacks)
 	}
-	loss := fmt.Sprintf("rolling back to %s discards all writes to %s since %s",
+	loss := fmt.Sprintf("rolling back to %s sets aside all writes to %s since %s",
 		plan.Revision, strings.Join(plan.Volumes, ", "), plan.Time.UTC().Format(time.RFC3339))
 	if len(plan.Untouched) > 0 {
 		loss += ", and does not restore " + strings.Join(plan.Untouched, ", ")

@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -107,17 +108,28 @@ type Undo struct {
 	// SetAside is the ID of the copies with what the task wrote. It is set once the data is back.
 	SetAside string `json:"setAside,omitempty"`
 	Refusal  string `json:"refusal,omitempty"`
+	// WithDatabases is set once the node has found that the task has used its own databases, and nothing else has.
+	WithDatabases bool `json:"withDatabases,omitempty" since:"11"`
+	// Deployment is the start of the stack's deployment if that has broken a site, although the task itself runs.
+	Deployment time.Time `json:"deployment,omitzero" since:"11"`
 }
 
 // IsPending reports whether the request has no result yet.
 func (u Undo) IsPending() bool { return u.Task != "" && u.SetAside == "" && u.Refusal == "" }
 
-// UndoOf returns the request for the failure at which a service is paused, or the zero Undo.
+// UndoOf returns the request for the current failure of a service or of its deployment, or the zero Undo.
 func UndoOf(v *View, key string, svc *Service) Undo {
-	if svc.Step != StepPaused {
+	if v.Records.Len() == 0 {
 		return Undo{}
 	}
-	if e, _ := Undos.Get(v, key); slices.Contains(svc.Failed, e.Value.Task) {
+	e, isRequested := Undos.Get(v, key)
+	if !isRequested || svc.Step == StepPaused && slices.Contains(svc.Failed, e.Value.Task) {
+		return e.Value
+	}
+	name, _, _ := strings.Cut(key, "/")
+	stack, _ := v.Stacks.Get(name)
+	o := &stack.Value.Outcome
+	if o.Started.Equal(e.Value.Deployment) && (o.Kind == "" || o.Kind == Stalled) && svc.Bad == "" {
 		return e.Value
 	}
 	return Undo{}

@@ -53,6 +53,10 @@ type Site struct {
 	IsOutside bool `json:"outside,omitempty" since:"11"`
 	// Link is the URL that a browser would use, if it is known. The host [NodeInLink] stands for the task's node.
 	Link string `json:"link,omitempty" since:"11"`
+	// Port is the one of the service's own task that was requested last.
+	Port uint16 `json:"port,omitempty" since:"11"`
+	// UpstreamOf is the key of the proxy whose file names that port.
+	UpstreamOf string `json:"upstreamOf,omitempty" since:"11"`
 	// IsUnrelated is set if no open deployment has caused the failure: it is older, or a node is lost.
 	IsUnrelated bool `json:"unrelated,omitempty"`
 }

@@ -27,7 +27,7 @@ type Guard string
 const (
 	GuardOverlap   Guard = "Updates stop first by default"
 	GuardApproval  Guard = "An empty start or a second replica needs approval"
-	GuardMigration Guard = "A new image that crashes is not rolled back"
+	GuardMigration Guard = "A failed new image goes back only if its data can"
 	GuardNode      Guard = "In `volume ls`; holds a drain and `node rm`"
 	GuardBackup    Guard = "Backup and restore"
 	GuardMove      Guard = "Move, standby copy and loss detection"

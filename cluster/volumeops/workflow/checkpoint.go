@@ -306,35 +306,25 @@ func UndoNotes(
 	var covered []string
 	for _, key := range state.Keys(specs) {
 		stack, _, _ := strings.Cut(key, "/")
+		manual := manualReasons(v, stack, specs[key], targets[key])
 		switch gaps, old := checkpointGaps(v, stack, specs[key], targets[key], obstacles), reconcile.CheckpointLeftBy(v, stack, specs[key]); {
 		case old != nil:
 			notes = append(notes, fmt.Sprintf("%s returns to an older image, on data that a newer one has used. "+
 				"To take the data back too, first run `%s`.", key, rollbackCommandFor(v, old)))
 		case len(gaps) > 0:
 			notes = append(notes, fmt.Sprintf("No checkpoint can undo all changes of %s: %s.", key, state.ListSome(gaps)))
-		case len(sharingOf(targets[key])) > 0:
-			notes = append(notes, fmt.Sprintf("A checkpoint can undo %s with its data, but only `gitopsctl rollback %s --with-data` "+
-				"restores changes to a shared directory: %s.", key, stack, state.ListSome(sharingOf(targets[key]))))
-		case len(targets[key]) > 0:
+		case len(targets[key]) == 0:
+		case len(manual) > 0:
+			notes = append(notes, fmt.Sprintf("If %s fails, its data may need `gitopsctl rollback %s --with-data`: %s.",
+				key, stack, state.ListSome(manual)))
+		default:
 			covered = append(covered, key)
 		}
 	}
 	if len(covered) > 0 {
-		notes = append(notes, "A checkpoint can undo these with their data: "+state.ListSome(covered)+".")
+		notes = append(notes, "These can go back by themselves, with their data: "+state.ListSome(covered)+".")
 	}
 	return notes
-}
-
-// sharingOf describes the directories of a service to which services of other stacks can write.
-func sharingOf(targets []CheckpointTarget) (texts []string) {
-	for _, t := range targets {
-		for _, key := range t.sharers {
-			if !t.IsIndirect && !strings.HasPrefix(key, t.Stack+"/") {
-				texts = append(texts, key+" can also write to "+t.Volume.Name)
-			}
-		}
-	}
-	return texts
 }
 
 // bumpedSpec returns the next spec of a step's service if that has other images, or nil.

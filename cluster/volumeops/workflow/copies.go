@@ -43,7 +43,7 @@ func (p *planner) planUndo(op Operation, e state.Entry[state.Undo]) state.Change
 	undo := e.Value
 	task, _ := p.v.Tasks.Get(undo.Task)
 	for _, c := range state.CopiesOf(p.v, op.Stack) {
-		if c.Task == undo.Task && c.Volume.Node == task.Value.Node && c.IsExclusive && c.IsUsable() {
+		if c.Task == undo.Task && c.Volume.Node == task.Value.Node && c.IsExclusive && c.IsUsable() && (!c.IsIndirect || undo.WithDatabases) {
 			op.Parts = append(op.Parts, CopyPart(p.v, &c))
 		}
 	}
@@ -60,7 +60,7 @@ func (p *planner) checkUndo(op *Operation) string {
 	svc, _ := p.v.Services.Get(op.Undoes)
 	switch {
 	case op.Undoes == "" || !op.HeldAt.IsZero():
-	case svc.Value.Step != state.StepPaused:
+	case state.UndoOf(p.v, op.Undoes, &svc.Value).Task == "":
 		return "the rollout has continued"
 	case op.Phase == Queued && p.hasPassed(op.Since.Add(undoQueueTimeout)):
 		return "another operation is using its data"
@@ -75,6 +75,10 @@ func recordUndo(v *state.View, op *Operation) (item state.Item) {
 		return nil
 	}
 	e.Value.Refusal = strings.TrimPrefix(op.Error, "on "+nodeName(v, op.Parts[0].Node)+": ")
+	if e.Value.Refusal == RefusalNeedsDatabases && !e.Value.WithDatabases { // the new version of the request starts another restore
+		e.Value.Refusal = ""
+		e.Value.WithDatabases = true
+	}
 	if op.Error == "" {
 		e.Value.SetAside = op.ID
 		if svc, ok := v.Services.Get(op.Undoes); ok {
@@ -182,10 +186,10 @@ func copiesFor(v *state.View, stack *state.Stack, target state.Outcome) (found [
 	rel, _ := v.Releases.Get(target.Release)
 	current := targetImages(v, stack.Name)
 	seen := map[string]bool{}
-	all := state.CopiesOf(v, stack.Name)
+	all := slices.DeleteFunc(state.CopiesOf(v, stack.Name), func(c state.Copy) bool { return len(c.Images) == 0 }) // as of a container
 	proven := slices.DeleteFunc(slices.Clone(all), func(c state.Copy) bool { return c.IsInterim })
 	for _, c := range append(proven, all...) {
-		isMatch := len(c.Images) > 0 && hasImages(v, &rel.Value, c.Images) && c.Created.After(since)
+		isMatch := hasImages(v, &rel.Value, c.Images) && c.Created.After(since)
 		// What a rollback has replaced helps only to return to the images that it took away.
 		isOfRestore := c.Kind != state.CopyCheckpoint && (c.IsInterim || hasImages(v, &rel.Value, current))
 		// After a failed update that was undone without its data, the old images have gone on with that data.

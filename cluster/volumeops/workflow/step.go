@@ -402,6 +402,9 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	case op.Rehearse:
 		item = p.recordRehearsal(op)
 	}
+	if op.Undoes != "" && strings.HasSuffix(op.Error, RefusalNeedsDatabases) { // it is repeated with them
+		return item
+	}
 	event := state.Event{Time: p.now.Wall.UTC(), Kind: "volume", Stack: op.Stack, Reason: why}
 	return append(item, state.Set(state.EventKey(p.now.Log, eventOffset+len(p.items)), event))
 }

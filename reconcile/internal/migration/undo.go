@@ -29,15 +29,12 @@ func NeededUndo(v *state.View, key string, svc *state.Service) *state.Undo {
 	if v.ServiceSpec(svc.Target).Update.FailureAction != "" || state.UndoOf(v, key, svc).Task != "" {
 		return nil
 	}
-	started := slices.DeleteFunc(deployment.TasksOf(v, key), func(t rollout.Task) bool {
-		return t.Spec == svc.Stable || !hasStarted(&t)
-	})
-	if len(started) != 1 || started[0].ID != svc.Failed[0] || !hasExclusiveCheckpoint(v, &started[0].Task) {
+	if SoleMigrator(v, key, svc.Stable) != svc.Failed[0] {
 		return nil
 	}
 	why := svc.Reason
 	if why.ID == rollout.ReasonMigrating {
-		why = findErrorPage(v, &started[0].Task)
+		why = findErrorPage(v, &v.Tasks.Ref(svc.Failed[0]).Value)
 	}
 	if why.ID == "" {
 		return nil
@@ -45,7 +42,17 @@ func NeededUndo(v *state.View, key string, svc *state.Service) *state.Undo {
 	return &state.Undo{Task: svc.Failed[0], Why: why}
 }
 
-// IsUndoing reports whether a paused service is about to roll back with its data.
+// SoleMigrator returns the task that has run a new image on a service's data since an old spec, if it is the only one and
+// its node watches it. Otherwise it returns "".
+func SoleMigrator(v *state.View, key, oldHash string) string {
+	started := slices.DeleteFunc(deployment.TasksOf(v, key), func(t rollout.Task) bool { return t.Spec == oldHash || !hasStarted(&t) })
+	if len(started) != 1 || !hasExclusiveCheckpoint(v, &started[0].Task) {
+		return ""
+	}
+	return started[0].ID
+}
+
+// IsUndoing reports whether a service is about to roll back with its data.
 func IsUndoing(v *state.View, key string, svc *state.Service) bool {
 	undo := state.UndoOf(v, key, svc)
 	return undo.Task != "" && undo.Refusal == "" || NeededUndo(v, key, svc) != nil

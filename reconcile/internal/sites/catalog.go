@@ -110,10 +110,12 @@ func (c *catalog) discover(v *state.View, files change.MountedFiles) {
 }
 
 func (c *catalog) addTrials(v *state.View, d deployed, withheld []int) {
-	var proxied []target
+	var proxied, upstreams []target
 	for _, id := range state.Keys(c.sites) {
 		if t := c.sites[id]; (t.kind == kindProxied && t.proxy == d.key || t.isNamedHost() && t.receiver() == d.key) && !t.isHidden {
 			proxied = append(proxied, *t)
+		} else if t.upstreamOf != "" && t.service == d.key && len(upstreams) < maxPerService {
+			upstreams = append(upstreams, *t)
 		}
 	}
 	proxied = proxied[:min(len(proxied), maxPerService)]
@@ -121,7 +123,7 @@ func (c *catalog) addTrials(v *state.View, d deployed, withheld []int) {
 		if !slices.Contains(withheld, e.Value.Gen) {
 			continue
 		}
-		for _, t := range append(ownTargets(d.key, v.ServiceSpec(e.Value.Spec)), proxied...) {
+		for _, t := range slices.Concat(ownTargets(d.key, v.ServiceSpec(e.Value.Spec)), proxied, upstreams) {
 			t.Task = task
 			t.isOfProxy = t.kind == kindEntrance && t.Host == "" && slices.ContainsFunc(proxied, func(p target) bool { return p.isNamedHost() })
 			c.trials[trialID(idAmong(c.sites, &t, d.source), task)] = &t

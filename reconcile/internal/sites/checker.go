@@ -186,6 +186,9 @@ func (r *round) check(id string, t *target) {
 	if lacksPort := request.Port+request.TLSPort == 0; lacksPort { // its image does not tell
 		answer = cmp.Or(answer, state.AnswerIdle)
 	}
+	if port := max(request.Port, request.TLSPort); port != 0 && t.proxy == "" && r.v.Format >= state.MachinesFormat {
+		s.Port = port
+	}
 	w.sent = r.now.Log
 	w.isOpen = true
 	w.isRetired = false
@@ -214,6 +217,7 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 	s.URL = t.shownURL()
 	if r.v.Format >= state.MachinesFormat {
 		s.Link = t.shownLink()
+		s.UpstreamOf = t.upstreamOf
 	}
 	s.Stack, s.Service, _ = strings.Cut(t.service, "/")
 	s.Proxy = t.proxy
@@ -236,7 +240,7 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 			s.Grade = site.Grade
 			s.Answer = site.Answer
 		}
-	case t.kind == kindClients && !r.haveClientsErrors(t, s), t.needsLogin && !mayBeLogin(r.twinOf(t, kindProxied).Good):
+	case t.kind == kindClients && !r.haveClientsErrors(t, s), r.v.Format < state.MachinesFormat && r.isOnlyForTrials(t):
 		return nil
 	}
 	return s
@@ -388,6 +392,12 @@ func (r *round) requestTo(t *target, task *state.Task) (request Request, isClose
 	isOpen := sockets == nil || slices.Contains(sockets.Open, fmt.Sprint(max(to.Port, to.TLSPort), "/tcp"))
 	isImagePort := t.route != nil && to.Port != 0
 	return to.Request, (t.kind == kindEntrance || isImagePort) && !isOpen
+}
+
+// isOnlyForTrials reports whether a target is an upstream whose proxy shows its errors. It is requested to learn what a new
+// task must answer. A direct request may fail where the proxy's does not.
+func (r *round) isOnlyForTrials(t *target) bool {
+	return t.upstreamOf != "" && !mayBeLogin(r.twinOf(t, kindProxied).Good)
 }
 
 // twinOf returns the record of the same host at the proxy or at the task. It is zero if there is none.

@@ -201,7 +201,7 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 			behind := h.behind()
 			behind.url = t.url
 			behind.service = owner.key
-			behind.needsLogin = true
+			behind.upstreamOf = proxy.key
 			hidden = append(hidden, behind)
 		}
 		at := slices.IndexFunc(all, func(o target) bool { return o.url == t.url })

@@ -24,6 +24,8 @@ type Groups struct {
 	off      map[*state.Site][]string // see offStacks
 	byID     map[string]*state.Site
 	trials   map[string][]*state.Site // by task
+
+	upstreams map[string][]string // the IDs of the sites that the files of proxies give a service
 }
 
 func (g *Groups) groupOf(stack string) string {
@@ -125,6 +127,7 @@ func (g *Groups) readSites() {
 	g.byID = map[string]*state.Site{}
 	g.sites = map[string][]*state.Site{}
 	g.trials = map[string][]*state.Site{}
+	g.upstreams = map[string][]string{}
 	g.off = map[*state.Site][]string{}
 	absent := absentNodes(g.View)
 	for name, e := range state.Sites.All(g.View) {
@@ -132,6 +135,9 @@ func (g *Groups) readSites() {
 		if e.Value.IsTrial {
 			g.trials[e.Value.Task] = append(g.trials[e.Value.Task], &e.Value)
 			continue
+		}
+		if key := state.ServiceKey(e.Value.Stack, e.Value.Service); e.Value.UpstreamOf != "" && e.Value.Grade != state.SiteDoubted {
+			g.upstreams[key] = append(g.upstreams[key], idOf(name))
 		}
 		if stacks := offStacks(g.View, &e.Value, absent); len(stacks) > 0 {
 			g.off[&e.Value] = stacks
@@ -174,7 +180,24 @@ func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string)
 		}
 		all = append(all, *cmp.Or(g.byID[trialID(id, task)], &state.Site{URL: t.shownURL()}))
 	}
+	if !isChecked(spec) {
+		return all
+	}
+	ids := g.upstreams[state.ServiceKey(stack.Name, spec.Name)]
+	for _, id := range ids[:min(len(ids), maxPerService)] {
+		if site := g.byID[id]; isBaseline(site) && isUnchanged(g.View, site.UpstreamOf) { // otherwise the port may be moving
+			all = append(all, *cmp.Or(g.byID[trialID(id, task)], &state.Site{URL: site.URL}))
+		}
+	}
 	return all
+}
+
+// isUnchanged reports whether a service runs what Git wants, and no deployment is changing it.
+func isUnchanged(v *state.View, key string) bool {
+	name, service, _ := strings.Cut(key, "/")
+	stack := lookup.Stack(v, name)
+	stable := lookup.Release(v, stack.Stable).Services[service]
+	return stable == lookup.ReleaseByHash(v, stack.Wanted.Release).Services[service] && stable == lookup.Service(v, key).Target
 }
 
 // HasWorkingTrial reports whether a withheld task serves any site: its own, or one for which it is the proxy.

@@ -49,6 +49,9 @@ func (r *round) record(id string, t *target) {
 		mayBeClosed:  s.Answer == state.AnswerDropped && (wasClosed || r.isReconfigured(t)),
 		hasOtherHost: t.isOfProxy && r.hasTellingHost(t, s),
 	})
+	if s.Grade != state.SiteWorking && !s.IsTrial && r.isOnlyForTrials(t) {
+		s.Grade = ""
+	}
 	s.IsOutside = s.IsOutside && s.Grade == state.SiteDoubted
 	if before.Grade != state.SiteDoubted || s.Grade != state.SiteDoubted {
 		s.ChangedBy = r.findChangedProxy(s)

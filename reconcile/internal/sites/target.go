@@ -68,7 +68,7 @@ type target struct {
 	isCutOff      bool // the proxy is not on the network over which it calls the task
 	isHidden      bool // the open deployment lists the proxy and the service for different nodes
 	unknown       unknownUpstream
-	needsLogin    bool // it is requested only if the proxy's answer may be a login
+	upstreamOf    string // the proxy whose file names it; its failure counts in a trial, or if the proxy's answer may be a login
 	route         *manifest.Route
 	fault         state.Entry[state.RouteFault]
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -94,7 +95,9 @@ func isOverdueMigration(v *state.View, key string, svc *state.Service) bool {
 	if svc.Step == state.StepPaused {
 		return svc.Reason.ID == rollout.ReasonMigrating && !probation.HasCrashed(v, key, svc)
 	}
-	return svc.Down.ID != "" && migration.MigratingData(v, svc, []rollout.Slot{{Tasks: deployment.TasksOf(v, key)}}) != ""
+	hasCrashed := func(t rollout.Task) bool { return t.Spec == svc.Target && rollout.HasCrashed(&t.Report) }
+	isOverdue := svc.Down.ID == answers.ReasonDown && svc.Stable != svc.Target
+	return isOverdue && migration.MigratedSince(v, key, svc.Stable) != "" && !slices.ContainsFunc(deployment.TasksOf(v, key), hasCrashed)
 }
 
 // changedImages returns those of the first container whose image differs, or else those of the main one.

@@ -1,0 +1,172 @@
+package workflow
+
+import (
+	"fmt"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file says which databases can go back together with a new task, and which tasks may call one that is withheld.
+// The node's counts of packets decide whether anything else has used them.
+
+// RefusalNeedsDatabases is the error with which a node asks for the undo of a whole unit.
+const RefusalNeedsDatabases = "it has used its own databases, which must go back too"
+
+var inMemoryImage = regexp.MustCompile(`redis|valkey|keydb|dragonfly`)
+
+// whyNotMember returns why a database cannot go back by itself with a client on a node, or "".
+func whyNotMember(v *state.View, key, node string, targets []CheckpointTarget) string {
+	svc, _ := v.Services.Get(key)
+	spec := v.ServiceSpec(svc.Value.Target)
+	task := SoleTaskOf(v, key)
+	report, _ := v.Reports.Get(task.ID)
+	hasRedisPort := report.Value.Sockets != nil && slices.Contains(report.Value.Sockets.Open, "6379/tcp")
+	own := slices.DeleteFunc(slices.Clone(targets), func(t CheckpointTarget) bool { return state.ServiceKey(t.Stack, t.Service) != key })
+	switch {
+	case hasRedisPort || inMemoryImage.MatchString(spec.Main().Image):
+		return "keeps data in memory"
+	case task.ID == "" || node != "" && task.Node != node:
+		return "does not run as one task on the same node"
+	case len(spec.Containers) > 1 || spec.NetworkMode != "":
+		return "shares its network"
+	case slices.ContainsFunc(spec.Main().Mounts, mayHoldSocket):
+		return "may have a Unix socket on the host"
+	case len(own) == 0 || slices.ContainsFunc(own, func(t CheckpointTarget) bool { return t.IsShared || t.Skipped != "" }):
+		return "has no checkpoint of its own"
+	}
+	return ""
+}
+
+// mayHoldSocket reports whether a mount is a writable directory of the host that no checkpoint searches.
+func mayHoldSocket(m manifest.Mount) bool {
+	return m.Kind == manifest.MountBind && !m.ReadOnly && reconcile.IsSystemPath(m.Source)
+}
+
+// SoleTaskOf returns the only task of a service, or the zero value.
+func SoleTaskOf(v *state.View, key string) (sole state.Task) {
+	for _, e := range v.TasksOf(key) {
+		if sole.ID != "" || e.Value.Desired != state.DesiredRun {
+			return state.Task{}
+		}
+		sole = e.Value
+	}
+	return sole
+}
+
+// UnitOf returns the tasks of the databases that may form a unit with a new task.
+func UnitOf(v *state.View, t state.Task, targets []CheckpointTarget) (members []state.Task) {
+	for _, key := range reconcile.DatabasesOf(v, t.Stack, v.ServiceSpec(t.Spec)) {
+		if v.Format >= state.MachinesFormat && whyNotMember(v, key, t.Node, targets) == "" {
+			members = append(members, SoleTaskOf(v, key))
+		}
+	}
+	return members
+}
+
+// AddressesOf returns those of some tasks, and with isCalled also the virtual IPs of their services.
+func AddressesOf(v *state.View, isCalled bool, tasks ...state.Task) (all []netip.Addr) {
+	add := func(text string) {
+		text, _, _ = strings.Cut(text, "/")
+		if addr, err := netip.ParseAddr(text); err == nil {
+			all = append(all, addr)
+		}
+	}
+	for _, t := range tasks {
+		svc, _ := v.Services.Get(t.Key())
+		for _, network := range state.Keys(t.Addrs) {
+			if add(t.Addrs[network]); isCalled {
+				add(svc.Value.VIPs[network])
+			}
+		}
+	}
+	return all
+}
+
+// WithheldPorts returns the checked ports of a task while it must get no traffic, and the tasks that may call it all the
+// same: jobs, and those that are starting themselves. now is a log time.
+func WithheldPorts(v *state.View, t state.Task, now time.Time) (ports []uint16, admitted []state.Task) {
+	svc, _ := v.Services.Get(t.Key())
+	isStalled := svc.Value.Step == state.StepPaused && !state.UndoOf(v, t.Key(), &svc.Value).IsPending()
+	if isStalled || !slices.Contains(svc.Value.Withheld, t.Gen) {
+		return nil, nil
+	}
+	for _, e := range state.Sites.Below(v, t.Stack+"/") {
+		site := &e.Value
+		if site.IsTrial && site.Task == t.ID && mayAwaitCaller(site, now) {
+			return nil, nil
+		}
+		if site.Service == t.Service && site.Port != 0 && !slices.Contains(ports, site.Port) {
+			ports = append(ports, site.Port)
+		}
+	}
+	for _, e := range v.Tasks.All() {
+		if e.Value.Desired != state.DesiredStop && (e.Value.Done.IsZero() || v.ServiceSpec(e.Value.Spec).Job()) {
+			admitted = append(admitted, e.Value)
+		}
+	}
+	return ports, admitted
+}
+
+// callerDelay is how long a task that says that it is not ready goes without its callers.
+const callerDelay = 10 * time.Second
+
+// mayAwaitCaller reports whether a task has listened for a while without being ready. It may need another service to call it.
+func mayAwaitCaller(trial *state.Site, now time.Time) bool {
+	isWaiting := slices.Contains([]state.SiteAnswer{"502", "503", "504", state.AnswerTimeout}, trial.Answer)
+	return isWaiting && !trial.FailingSince.IsZero() && now.Sub(trial.FailingSince) >= callerDelay
+}
+
+// IsProxy reports whether requests for the sites of other services have worked through a task, and it has no database.
+func IsProxy(v *state.View, t state.Task) bool {
+	for _, e := range state.Sites.All(v) {
+		if e.Value.Proxy == t.Key() && e.Value.Good != "" {
+			return len(reconcile.DatabasesOf(v, t.Stack, v.ServiceSpec(t.Spec))) == 0
+		}
+	}
+	return false
+}
+
+// manualReasons describes what keeps the data of a failed update from going back by itself, as far as a plan can tell.
+func manualReasons(v *state.View, stack string, spec *manifest.Service, targets []CheckpointTarget) (why []string) {
+	node := SoleTaskOf(v, state.ServiceKey(stack, spec.Name)).Node
+	for _, t := range targets {
+		for _, key := range t.sharers {
+			if !t.IsIndirect {
+				why = append(why, key+" can also write to "+t.Volume.Name)
+			}
+		}
+	}
+	hasOwnData := slices.ContainsFunc(targets, func(t CheckpointTarget) bool { return !t.IsIndirect })
+	for _, key := range reconcile.DatabasesOf(v, stack, spec) {
+		if obstacle := whyNotMember(v, key, node, targets); obstacle != "" {
+			why = append(why, fmt.Sprintf("its database %s %s", key, obstacle))
+		} else if others := otherClients(v, stack, spec.Name, key); len(others) > 0 {
+			why = append(why, fmt.Sprintf("%s also uses %s", others[0], key))
+		} else if !hasOwnData {
+			why = append(why, "its old task keeps writing to "+key)
+		}
+	}
+	if spec.NetworkMode == "host" {
+		why = append(why, "its clients on the host network cannot be observed")
+	}
+	if spec.Update.FailureAction != "" {
+		why = append(why, "it has a failure_action")
+	}
+	return why
+}
+
+func otherClients(v *state.View, stack, service, database string) (keys []string) {
+	for _, m := range membersOf(v, stack) {
+		if m.spec.Name != service && !m.spec.Job() && slices.Contains(reconcile.DatabasesOf(v, stack, m.spec), database) {
+			keys = append(keys, m.key())
+		}
+	}
+	return keys
+}
