@@ -57,7 +57,8 @@ func (t *target) grade(s *state.Site, c circumstances) state.SiteGrade {
 	mayBeRewritten := t.kind == kindBehind && t.Path != "/"
 	hasLostPage := s.Answer == notFound && hasWorked && !mayBeRewritten && (c.isChanging || s.Grade == state.SiteFailing)
 	isNotUp := status >= 500 || s.Answer == state.AnswerTimeout || s.Answer == state.AnswerRefused && t.kind == kindBehind
-	isNotUp = isNotUp || s.Answer == state.AnswerCutOff
+	mayNotBeHTTP := t.isGuessed && s.Answer == state.AnswerTimeout
+	isNotUp = isNotUp && !mayNotBeHTTP || s.Answer == state.AnswerCutOff
 	switch {
 	case s.Answer == state.AnswerIdle, s.Answer == state.AnswerUnknown, s.Answer == state.AnswerNoTask && !hasWorked:
 		return ""

@@ -65,6 +65,7 @@ type target struct {
 	isOfProxy    bool   // it is a port of a proxy whose hosts are known, and these tell more
 	// exposedScheme is set if Traefik chooses the port, which only a running task shows.
 	exposedScheme string
+	isGuessed     bool // only the number of a less usual port suggests that it speaks HTTP
 	isCutOff      bool // the proxy is not on the network over which it calls the task
 	isHidden      bool // the open deployment lists the proxy and the service for different nodes
 	unknown       unknownUpstream
@@ -147,7 +148,10 @@ func routeTargets(spec *manifest.Service) (all []target) {
 // webPorts are the container ports that usually speak HTTP. 9000 is missing because of PHP-FPM.
 var webPorts = map[uint16]string{
 	80: "http", 443: "https", 3000: "http", 5000: "http", 8000: "http", 8080: "http", 8443: "https",
+}
 
+// applicationPorts are those of popular applications.
+var applicationPorts = map[uint16]string{
 	81:    "http",  // Nginx Proxy Manager
 	1880:  "http",  // Node-RED
 	2283:  "http",  // Immich
@@ -195,6 +199,7 @@ func portTargets(key string, spec *manifest.Service) (all []target) {
 			t.link = formatLink(scheme, hostOfPort(p), p.Published, "")
 		}
 		t.setPort(p.Target, scheme == "https")
+		t.isGuessed = applicationPorts[p.Target] != "" && spec.AppProtocols[strconv.Itoa(int(p.Target))] == ""
 		all = append(all, t)
 	}
 	return all
@@ -222,10 +227,12 @@ func schemeOf(spec *manifest.Service, p manifest.Port) string {
 		}
 	}
 	if p.Published == 80 || p.Published == 443 {
-		return cmp.Or(webPorts[p.Target], webPorts[p.Published])
+		return cmp.Or(usualScheme(p.Target), usualScheme(p.Published))
 	}
-	return webPorts[p.Target]
+	return usualScheme(p.Target)
 }
+
+func usualScheme(port uint16) string { return cmp.Or(webPorts[port], applicationPorts[port]) }
 
 func declaredTargets(spec *manifest.Service) (all []target) {
 	for i, check := range spec.Checks {
