@@ -3,6 +3,7 @@
 package operate
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -75,6 +76,15 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message string, now time.Time) state.Item {
 	rel, _ := v.Releases.Get(to.Release)
 	item := deployment.RestartRelocated(v, stack, rel.Value, now)
+	for key, e := range v.Services.Below(stack.Name + "/") { // as after a revert, which has failed on the newer data
+		svc := e.Value
+		keepsSpec := svc.Target == rel.Value.Services[key[len(stack.Name)+1:]]
+		isWritten := slices.ContainsFunc(item, func(c state.Change) bool { return c.Key == key })
+		if keepsSpec && deployment.HasFailed(&svc) && svc.Reason.ID != rollout.ReasonMigrating && svc.Bad == "" && !isWritten {
+			deployment.Restart(&svc, now)
+			item = append(item, state.Put(key, e.Version, svc))
+		}
+	}
 	deployment.Follow(stack, to, now)
 	stack.Pinned = &state.Reason{ID: plan.ReasonPinned, Message: message}
 	return item
