@@ -193,7 +193,8 @@ func copiesFor(v *state.View, stack *state.Stack, target state.Outcome) (found [
 		// What a rollback has replaced helps only to return to the images that it took away.
 		isOfRestore := c.Kind != state.CopyCheckpoint && (c.IsInterim || hasImages(v, &rel.Value, current))
 		// After a failed update that was undone without its data, the old images have gone on with that data.
-		isOutlived := stack.Pinned == nil && len(proven) > 0 && c.Created.Before(proven[0].Created) && hasSameImages(c.Images, current)
+		isOlder := stack.Pinned == nil && len(proven) > 0 && c.Created.Before(proven[0].Created)
+		isOutlived := isOlder && hasSameImages(c.Images, current) && !hasWorkingSuccessor(v, stack, &c)
 		if !isMatch || isOfRestore || isOutlived || c.Source != stack.Source || seen[Key(c.Volume)] {
 			continue
 		}
@@ -203,6 +204,14 @@ func copiesFor(v *state.View, stack *state.Stack, target state.Outcome) (found [
 		}
 	}
 	return found
+}
+
+// hasWorkingSuccessor reports whether the deployment that took a copy has ended with other images on its data.
+func hasWorkingSuccessor(v *state.View, stack *state.Stack, c *state.Copy) bool {
+	return slices.ContainsFunc(stack.History, func(o state.Outcome) bool {
+		rel, hasWorked := v.Releases.Get(o.WorkingRelease())
+		return hasWorked && o.Started.Equal(c.Created) && !hasImages(v, &rel.Value, c.Images)
+	})
 }
 
 func hasSameImages(some, all map[string]string) bool {
