@@ -29,7 +29,6 @@ func Track(v *state.View, key string, svc *state.Service, stableBefore string, n
 	p := &svc.Probation
 	isUpdated := stableBefore != "" && svc.Stable != stableBefore
 	if !isUpdated && !isWatched(svc, now.Log) {
-		p.Excused = 0
 		return time.Time{}
 	}
 	tasks := currentTasks(v, key, svc)
@@ -100,7 +99,7 @@ func ProvenAt(v *state.View, key string, svc *state.Service) time.Time {
 	}
 	var last time.Time
 	for _, t := range currentTasks(v, key, svc) {
-		if t.Report.Failures > 0 {
+		if t.Report.Failures > 0 && t.Report.Ended.Is(state.ClassCrash) { // a failed start is the node's fault
 			last = plan.Later(last, t.Since.Add(Period))
 		}
 	}
