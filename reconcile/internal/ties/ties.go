@@ -206,7 +206,7 @@ func (c *Checker) classify(s *state.Stack) standing {
 	switch {
 	case s.Name == "" || s.Removing:
 		return landed
-	case change.IsKept(s) && s.Waits == nil:
+	case change.IsKept(s) && s.Waits == nil && !isFrozen: // a suspension or pin holds its removal
 		return ready
 	case change.IsKept(s):
 		return landed
