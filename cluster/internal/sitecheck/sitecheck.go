@@ -27,8 +27,10 @@ const (
 	maxConcurrent = 32
 	// askTimeout leaves a node the time to try both schemes.
 	askTimeout = 2*requestTimeout + 2*time.Second
-	// restFactor keeps the checks of a large, busy cluster to a tenth of a CPU.
+	// restFactor keeps the checks of a large, busy cluster to a tenth of a CPU. Up to restCredit of earlier idleness counts
+	// as rest, so that a single update waits for none.
 	restFactor = 10
+	restCredit = 2 * time.Second
 	maxRest    = 250 * time.Millisecond
 )
 
@@ -58,12 +60,15 @@ func (s *service) run(ctx context.Context, leader control.Leader) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var checker reconcile.SiteChecker
+	var restedAt time.Time
 	slotsByNode := map[string]chan struct{}{}
 	for ctx.Err() == nil {
 		v := leader.View()
 		began := time.Now()
 		step := checker.Next(v, leader.Now(), filediff.Opener(s.Blobs.Open).Texts())
-		rest := min(restFactor*time.Since(began), maxRest)
+		owed := max(restedAt.Sub(began), -restCredit) + restFactor*time.Since(began)
+		rest := min(owed, maxRest)
+		restedAt = began.Add(rest)
 		for id, request := range step.Requests {
 			task, _ := v.Tasks.Get(request.Task)
 			slots := slotsByNode[task.Value.Node]
