@@ -263,7 +263,12 @@ type SharedPort struct {
 
 // SharedPorts returns the ports that stay node-local because of a conflict, sorted by number.
 func SharedPorts(v *state.View) []SharedPort {
-	services := Services(v, Observer{})
+	var services []Service
+	for key, e := range v.Services.All() {
+		if spec := v.FindSpec(e.Value.Target); spec != nil && len(spec.Ports) > 0 {
+			services = append(services, Find(v, Observer{}, key))
+		}
+	}
 	claims := claimPorts(v, services)
 	var out []SharedPort
 	for _, s := range services {

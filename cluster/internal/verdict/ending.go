@@ -244,10 +244,9 @@ func servesTarget(v *state.View, svc reconcile.ServiceStatus) bool {
 func isRestarting(v *state.View, stack string) bool {
 	for _, e := range v.Services.Below(stack + "/") {
 		svc := &e.Value
-		spec, _ := v.Specs.Get(svc.Target)
 		isActive := svc.Step == state.StepUpdating || svc.Step == state.StepMonitoring
 		isHeld := svc.Hold == state.HoldStopped || svc.Halted != nil || svc.Removing
-		if svc.Restart > 0 && isActive && !isHeld && !spec.Value.Service.Job() {
+		if svc.Restart > 0 && isActive && !isHeld && !v.ServiceSpec(svc.Target).Job() {
 			return true
 		}
 	}

@@ -216,6 +216,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 
 // addServices adds the services of the applied release.
 func (st *StackStatus) addServices(v *state.View, s *state.Stack, rel *state.Release) {
+	st.Services = slices.Grow(st.Services, len(rel.Services))
 	for _, name := range rel.Names() {
 		for _, attachment := range v.ServiceSpec(rel.Services[name]).Networks {
 			if !slices.Contains(st.Networks, attachment.Network) {
