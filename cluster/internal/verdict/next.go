@@ -249,7 +249,8 @@ func describeNow(s *reconcile.StackStatus, service string) string {
 		return "running between two crashes"
 	}
 	if working := graded(state.SiteWorking); len(working) > 0 {
-		return "up: " + describeSites(working[:1])
+		byStatus := func(a, b state.Site) int { return cmp.Compare(a.Answer, b.Answer) } // a page says more than a proxy's 404
+		return "up: " + slices.MinFunc(working, byStatus).Describe()
 	}
 	return "running, and no site is checked"
 }
