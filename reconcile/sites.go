@@ -122,6 +122,7 @@ func (s *stackRun) watchRemoval(isLast bool) bool {
 
 // admitTasks gives traffic to the withheld tasks that have answered.
 func (s *serviceRun) admitTasks(svc *state.Service) {
+	svc.AwaitsCaller = false
 	if len(svc.Withheld) == 0 {
 		return
 	}
@@ -131,9 +132,29 @@ func (s *serviceRun) admitTasks(svc *state.Service) {
 		isWithheld := slices.Contains(before, e.Value.Gen) && e.Value.Desired != state.DesiredStop
 		if isWithheld && s.dry == nil && !answers.HasPassed(&s.sites, &e.Value, s.trialsOf(&e.Value)) {
 			svc.Withheld = append(svc.Withheld, e.Value.Gen)
+			svc.AwaitsCaller = svc.AwaitsCaller || s.mayAwaitCaller(&e.Value)
 		}
 	}
 	slices.Sort(svc.Withheld)
+}
+
+// callerDelay is how long a task that says that it is not ready goes without its callers.
+const callerDelay = 10 * time.Second
+
+// mayAwaitCaller reports whether a task has listened for a while without being ready.
+func (s *serviceRun) mayAwaitCaller(t *state.Task) bool {
+	for _, trial := range s.trialsOf(t) {
+		isWaiting := slices.Contains([]state.SiteAnswer{"502", "503", "504", state.AnswerTimeout}, trial.Answer)
+		if !isWaiting || trial.FailingSince.IsZero() || s.v.Format < state.MachinesFormat {
+			continue
+		}
+		due := trial.FailingSince.Add(callerDelay)
+		if !s.now.Log.Before(due) {
+			return true
+		}
+		s.plan.WakeAt(s.name, due)
+	}
+	return false
 }
 
 // withholdTasks keeps traffic from the tasks that this plan has created after a generation, if they must answer first.

@@ -41,7 +41,7 @@ func (k *keeper) runWithholding(ctx context.Context, _ control.State) error {
 func (k *keeper) withhold(v *state.View, w *watch) bool {
 	w.withholding.Lock()
 	defer w.withholding.Unlock()
-	ports, admitted := workflow.WithheldPorts(v, w.task, k.Now().Log)
+	ports, admitted := workflow.WithheldPorts(v, w.task)
 	addresses := workflow.AddressesOf(v, false, admitted...)
 	rules := fmt.Sprint(ports, addresses)
 	if len(ports) == 0 || k.contactOf(&w.observed, false).Others {

@@ -138,11 +138,12 @@ func Find(v *state.View, o Observer, key string) Service {
 	return s
 }
 
-// withhold keeps traffic from the new tasks that have not answered, unless their rollout has stalled and no other serves.
+// withhold keeps traffic from the new tasks that have not answered, unless no other serves, and their rollout has
+// stalled or may need a caller.
 func (s Service) withhold(v *state.View) {
 	isAdmitted := func(t Task) bool { return t.fitness == ready && !slices.Contains(s.Withheld, t.Gen) }
 	isStalled := s.Step == state.StepPaused && !state.UndoOf(v, s.Key, s.Service).IsPending()
-	if len(s.Withheld) == 0 || isStalled && !slices.ContainsFunc(s.Tasks, isAdmitted) {
+	if len(s.Withheld) == 0 || (isStalled || s.AwaitsCaller) && !slices.ContainsFunc(s.Tasks, isAdmitted) {
 		return
 	}
 	for i, t := range s.Tasks {

@@ -92,6 +92,8 @@ type Service struct {
 	Former string `json:"former,omitempty" since:"9"`
 	// Withheld lists the generations of the new tasks that get no traffic until they answer; see [Site.IsTrial].
 	Withheld []int `json:"withheld,omitempty" since:"10"`
+	// AwaitsCaller is set while such a task keeps saying that it is not ready. It may be waiting for a request.
+	AwaitsCaller bool `json:"awaitsCaller,omitempty" since:"11"`
 	// Probation says whether the last update has worked.
 	Probation Probation `json:"probation,omitzero" since:"11"`
 }
@@ -127,7 +129,7 @@ func (s *Service) Equal(o *Service) bool {
 		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&
 		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince) &&
 		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former &&
-		slices.Equal(s.Withheld, o.Withheld) && s.Probation.equal(o.Probation)
+		slices.Equal(s.Withheld, o.Withheld) && s.AwaitsCaller == o.AwaitsCaller && s.Probation.equal(o.Probation)
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

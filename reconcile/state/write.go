@@ -71,6 +71,7 @@ func (w writer) service(s *Service) writer {
 	if len(s.Withheld) > 0 {
 		w = w.key("withheld").value(s.Withheld)
 	}
+	w = w.valueIfSet("awaitsCaller", s.AwaitsCaller, true)
 	if !s.Probation.equal(Probation{}) {
 		w = w.key("probation").value(s.Probation)
 	}

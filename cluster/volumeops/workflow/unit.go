@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -90,18 +89,15 @@ func AddressesOf(v *state.View, isCalled bool, tasks ...state.Task) (all []netip
 }
 
 // WithheldPorts returns the checked ports of a task while it must get no traffic, and the tasks that may call it all the
-// same: jobs, and those that are starting themselves. now is a log time.
-func WithheldPorts(v *state.View, t state.Task, now time.Time) (ports []uint16, admitted []state.Task) {
+// same: jobs, and those that are starting themselves.
+func WithheldPorts(v *state.View, t state.Task) (ports []uint16, admitted []state.Task) {
 	svc, _ := v.Services.Get(t.Key())
 	isStalled := svc.Value.Step == state.StepPaused && !state.UndoOf(v, t.Key(), &svc.Value).IsPending()
-	if isStalled || !slices.Contains(svc.Value.Withheld, t.Gen) {
+	if isStalled || svc.Value.AwaitsCaller || !slices.Contains(svc.Value.Withheld, t.Gen) {
 		return nil, nil
 	}
 	for _, e := range state.Sites.Below(v, t.Stack+"/") {
 		site := &e.Value
-		if site.IsTrial && site.Task == t.ID && mayAwaitCaller(site, now) {
-			return nil, nil
-		}
 		if site.Service == t.Service && site.Port != 0 && !slices.Contains(ports, site.Port) {
 			ports = append(ports, site.Port)
 		}
@@ -112,15 +108,6 @@ func WithheldPorts(v *state.View, t state.Task, now time.Time) (ports []uint16, 
 		}
 	}
 	return ports, admitted
-}
-
-// callerDelay is how long a task that says that it is not ready goes without its callers.
-const callerDelay = 10 * time.Second
-
-// mayAwaitCaller reports whether a task has listened for a while without being ready. It may need another service to call it.
-func mayAwaitCaller(trial *state.Site, now time.Time) bool {
-	isWaiting := slices.Contains([]state.SiteAnswer{"502", "503", "504", state.AnswerTimeout}, trial.Answer)
-	return isWaiting && !trial.FailingSince.IsZero() && now.Sub(trial.FailingSince) >= callerDelay
 }
 
 // IsProxy reports whether requests for the sites of other services have worked through a task, and it has no database.
