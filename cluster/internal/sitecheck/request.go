@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -43,6 +44,22 @@ type fetcher struct {
 	addr netip.Addr
 	// wantsCertificate is set once a server has asked for one.
 	wantsCertificate *atomic.Bool
+}
+
+// fetchAsClient is like fetch. A program that refuses the name localhost is asked by the machine's IPv4 addresses too, as
+// the clients of a published port do.
+func fetchAsClient(ctx context.Context, addr netip.Addr, request reconcile.SiteRequest, own []string) state.SiteAnswer {
+	const badRequest, maxAddresses = "400", 8
+	answer := fetch(ctx, addr, request)
+	if request.Host != "" {
+		return answer
+	}
+	own = slices.DeleteFunc(slices.Clone(own), func(address string) bool { return strings.Contains(address, ":") })
+	for i := 0; i < min(len(own), maxAddresses) && answer == badRequest; i++ {
+		request.Host = own[i]
+		answer = fetch(ctx, addr, request)
+	}
+	return answer
 }
 
 // fetch returns the answer of a task. A proxy may serve a host with only one of its two schemes.

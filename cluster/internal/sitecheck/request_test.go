@@ -64,3 +64,27 @@ func TestFetch(t *testing.T) {
 		}
 	}
 }
+
+func TestFetchAsClient(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Host != "192.0.2.2" {
+			w.WriteHeader(http.StatusBadRequest)
+		}
+	}))
+	defer server.Close()
+	at := netip.MustParseAddrPort(server.Listener.Addr().String())
+	for _, c := range []struct {
+		host string
+		own  []string
+		want state.SiteAnswer
+	}{
+		{"", []string{"192.0.2.1", "2001:db8::1", "192.0.2.2", "192.0.2.3"}, "200"},
+		{"", []string{"192.0.2.1"}, "400"},
+		{"a.test", []string{"192.0.2.2"}, "400"},
+	} {
+		request := reconcile.SiteRequest{Host: c.host, Path: "/", Port: at.Port()}
+		if got := fetchAsClient(t.Context(), at.Addr(), request, c.own); got != c.want {
+			t.Errorf("host %q on %v: got %s, want %s", c.host, c.own, got, c.want)
+		}
+	}
+}

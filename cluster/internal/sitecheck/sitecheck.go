@@ -149,13 +149,14 @@ func (s *service) send(ctx context.Context, request reconcile.SiteRequest) state
 			return state.AnswerIdle
 		}
 	}
+	node, _ := v.Nodes.Get(s.ID)
 	if spec.NetworkMode == "host" {
-		return fetch(ctx, netip.MustParseAddr("127.0.0.1"), request)
+		return fetchAsClient(ctx, netip.MustParseAddr("127.0.0.1"), request, node.Value.Addresses)
 	}
 	for _, at := range spec.Networks {
 		network, _ := v.Networks.Get(at.Network)
 		if addr, err := netip.ParseAddr(task.Value.Addrs[at.Network]); err == nil && network.Value.On(s.ID).Macvlan == nil {
-			return fetch(ctx, addr, request)
+			return fetchAsClient(ctx, addr, request, node.Value.Addresses)
 		}
 	}
 	return state.AnswerIdle // a host cannot reach its own macvlan addresses
