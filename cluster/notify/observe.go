@@ -339,6 +339,9 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		stack, _ := v.Stacks.Get(c.Stack)
 		subject, p.Kind = "blocked/"+c.Stack, kindBlocked
 		p.Commit, p.Fingerprint = cmp.Or(c.Commit, stack.Value.Wanted.Revision.Commit), c.Reason+stack.Value.Wanted.Release
+		if stack.Value.Removing { // Wanted has the last commit that named it
+			p.Commit = stack.Value.Outcome.Revision.Commit
+		}
 		p.Recovery = c.Stack + " is no longer blocked"
 		if c.Reason != reconcile.ReasonRender && !isStalled(stack.Value) {
 			p.Severity = api.NotifySeverityWarning // it is held on purpose
