@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -21,6 +22,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file proves that restoring a failed task's checkpoints hides no write that anybody relies on. The evidence is in
@@ -45,6 +47,8 @@ type watch struct {
 	// others are the paths without a checkpoint of their own to which it can write. They must stay unchanged.
 	others []string
 	unit   []*database
+	// hostWrites is nil if they cannot be watched.
+	hostWrites io.Closer
 
 	withholding sync.Mutex
 	withheld    string // describes the rules in force
@@ -127,10 +131,42 @@ func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*datab
 		k.Logger.Warn("cannot watch for clients; a failure will not be undone automatically", "task", task, "err", err)
 		return
 	}
-	k.watches.Store(task, w)
+	k.watchHost(v, w)
+	if earlier, existed := k.watches.Swap(task, w); existed {
+		earlier.(*watch).endHostWatch()
+	}
 	k.withhold(v, w)
 	for _, d := range w.parts(true) {
 		d.IsExclusive = true
+	}
+}
+
+// watchHost objects to restoring the data of a unit once a program of the host has written to it.
+func (k *keeper) watchHost(v *state.View, w *watch) {
+	var dirs []string
+	for _, d := range w.parts(true) {
+		dirs = append(dirs, d.place.outside(d.place.path))
+	}
+	tasks := []state.Task{w.task}
+	for _, db := range w.unit {
+		tasks = append(tasks, db.task)
+	}
+	var mounts []manifest.Mount
+	for _, t := range tasks {
+		for _, c := range v.ServiceSpec(t.Spec).Containers {
+			mounts = append(mounts, c.Mounts...)
+		}
+	}
+	var err error
+	w.hostWrites, err = watchHostWrites(dirs, mounts, func(path string) { w.object("a program of the host has written " + path) })
+	if err != nil {
+		k.Logger.Warn("cannot watch for writes of the host's programs", "task", w.task.ID, "err", err)
+	}
+}
+
+func (w *watch) endHostWatch() {
+	if w.hostWrites != nil {
+		_ = w.hostWrites.Close() // nothing was written
 	}
 }
 
@@ -224,6 +260,7 @@ func (k *keeper) dropWatches(v *state.View) {
 		}
 		k.withhold(v, w)
 		k.watches.Delete(task)
+		w.endHostWatch()
 		_ = k.Worker.TaskNetwork().EndWatch(w.task.ID) // the task may be gone
 		for _, db := range w.unit {
 			if k.databases.CompareAndDelete(db.task.ID, db) && k.watchOf(db.task.ID) == nil {
