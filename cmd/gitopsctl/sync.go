@@ -320,16 +320,17 @@ func earlierFailures(st api.Status, synced api.Result, began time.Time) (stacks 
 		hasFailedBefore := failed(s.Outcome) && s.Outcome.Ended.Before(began)
 		wasDown := verdict.Failure != nil && !verdict.Failure.Since.IsZero() && verdict.Failure.Since.Before(began)
 		wasDenied := s.DeniedAsDeployed && !began.IsZero()
-		if isUntouched && (wasDenied || !began.IsZero() && isOnlyOff(s) || (hasFailedBefore || wasDown) && !verdict.IsHeld()) {
+		if isUntouched && (wasDenied || !began.IsZero() && isOnlyOff(s, synced.Revision) || (hasFailedBefore || wasDown) && !verdict.IsHeld()) {
 			stacks = append(stacks, s.Name)
 		}
 	}
 	return stacks
 }
 
-// isOnlyOff reports whether the machine of a listed stack is off, and no change waits for it.
-func isOnlyOff(s reconcile.StackStatus) bool {
-	return s.AbsentNode != "" && s.AbsentNode == s.Node && !s.Undecided && s.Sync == reconcile.Synced
+// isOnlyOff reports whether the machine of a listed stack is off, and no change of a revision waits for it.
+func isOnlyOff(s reconcile.StackStatus, of manifest.Revision) bool {
+	isUnchanged := s.Sync == reconcile.Synced || s.ChangedAt != "" && s.ChangedAt != of.Commit
+	return s.AbsentNode != "" && s.AbsentNode == s.Node && !s.Undecided && isUnchanged
 }
 
 // reportEnds prints how the stacks have ended, and returns the exit code. It ignores the endings of earlier stacks,
