@@ -57,6 +57,8 @@ type Site struct {
 	Port uint16 `json:"port,omitempty" since:"11"`
 	// UpstreamOf is the key of the proxy whose file names that port.
 	UpstreamOf string `json:"upstreamOf,omitempty" since:"11"`
+	// HostPort is the port at a node's address to which the proxy passes the site, if it does.
+	HostPort uint16 `json:"hostPort,omitempty" since:"11"`
 	// IsUnrelated is set if no open deployment has caused the failure: it is older, or a node is lost.
 	IsUnrelated bool `json:"unrelated,omitempty"`
 }

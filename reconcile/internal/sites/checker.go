@@ -218,6 +218,7 @@ func (r *round) siteFor(id string, t *target) *state.Site {
 	if r.v.Format >= state.MachinesFormat {
 		s.Link = t.shownLink()
 		s.UpstreamOf = t.upstreamOf
+		s.HostPort = t.unknown.portOnNode(r.v)
 	}
 	s.Stack, s.Service, _ = strings.Cut(t.service, "/")
 	s.Proxy = t.proxy

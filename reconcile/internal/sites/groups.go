@@ -2,6 +2,7 @@ package sites
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -16,7 +17,8 @@ import (
 type Groups struct {
 	View *state.View
 
-	groups   map[string]string // by stack
+	groups   map[string]string   // by stack
+	atPorts  map[string][]string // the further groups of a stack; see groupAtPort
 	machines *machines
 	stacks   map[string][]*state.Stack
 	active   map[string][]*state.Stack // those that are not off
@@ -33,6 +35,7 @@ func (g *Groups) groupOf(stack string) string {
 		var index routes.Index
 		g.machines = readMachines(g.View)
 		g.groups = map[string]string{}
+		g.atPorts = map[string][]string{}
 		g.stacks = map[string][]*state.Stack{}
 		g.active = map[string][]*state.Stack{}
 		hasAbsentNode := len(absentNodes(g.View)) > 0
@@ -49,13 +52,51 @@ func (g *Groups) groupOf(stack string) string {
 	return g.groups[stack]
 }
 
-// groupsOf returns the group of a site's stack, and that of its proxy, which may use the host's network.
+// groupsOf returns the group of a site's stack, and that of its proxy, which may use the host's network. If the
+// upstream is a node's address, the other one has the stacks that may listen there.
 func (g *Groups) groupsOf(s *state.Site) (own, other string) {
 	own = g.groupOf(s.Stack)
 	if other = g.groupOf(lookup.StackName(s.Proxy)); other == own {
 		other = ""
 	}
+	if other == "" && s.HostPort != 0 {
+		other = g.groupAtPort(own, lookup.Stack(g.View, s.Stack).Source, s.HostPort)
+	}
 	return own, other
+}
+
+// groupAtPort returns a group of the stacks outside another that publish a port, or else those that use the host's network.
+func (g *Groups) groupAtPort(outside, source string, port uint16) string {
+	group := fmt.Sprint(outside, " ", port)
+	if _, isKnown := g.stacks[group]; isKnown {
+		return group
+	}
+	having := func(matches func(*manifest.Service) bool) (all []*state.Stack) {
+		for name := range g.View.Stacks.All() {
+			s := &g.View.Stacks.Ref(name).Value
+			has := func(a *state.Applied) bool {
+				return slices.ContainsFunc(lookup.Specs(g.View, lookup.Release(g.View, a)), matches)
+			}
+			if s.Source == source && (has(s.Applied) || has(s.Stable)) {
+				all = append(all, s)
+			}
+		}
+		return all
+	}
+	stacks := having(func(spec *manifest.Service) bool {
+		return slices.ContainsFunc(spec.Ports, func(p manifest.Port) bool { return p.Published == port })
+	})
+	if len(stacks) == 0 {
+		stacks = having(func(spec *manifest.Service) bool { return spec.NetworkMode == "host" })
+	}
+	g.stacks[group] = slices.DeleteFunc(stacks, func(s *state.Stack) bool { return g.groups[s.Name] == outside })
+	for _, s := range g.stacks[group] {
+		g.atPorts[s.Name] = append(g.atPorts[s.Name], group)
+		if slices.Contains(g.active[g.groups[s.Name]], s) {
+			g.active[group] = append(g.active[group], s)
+		}
+	}
+	return group
 }
 
 // StacksOf returns the stacks that may be behind a site.
@@ -158,6 +199,9 @@ func (g *Groups) SitesOf(stack string) []*state.Site {
 		return nil
 	}
 	all := g.sites[g.groupOf(stack)]
+	for _, group := range g.atPorts[stack] {
+		all = append(slices.Clip(all), g.sites[group]...)
+	}
 	if len(g.off) == 0 && !g.machines.isListed(stack) {
 		return all
 	}

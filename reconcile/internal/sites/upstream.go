@@ -68,6 +68,14 @@ func (u unknownUpstream) explains(s *state.Site) bool {
 	return u.address != "" && !u.isLoopback && isUnanswered && isUnchanged
 }
 
+// portOnNode returns the port of an upstream at the address of a node, or 0.
+func (u unknownUpstream) portOnNode(v *state.View) uint16 {
+	if u.address == "" || u.isLoopback || !u.isOwnMachine && !isNodeAddress(v, u.host) {
+		return 0
+	}
+	return cmp.Or(u.port, 80)
+}
+
 // mayBeServedInside reports whether a service may be behind an upstream, or was before its deployment. At the address of
 // a node, that is any which publishes the port or uses the host network. Another name may also lead to a node, so there
 // a neighbor's port counts, apart from those that each web server has.
