@@ -113,7 +113,7 @@ func (s *serviceRun) decideService() {
 	}
 	item = append(item, pins...)
 	_, isBlocked := s.dataBlockers[s.service]
-	svc.Watches = svc.Watches || isBlocked
+	svc.Watches = svc.Watches || isBlocked || svc.Probation.Tolerated > 0
 	s.services[s.service] = &svc
 	if !known || !state.ForFormat(&svc, s.v.Format).Equal(&e.Value) {
 		item = append(item, state.PutRef(s.key, e.Version, &svc))
@@ -241,6 +241,9 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	}
 	s.restartAfterDependencies(svc, target)
 	s.restartAfterExpiry(svc, target)
+	if s.dry == nil && s.v.Format >= state.MachinesFormat {
+		s.plan.WakeAt(s.name, probation.Tolerate(s.v, s.key, svc, target, s.now.Log))
+	}
 	withSuccessors, inPlace := s.gatherSlots(*svc, target)
 	slots := rollout.HideSuccessors(withSuccessors)
 	if svc.Step == state.StepDone && hasSkippedSlot(slots) {

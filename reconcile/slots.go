@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -74,6 +75,7 @@ func (s *serviceRun) gatherSlots(
 			}
 		}
 		if t.Current && !absent {
+			s.plan.WakeAt(s.name, probation.Excuse(&t, &svc, target, s.now.Log))
 			s.plan.WakeAt(s.name, answers.RequireServing(&t, &svc, target, s.now.Log, s.dry != nil))
 			s.trackImageWait(&t, &svc)
 		} else if !absent && t.Done.IsZero() && t.Desired == state.DesiredRun { // it must not displace the one that serves

@@ -105,10 +105,13 @@ type Probation struct {
 	// Excused counts the failures of the current tasks that are older than the update, or that a reboot or a dependency explains.
 	Excused int    `json:"excused,omitempty"`
 	Crashed string `json:"crashed,omitempty"` // the last spec that crashed repeatedly, and so has never worked
+	// Tolerated is how often a new task may have crashed, because the same commit had taken a server down.
+	Tolerated int `json:"tolerated,omitempty"`
 }
 
 func (p Probation) equal(o Probation) bool {
-	return p.Worked == o.Worked && p.Until.Equal(o.Until) && p.Excused == o.Excused && p.Crashed == o.Crashed
+	return p.Worked == o.Worked && p.Until.Equal(o.Until) && p.Excused == o.Excused && p.Crashed == o.Crashed &&
+		p.Tolerated == o.Tolerated
 }
 
 // Equal reports whether two services are equal. It avoids [reflect.DeepEqual], which would take a

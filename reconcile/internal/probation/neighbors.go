@@ -1,0 +1,92 @@
+package probation
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file keeps a crash from failing an update while the same commit has taken a server down. Many programs exit if
+// their database is away, and rely on their restart policy.
+
+// neighborLimit is how long after its creation a task may crash for that reason.
+const neighborLimit = time.Minute
+
+// Tolerate updates [state.Probation.Tolerated]. It returns when to look again, or zero.
+func Tolerate(v *state.View, key string, svc *state.Service, target *manifest.Service, now time.Time) time.Time {
+	p := &svc.Probation
+	isUpdating := svc.Step == state.StepUpdating || svc.Step == state.StepMonitoring
+	if !isUpdating || svc.Stable == "" || svc.Bad != "" || target.Job() || target.Update.FailureAction != "" {
+		p.Tolerated = 0
+		return time.Time{}
+	}
+	var limit time.Time
+	attempts := 0
+	for _, t := range currentTasks(v, key, svc) {
+		if t.Report.Failures == 0 || t.Made.Before(svc.Started) {
+			continue
+		}
+		limit = plan.Earlier(limit, t.Made.Add(neighborLimit))
+		attempts = max(attempts, t.Report.Failures)
+		if t.Report.Running() { // this attempt may not find the server either
+			attempts = max(attempts, t.Report.Failures+1)
+		}
+	}
+	switch {
+	case attempts > 0 && !hasReplacedNeighbor(v, key, svc):
+	case attempts > 0 && now.Before(limit):
+		p.Tolerated = attempts
+		return limit
+	default:
+		p.Tolerated = 0
+	}
+	return time.Time{}
+}
+
+// hasReplacedNeighbor reports whether another service that listened is down for its update to the same revision, and
+// has not crashed itself.
+func hasReplacedNeighbor(v *state.View, key string, svc *state.Service) bool {
+	source := lookup.Stack(v, lookup.StackName(key)).Source
+	for otherKey, e := range v.Services.All() {
+		other := &e.Value
+		isUpdating := other.Step == state.StepUpdating && other.Revision == svc.Revision && otherKey != key
+		if !isUpdating || other.Baseline == nil || len(other.Baseline.Open) == 0 {
+			continue
+		}
+		isUpOrBroken := func(t rollout.Task) bool {
+			isUp := t.Report.Running() && !t.Done.IsZero()
+			return t.Desired == state.DesiredRun && (isUp || t.Report.Failures > 0)
+		}
+		stack, _, _ := strings.Cut(otherKey, "/")
+		if lookup.Stack(v, stack).Source == source && !slices.ContainsFunc(deployment.TasksOf(v, otherKey), isUpOrBroken) {
+			return true
+		}
+	}
+	return false
+}
+
+// Excuse makes a task whose crashes are tolerated count as starting, until it has run for its monitor period. It returns
+// when that is, or zero.
+func Excuse(t *rollout.Task, svc *state.Service, target *manifest.Service, now time.Time) time.Time {
+	r := &t.Report
+	if r.Failures == 0 || r.Failures > svc.Probation.Tolerated || r.Phase == state.PhaseFailed {
+		return time.Time{}
+	}
+	r.Failures = 0
+	r.Ended = state.Reason{}
+	steady := t.Since.Add(target.Update.Monitor.Std())
+	if !r.Ready() || !now.Before(steady) {
+		return time.Time{}
+	}
+	r.Health = state.HealthStarting
+	r.Reason = plan.Reasonf(converge.ReasonStarting, "has just been restarted")
+	return steady
+}
