@@ -22,8 +22,9 @@ type catalog struct {
 	trials  map[string]*target
 }
 
-// deployed is a service with the hashes of its target and of its spec in the stack's stable release.
-type deployed struct{ source, key, spec, stable string }
+// deployed is a service with the hashes of its target and of its spec in the stack's stable release. machine is
+// the one for which the applied release lists it.
+type deployed struct{ source, key, spec, stable, machine string }
 
 // targets returns all that is checked in a view, by ID.
 func (c *catalog) targets(v *state.View, files change.MountedFiles) map[string]*target {
@@ -49,9 +50,10 @@ func (c *catalog) update(v *state.View, files change.MountedFiles) {
 	for name, stack := range v.Stacks.All() {
 		s := &stack.Value
 		applied := v.AppliedRelease(s)
+		listedFor := lookup.Release(v, s.Applied).Stack.Node
 		isStuck := s.Waits != nil || deployment.HasRolloutFailed(s) // what has left Git serves for now
 		for key, e := range v.Services.Below(name + "/") {
-			d := deployed{s.Source, key, e.Value.Target, lookup.Release(v, s.Stable).Services[key[len(name)+1:]]}
+			d := deployed{s.Source, key, e.Value.Target, lookup.Release(v, s.Stable).Services[key[len(name)+1:]], listedFor}
 			if located[key] = nodes.OfService(v, key); len(located[key]) == 0 { // it is between two tasks, or asleep
 				located[key] = c.nodes[key]
 			}
@@ -89,6 +91,7 @@ func (c *catalog) discover(v *state.View, files change.MountedFiles) {
 		m := known[d]
 		if m == nil {
 			m = newMember(d.key, v.ServiceSpec(d.spec), files)
+			m.listedFor = d.machine
 			if old := v.FindSpec(d.stable); old != nil && d.stable != d.spec {
 				m.stable = &member{key: d.key, spec: old}
 				if readsLabels(old) {

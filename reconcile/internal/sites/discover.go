@@ -22,9 +22,11 @@ type member struct {
 	labeled []host
 	proxyFiles
 
-	nodes  []string // on which it runs, as far as that is known
-	sight  change.Sight
-	stable *member // as it was before the open deployment, or nil; it has no sites
+	nodes []string // on which it runs, as far as that is known
+	sight change.Sight
+	// listedFor is the node for which its stack is listed. It runs elsewhere while a move waits.
+	listedFor string
+	stable    *member // as it was before the open deployment, or nil; it has no sites
 }
 
 // versions returns the service as it is, and as it was before the open deployment.
@@ -188,7 +190,11 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 	var ignored []string
 	var hidden []target
 	for _, h := range proxy.hosts[:min(len(proxy.hosts), maxPerSource)] {
-		owner := cmp.Or(s.named(h.upstream.host, proxy), proxy)
+		named := s.named(h.upstream.host, proxy)
+		if named == nil && s.isArriving(h.upstream.host, proxy) {
+			continue
+		}
+		owner := cmp.Or(named, proxy)
 		t := proxy.through(&h, owner)
 		t.unknown = s.findUnknown(h.upstream, proxy)
 		if !strings.ContainsAny(h.host, ".~") { // many services have a server called localhost
@@ -239,6 +245,13 @@ func (s source) named(name string, caller *member) (found *member) {
 		}
 	}
 	return found
+}
+
+// isArriving reports whether a service with a name has yet to move to a caller's machine. Its old proxy still serves it.
+func (s source) isArriving(name string, caller *member) bool {
+	return name != "" && slices.ContainsFunc(s, func(m *member) bool {
+		return m.listedFor != "" && m.listedFor == caller.spec.Machine() && change.HasName(lookup.StackName(m.key), m.spec, name)
+	})
 }
 
 // canSee reports whether two services are not isolated from each other by their machines.
