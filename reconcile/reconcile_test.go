@@ -878,6 +878,7 @@ func (w *world) nodes() bool {
 			r.Phase, r.ExitCode, r.Failures, r.Reason = state.PhaseFailed, 1, 1, state.Reason{ID: "task.exited", Message: "exited with code 1"}
 		case strings.HasPrefix(image, "crash"), w.hasBadCredentials(&e.Value):
 			r.Phase, r.Failures, r.Retry, r.Reason = state.PhaseWaiting, 1, true, state.Reason{ID: "task.exited", Message: "exited with code 1"}
+			r.Failures = w.countCrashes(&e.Value)
 		case strings.HasPrefix(image, "sick"):
 			r.Phase, r.Health = state.PhaseRunning, state.HealthStarting
 		case strings.HasPrefix(image, "done"):
@@ -893,6 +894,14 @@ func (w *world) nodes() bool {
 		}
 	}
 	return news
+}
+
+// countCrashes lets a task crash again while its crashes are tolerated: some times at once, and then once a second.
+func (w *world) countCrashes(t *state.Task) int {
+	const atOnce = 20
+	old, _ := w.view().Reports.Get(t.ID)
+	svc, _ := w.view().Services.Get(t.Key())
+	return max(1, old.Value.Failures, min(svc.Value.Probation.Tolerated+1, atOnce+int(w.now.Sub(t.Made).Seconds())))
 }
 
 func (w *world) preview(d *datadriven.TestData) {

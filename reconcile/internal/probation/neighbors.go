@@ -58,7 +58,8 @@ func hasReplacedNeighbor(v *state.View, key string, svc *state.Service) bool {
 	for otherKey, e := range v.Services.All() {
 		other := &e.Value
 		isUpdating := other.Step == state.StepUpdating && other.Revision == svc.Revision && otherKey != key
-		if !isUpdating || other.Baseline == nil || len(other.Baseline.Open) == 0 {
+		hasListened := other.Stable != "" && other.Baseline != nil && len(other.Baseline.Open) > 0
+		if !isUpdating || !hasListened {
 			continue
 		}
 		isUpOrBroken := func(t rollout.Task) bool {
