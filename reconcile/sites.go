@@ -132,7 +132,8 @@ func (s *serviceRun) admitTasks(svc *state.Service) {
 		isWithheld := slices.Contains(before, e.Value.Gen) && e.Value.Desired != state.DesiredStop
 		if isWithheld && s.dry == nil && !answers.HasPassed(&s.sites, &e.Value, s.trialsOf(&e.Value)) {
 			svc.Withheld = append(svc.Withheld, e.Value.Gen)
-			svc.AwaitsCaller = svc.AwaitsCaller || s.mayAwaitCaller(&e.Value)
+			isSuccessor := svc.Stable == "" // the service that it replaces may still serve
+			svc.AwaitsCaller = svc.AwaitsCaller || !isSuccessor && s.mayAwaitCaller(&e.Value)
 		}
 	}
 	slices.Sort(svc.Withheld)
