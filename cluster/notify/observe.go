@@ -338,10 +338,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	case c.Kind == api.ConcernDeployment:
 		stack, _ := v.Stacks.Get(c.Stack)
 		subject, p.Kind = "blocked/"+c.Stack, kindBlocked
-		p.Commit, p.Fingerprint = cmp.Or(c.Commit, stack.Value.Wanted.Revision.Commit), c.Reason+stack.Value.Wanted.Release
-		if stack.Value.Removing { // Wanted has the last commit that named it
-			p.Commit = stack.Value.Outcome.Revision.Commit
-		}
+		p.Commit, p.Fingerprint = cmp.Or(c.Commit, lastCommitOf(&stack.Value)), c.Reason+stack.Value.Wanted.Release
 		p.Recovery = c.Stack + " is no longer blocked"
 		if c.Reason != reconcile.ReasonRender && !isStalled(stack.Value) {
 			p.Severity = api.NotifySeverityWarning // it is held on purpose
@@ -374,6 +371,14 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		}
 	}
 	return subject, p
+}
+
+// lastCommitOf returns the commit that has changed or removed a stack.
+func lastCommitOf(s *state.Stack) string {
+	if s.Removing {
+		return s.Outcome.Revision.Commit
+	}
+	return s.Wanted.Revision.Commit
 }
 
 func isStalled(s state.Stack) bool {
