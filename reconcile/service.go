@@ -113,7 +113,7 @@ func (s *serviceRun) decideService() {
 	}
 	item = append(item, pins...)
 	_, isBlocked := s.dataBlockers[s.service]
-	svc.Watches = svc.Watches || isBlocked || svc.Probation.Tolerated > 0
+	svc.Watches = svc.Watches || isBlocked
 	s.services[s.service] = &svc
 	if !known || !state.ForFormat(&svc, s.v.Format).Equal(&e.Value) {
 		item = append(item, state.PutRef(s.key, e.Version, &svc))
@@ -242,7 +242,9 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	s.restartAfterDependencies(svc, target)
 	s.restartAfterExpiry(svc, target)
 	if s.dry == nil && s.v.Format >= state.MachinesFormat {
-		s.plan.WakeAt(s.name, probation.Tolerate(s.v, s.key, svc, target, s.now.Log))
+		wake, watches := probation.Tolerate(s.v, s.key, svc, target, s.now.Log)
+		s.plan.WakeAt(s.name, wake)
+		defer func() { svc.Watches = svc.Watches || watches && deployment.IsRollingOut(svc.Step) }() // after the rollout's step
 	}
 	withSuccessors, inPlace := s.gatherSlots(*svc, target)
 	slots := rollout.HideSuccessors(withSuccessors)

@@ -20,13 +20,16 @@ import (
 // neighborLimit is how long after its creation a task may crash for that reason.
 const neighborLimit = time.Minute
 
-// Tolerate updates [state.Probation.Tolerated]. It returns when to look again, or zero.
-func Tolerate(v *state.View, key string, svc *state.Service, target *manifest.Service, now time.Time) time.Time {
+// Tolerate updates [state.Probation.Tolerated]. It returns when to look again, or zero, and whether the tasks of other
+// services matter until then.
+func Tolerate(v *state.View, key string, svc *state.Service, target *manifest.Service, now time.Time) (time.Time, bool) {
 	p := &svc.Probation
 	isUpdating := svc.Step == state.StepUpdating || svc.Step == state.StepMonitoring
-	if !isUpdating || svc.Stable == "" || svc.Bad != "" || target.Job() || target.Update.FailureAction != "" {
+	isPod := target.DNS.Domain != ""
+	hasOwnRule := isPod || target.Job() || target.Update.FailureAction != ""
+	if !isUpdating || svc.Stable == "" || svc.Bad != "" || hasOwnRule {
 		p.Tolerated = 0
-		return time.Time{}
+		return time.Time{}, false
 	}
 	var limit time.Time
 	attempts := 0
@@ -44,11 +47,11 @@ func Tolerate(v *state.View, key string, svc *state.Service, target *manifest.Se
 	case attempts > 0 && !hasReplacedNeighbor(v, key, svc):
 	case attempts > 0 && now.Before(limit):
 		p.Tolerated = attempts
-		return limit
+		return limit, true
 	default:
 		p.Tolerated = 0
 	}
-	return time.Time{}
+	return time.Time{}, attempts > 0
 }
 
 // hasReplacedNeighbor reports whether another service that listened is down for its update to the same revision, and
