@@ -160,7 +160,7 @@ func (k *keeper) watchHost(v *state.View, w *watch) {
 	var err error
 	w.hostWrites, err = watchHostWrites(dirs, mounts, func(path string) { w.object("a program of the host has written " + path) })
 	if err != nil {
-		k.Logger.Warn("cannot watch for writes of the host's programs", "task", w.task.ID, "err", err)
+		w.object("the node cannot tell whether a program of the host has written there: " + err.Error())
 	}
 }
 
