@@ -22,7 +22,7 @@ func (w *Worker) currentReport(view *state.View, t state.Task) state.Report {
 	return r.Value
 }
 
-// reportRetryDelay is the delay after a failed proposal.
+// reportRetryDelay is the delay after a failed or repeated proposal.
 const reportRetryDelay = time.Second
 
 // proposeReports proposes as many changes as fit in one log entry. One batch is in flight at a time; the rest goes with
@@ -36,11 +36,16 @@ func (w *Worker) proposeReports(
 	var items []state.Item
 	room := state.Batch
 	add := func(c state.Change) { items, room = append(items, state.Item{c}), room-c.Size() }
+	node, _ := view.Nodes.Get(w.cfg.Node)
+	isRepeated := false
 	for _, id := range slices.Sorted(maps.Keys(reports)) {
 		old, ok := view.Reports.Get(id)
 		r := *state.ForFormat(new(reports[id]), view.Format)
-		if room > 0 && (!ok || !reflect.DeepEqual(normalizeReport(old.Value), normalizeReport(r))) {
+		isNew := !ok || !reflect.DeepEqual(normalizeReport(old.Value), normalizeReport(r))
+		seemsLost := !isNew && r.Running() && old.At.Before(node.Value.Booted) // the boot was registered after it
+		if room > 0 && (isNew || seemsLost) {
 			add(state.Set(id, r))
+			isRepeated = isRepeated || seemsLost
 		}
 	}
 	vols, nEvents := 0, 0
@@ -58,7 +63,7 @@ func (w *Worker) proposeReports(
 	w.reporting, w.pendingEvents, w.volumes.unreported = true, w.pendingEvents[nEvents:], w.volumes.unreported[vols:]
 	group.Go(func() {
 		err := w.cfg.Log.Report(ctx, items, events)
-		if err != nil {
+		if err != nil || isRepeated {
 			select {
 			case <-ctx.Done():
 			case <-time.After(reportRetryDelay):

@@ -51,6 +51,42 @@ func TestMuchToReport(t *testing.T) {
 	})
 }
 
+// A node that starts without a quorum can report its tasks before it has registered its boot.
+func TestRunningTasksAreReportedAgainAfterTheBootIsRegistered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := &oneLog{state: state.New()}
+		w := New(Config{Node: "n1", Log: log})
+		reports := map[string]state.Report{
+			"shop/web.1.1": {Node: "n1", Phase: state.PhaseRunning},
+			"shop/job.1.1": {Node: "n1", Phase: state.PhaseComplete},
+		}
+		pass := func() {
+			var group sync.WaitGroup
+			w.proposeReports(t.Context(), &group, log.View(), reports)
+			group.Wait()
+			w.runPendingEvents()
+		}
+		versionOf := func(task string) uint64 { return log.View().Reports.Ref(task).Version }
+		pass()
+		first := versionOf("shop/web.1.1")
+		if pass(); versionOf("shop/web.1.1") != first {
+			t.Fatal("an unchanged report was repeated without a boot")
+		}
+		node := state.Node{Name: "n1", Booted: log.View().At.Add(time.Second)}
+		if err := log.Report(t.Context(), []state.Item{{state.Set("n1", node)}}, nil); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		pass()
+		if versionOf("shop/web.1.1") == first || versionOf("shop/job.1.1") != first {
+			t.Error("only the report of the running task must be repeated")
+		}
+		if time.Since(began) < reportRetryDelay {
+			t.Error("the report is repeated without a pause until the log has reached the time of the boot")
+		}
+	})
+}
+
 // Releases before log format 6 reported no spec. Adding it to the report of a finished task would change its time.
 func TestAppliedSpecLeavesFinishedReports(t *testing.T) {
 	for _, test := range []struct {
