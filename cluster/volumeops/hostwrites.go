@@ -4,9 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -18,27 +16,24 @@ import (
 // This file notices the files that programs of the host write to a watched task's data. The kernel names each file by the
 // path that its writer has used, so a container's writes have other names than the host's.
 
+// watchFlags lift the limit of the queue, because the lost event could be the one that matters.
+const watchFlags = unix.FAN_CLASS_NOTIF | unix.FAN_CLOEXEC | unix.FAN_NONBLOCK | unix.FAN_UNLIMITED_QUEUE
+
 // watchHostWrites calls found for each file in some directories that another process closes after writing, until the
 // result is closed. mounts are those of the containers whose writes do not count.
-func watchHostWrites(dirs []string, mounts []manifest.Mount, found func(path string)) (io.Closer, error) {
-	const flags = unix.FAN_CLASS_NOTIF | unix.FAN_CLOEXEC | unix.FAN_NONBLOCK
-	fd, err := unix.FanotifyInit(flags, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK|unix.O_LARGEFILE)
+func watchHostWrites(dirs []string, mounts []manifest.Mount, found func(path string)) (*os.File, error) {
+	fd, err := unix.FanotifyInit(watchFlags, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK|unix.O_LARGEFILE)
 	if err != nil {
 		return nil, fmt.Errorf("fanotify: %w", err)
 	}
 	events := os.NewFile(uintptr(fd), "fanotify")
-	var resolved []string
 	for _, dir := range dirs {
-		dir, err := filepath.EvalSymlinks(dir)
-		if err == nil {
-			err = unix.FanotifyMark(fd, unix.FAN_MARK_ADD|scopeOfMark(dir, mounts), unix.FAN_CLOSE_WRITE, unix.AT_FDCWD, dir)
-		}
+		err := unix.FanotifyMark(fd, unix.FAN_MARK_ADD|scopeOfMark(dir, mounts), unix.FAN_CLOSE_WRITE, unix.AT_FDCWD, dir)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("fanotify: %w", err), events.Close())
 		}
-		resolved = append(resolved, dir)
 	}
-	go readHostWrites(events, resolved, found)
+	go readHostWrites(events, dirs, found)
 	return events, nil
 }
 
@@ -67,9 +62,6 @@ func readHostWrites(events *os.File, dirs []string, found func(path string)) {
 		read := batch[:n/size]
 		_, _ = binary.Decode(buffer[:n], binary.NativeEndian, read) // the sizes agree
 		for _, event := range read {
-			if event.Fd < 0 { // the queue has overflowed
-				continue
-			}
 			if path := hostPathOf(int(event.Fd), dirs); path != "" && int(event.Pid) != os.Getpid() {
 				found(path)
 			}

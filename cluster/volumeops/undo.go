@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -47,8 +46,8 @@ type watch struct {
 	// others are the paths without a checkpoint of their own to which it can write. They must stay unchanged.
 	others []string
 	unit   []*database
-	// hostWrites is nil if they cannot be watched.
-	hostWrites io.Closer
+	// hostWrites are the watches of the file systems. One that the kernel has refused is nil.
+	hostWrites, otherWrites *os.File
 
 	withholding sync.Mutex
 	withheld    string // describes the rules in force
@@ -145,7 +144,9 @@ func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*datab
 func (k *keeper) watchHost(v *state.View, w *watch) {
 	var dirs []string
 	for _, d := range w.parts(true) {
-		dirs = append(dirs, d.place.outside(d.place.path))
+		dir := d.place.outside(d.place.path)
+		resolved, _ := filepath.EvalSymlinks(dir) // otherwise the watch fails
+		dirs = append(dirs, cmp.Or(resolved, dir))
 	}
 	tasks := []state.Task{w.task}
 	for _, db := range w.unit {
@@ -157,17 +158,19 @@ func (k *keeper) watchHost(v *state.View, w *watch) {
 			mounts = append(mounts, c.Mounts...)
 		}
 	}
+	found := func(path string) { w.object("a program of the host has written " + path) }
 	var err error
-	w.hostWrites, err = watchHostWrites(dirs, mounts, func(path string) { w.object("a program of the host has written " + path) })
-	if err != nil {
+	if w.hostWrites, err = watchHostWrites(dirs, mounts, found); err != nil {
 		w.object("the node cannot tell whether a program of the host has written there: " + err.Error())
+	}
+	if w.otherWrites, err = watchOtherWrites(dirs, k.Worker.Cgroup(""), found); err != nil {
+		k.Logger.Info("cannot watch for files that are moved in or written through other mounts", "task", w.task.ID, "err", err)
 	}
 }
 
 func (w *watch) endHostWatch() {
-	if w.hostWrites != nil {
-		_ = w.hostWrites.Close() // nothing was written
-	}
+	_ = w.hostWrites.Close() // nothing was written
+	_ = w.otherWrites.Close()
 }
 
 // sort divides the task's own drafts into those that can be restored and the others. It reports whether any can.
