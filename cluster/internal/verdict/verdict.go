@@ -17,8 +17,10 @@ type Verdict struct {
 	Applied Ending `json:"applied,omitempty"`
 	// Failure is the concern that keeps the stack from working, whatever its deployment's ending is.
 	Failure *Concern `json:"failure,omitempty"`
-	// IsConfirming is set while a route waits for its port or certificate.
+	// IsConfirming is set while a route waits for its port or certificate, or a site for a task that has started again.
 	IsConfirming bool `json:"confirming,omitempty"`
+	// NeedsCheck is set if a task has started again, as after a reboot, since its site last answered.
+	NeedsCheck bool `json:"needsCheck,omitempty"`
 	// IsSettled is set if the stack works, matches Git, and all its tasks are healthy.
 	IsSettled bool `json:"settled,omitempty"`
 }
@@ -56,6 +58,9 @@ func Verdicts(v *state.View, stacks []reconcile.StackStatus, concerns []Concern)
 	all := make([]Verdict, len(stacks))
 	for i := range stacks {
 		all[i] = decide(CurrentProgress(v, &stacks[i]), &stacks[i], byStack[stacks[i].Name])
+		if len(stacks[i].Sites) > 0 {
+			all[i].addRestarts(v)
+		}
 	}
 	return all
 }
