@@ -2,7 +2,6 @@ package probation
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -17,8 +16,13 @@ import (
 // This file keeps a crash from failing an update while the same commit has taken a server down. Many programs exit if
 // their database is away, and rely on their restart policy.
 
-// neighborLimit is how long after its creation a task may crash for that reason.
-const neighborLimit = time.Minute
+const (
+	// neighborLimit is how long after its creation a task may crash for that reason.
+	neighborLimit = time.Minute
+	// admissionTime is how long a server that listens may stay away from its callers while it is checked. One that still
+	// fails its check may need the task that crashes.
+	admissionTime = 10 * time.Second
+)
 
 // Tolerate updates [state.Probation.Tolerated]. It returns when to look again, or zero, and whether the tasks of other
 // services matter until then.
@@ -44,7 +48,7 @@ func Tolerate(v *state.View, key string, svc *state.Service, target *manifest.Se
 		}
 	}
 	switch {
-	case attempts > 0 && !hasReplacedNeighbor(v, key, svc):
+	case attempts > 0 && !hasReplacedNeighbor(v, key, svc, now):
 	case attempts > 0 && now.Before(limit):
 		p.Tolerated = attempts
 		return limit, true
@@ -56,7 +60,7 @@ func Tolerate(v *state.View, key string, svc *state.Service, target *manifest.Se
 
 // hasReplacedNeighbor reports whether another service that listened is down for its update to the same revision, and
 // has not crashed itself.
-func hasReplacedNeighbor(v *state.View, key string, svc *state.Service) bool {
+func hasReplacedNeighbor(v *state.View, key string, svc *state.Service, now time.Time) bool {
 	source := lookup.Stack(v, lookup.StackName(key)).Source
 	for otherKey, e := range v.Services.All() {
 		other := &e.Value
@@ -66,11 +70,12 @@ func hasReplacedNeighbor(v *state.View, key string, svc *state.Service) bool {
 			continue
 		}
 		isUpOrBroken := func(t rollout.Task) bool {
-			isUp := t.Report.Running() && !t.Done.IsZero()
+			listens := t.Report.Ready() && t.Report.Sockets != nil && len(t.Report.Sockets.Open) > 0
+			isUp := t.Report.Running() && (!t.Done.IsZero() || listens && now.After(t.Since.Add(admissionTime)))
 			return t.Desired == state.DesiredRun && (isUp || t.Report.Failures > 0)
 		}
-		stack, _, _ := strings.Cut(otherKey, "/")
-		if lookup.Stack(v, stack).Source == source && !slices.ContainsFunc(deployment.TasksOf(v, otherKey), isUpOrBroken) {
+		isOfSource := lookup.Stack(v, lookup.StackName(otherKey)).Source == source
+		if isOfSource && !slices.ContainsFunc(deployment.TasksOf(v, otherKey), isUpOrBroken) {
 			return true
 		}
 	}
