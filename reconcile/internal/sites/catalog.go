@@ -51,7 +51,7 @@ func (c *catalog) update(v *state.View, files change.MountedFiles) {
 		s := &stack.Value
 		applied := v.AppliedRelease(s)
 		listedFor := lookup.Release(v, s.Applied).Stack.Node
-		isStuck := s.Waits != nil || deployment.HasRolloutFailed(s) // what has left Git serves for now
+		isStuck := s.Waits != nil || deployment.HasRolloutFailed(s) || hasLostSuccessor(v, s) // what has left Git serves for now
 		for key, e := range v.Services.Below(name + "/") {
 			d := deployed{s.Source, key, e.Value.Target, lookup.Release(v, s.Stable).Services[key[len(name)+1:]], listedFor}
 			if located[key] = nodes.OfService(v, key); len(located[key]) == 0 { // it is between two tasks, or asleep
@@ -81,6 +81,12 @@ func (c *catalog) update(v *state.View, files change.MountedFiles) {
 	for _, d := range withheld {
 		c.addTrials(v, d, lookup.Service(v, d.key).Withheld)
 	}
+}
+
+// hasLostSuccessor reports whether a stack keeps services for another one that has gone back.
+func hasLostSuccessor(v *state.View, s *state.Stack) bool {
+	hasGoneBack := func(name string) bool { return deployment.WentBack(*lookup.Stack(v, name)) }
+	return change.IsKeeping(s) && slices.ContainsFunc(slices.Concat(s.Ties.Awaits, s.Ties.Follows), hasGoneBack)
 }
 
 func (c *catalog) discover(v *state.View, files change.MountedFiles) {
