@@ -164,7 +164,8 @@ func (k *keeper) watchHost(v *state.View, w *watch) {
 		w.object("the node cannot tell whether a program of the host has written there: " + err.Error())
 	}
 	if w.otherWrites, err = watchOtherWrites(dirs, k.Worker.Cgroup(""), found); err != nil {
-		k.Logger.Info("cannot watch for files that are moved in or written through other mounts", "task", w.task.ID, "err", err)
+		k.Logger.Warn("cannot watch for files that are moved in or written through other mounts; an undo would set them aside",
+			"task", w.task.ID, "err", err)
 	}
 }
 
