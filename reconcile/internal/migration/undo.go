@@ -156,6 +156,21 @@ func ExplainUndone(v *state.View, stack string, spec *manifest.Service) string {
 	return ""
 }
 
+// WarnOfOtherWriters returns the end of the message about a task's undo, if that has restored host paths. The node stalls
+// for each other writer that it sees, but it does not see all of them on every system.
+func WarnOfOtherWriters(v *state.View, stack, task string) string {
+	var paths []string
+	for _, c := range state.CopiesOf(v, stack) {
+		if c.Task == task && c.Volume.Kind == manifest.MountBind && !c.IsIndirect && c.Skipped == "" {
+			paths = append(paths, c.Volume.Name)
+		}
+	}
+	if len(paths) == 0 {
+		return ""
+	}
+	return ", together with anything that another program wrote to " + state.ListSome(paths) + " during the update"
+}
+
 // findGap returns data that had no checkpoint when a failed task of a paused service started, or nil.
 func findGap(v *state.View, key string, svc *state.Service) *state.Copy {
 	for _, c := range state.CopiesOf(v, lookup.StackName(key)) {
