@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -24,6 +25,9 @@ type SiteChecker = sites.Checker
 
 // SiteRequest is a request that a [SiteChecker] wants sent.
 type SiteRequest = sites.Request
+
+// AwaitsSites returns a test of whether a stack's sites have yet to answer after a restart of their tasks or proxies.
+func AwaitsSites(v *state.View) func(stack string) bool { return (&sites.Groups{View: v}).AwaitsAnswer }
 
 // AcceptAnswers returns the changes that make the failing answers of a stack's sites count as working, and those sites.
 func AcceptAnswers(v *state.View, stack string) (state.Item, []state.Site) {
@@ -139,9 +143,6 @@ func (s *serviceRun) admitTasks(svc *state.Service) {
 	slices.Sort(svc.Withheld)
 }
 
-// callerDelay is how long a task that says that it is not ready goes without its callers.
-const callerDelay = 10 * time.Second
-
 // mayAwaitCaller reports whether a task has listened for a while without being ready.
 func (s *serviceRun) mayAwaitCaller(t *state.Task) bool {
 	for _, trial := range s.trialsOf(t) {
@@ -149,7 +150,7 @@ func (s *serviceRun) mayAwaitCaller(t *state.Task) bool {
 		if !isWaiting || trial.FailingSince.IsZero() || s.v.Format < state.MachinesFormat {
 			continue
 		}
-		due := trial.FailingSince.Add(callerDelay)
+		due := trial.FailingSince.Add(probation.CallerDelay)
 		if !s.now.Log.Before(due) {
 			return true
 		}

@@ -115,7 +115,7 @@ func healthOf(status *reconcile.StackStatus, result api.Verdict, concerns []api.
 
 // deferStart reports whether a concern is about tasks that start on a node that has returned, as part of its recovery.
 func (o observation) deferStart(c api.Concern) bool {
-	isEffect := c.Reason == reconcile.ReasonRouteErrors && c.CausedBy != ""
+	isEffect := c.Reason == reconcile.ReasonRouteErrors && c.Update == ""
 	isStarting := (c.IsWaiting() || isEffect) && !strings.HasPrefix(c.CausedBy, "node ")
 	if isStarting {
 		o.keepOpen(c.Stack)

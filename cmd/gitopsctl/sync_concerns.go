@@ -117,14 +117,10 @@ func (c *cli) confirmedStatus(ctx context.Context, stacks []string) (api.Status,
 // settledStatus returns the status once no verdict on the stacks is likely to change soon.
 func (c *cli) settledStatus(ctx context.Context, stacks []string) (api.Status, error) {
 	announced := map[string]bool{}
-	checked := map[string]bool{}
 	for outages := 0; ; {
 		var st api.Status
 		if err := c.patient(ctx, func() (err error) { st, err = c.statusOf(ctx, ""); return err }); err != nil {
 			return st, err
-		}
-		if c.checkRestarted(ctx, st, stacks, checked) {
-			continue
 		}
 		isPending := slices.ContainsFunc(stacks, func(stack string) bool { return st.VerdictOf(stack).IsConfirming })
 		for _, concern := range st.Concerns {
@@ -151,29 +147,6 @@ func (c *cli) settledStatus(ctx context.Context, stacks []string) (api.Status, e
 			return st, ctx.Err()
 		}
 	}
-}
-
-// checkRestarted requests the sites whose last answers are from before a restart, once for each stack. It reports whether
-// it has requested any.
-func (c *cli) checkRestarted(ctx context.Context, st api.Status, stacks []string, checked map[string]bool) (hasChecked bool) {
-	for _, stack := range stacks {
-		if v := st.VerdictOf(stack); checked[stack] || v.Failure != nil || !v.NeedsCheck {
-			continue
-		}
-		checked[stack] = true
-		hasChecked = true
-		op := api.CheckSites.With(api.Operation{Stack: stack, ID: api.NewRequestID(), Actor: c.actor()}, api.SiteCheck{})
-		limited, cancel := c.limit(ctx, writeLimit)
-		res, err := c.daemon().Operate(limited, op)
-		if err == nil {
-			err = c.until(limited, stack, res.Index, func(api.Status) (bool, error) { return true, nil })
-		}
-		cancel()
-		if err != nil && ctx.Err() == nil {
-			c.noteWrapped("WARNING: the sites of " + stack + " were not requested since their tasks restarted: " + err.Error())
-		}
-	}
-	return hasChecked
 }
 
 // endConcerns explains the rollouts that did not end well. Stacks that end for the same reason share a concern.

@@ -41,21 +41,6 @@ func siteConcerns(s *reconcile.StackStatus) (all []Concern) {
 	return all
 }
 
-// addRestarts looks for the sites that are not known to work since a task has started again. One that keeps failing is
-// down within a minute. The view has log times, whose order an outage does not change.
-func (v *Verdict) addRestarts(view *state.View) {
-	for _, e := range state.Sites.Below(view, v.Stack+"/") {
-		site := &e.Value
-		mayRecover := site.Grade == state.SiteFailing && !site.IsDown && site.Good != "" && site.Answer != state.AnswerErrors
-		for id := range view.TasksOf(state.ServiceKey(site.Stack, site.Service)) {
-			if r, _ := view.Reports.Get(id); r.Value.Attempt > 1 && r.Value.Ready() && !site.IsTrial {
-				v.NeedsCheck = v.NeedsCheck || site.Grade == state.SiteWorking && r.At.After(site.Asked)
-				v.IsConfirming = v.IsConfirming || mayRecover
-			}
-		}
-	}
-}
-
 func siteOutage(s *reconcile.StackStatus) Concern {
 	why := s.Down
 	c := newStackConcern(ConcernService, state.ServiceKey(s.Name, why.Cause.Service), SeverityCritical, why)

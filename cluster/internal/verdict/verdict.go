@@ -19,8 +19,6 @@ type Verdict struct {
 	Failure *Concern `json:"failure,omitempty"`
 	// IsConfirming is set while a route waits for its port or certificate, or a site for a task that has started again.
 	IsConfirming bool `json:"confirming,omitempty"`
-	// NeedsCheck is set if a task has started again, as after a reboot, since its site last answered.
-	NeedsCheck bool `json:"needsCheck,omitempty"`
 	// IsSettled is set if the stack works, matches Git, and all its tasks are healthy.
 	IsSettled bool `json:"settled,omitempty"`
 }
@@ -55,12 +53,11 @@ func Verdicts(v *state.View, stacks []reconcile.StackStatus, concerns []Concern)
 	for _, c := range concerns {
 		byStack[c.Stack] = append(byStack[c.Stack], c)
 	}
+	awaitsSites := reconcile.AwaitsSites(v)
 	all := make([]Verdict, len(stacks))
 	for i := range stacks {
 		all[i] = decide(CurrentProgress(v, &stacks[i]), &stacks[i], byStack[stacks[i].Name])
-		if len(stacks[i].Sites) > 0 {
-			all[i].addRestarts(v)
-		}
+		all[i].IsConfirming = all[i].IsConfirming || len(stacks[i].Sites) > 0 && awaitsSites(stacks[i].Name)
 	}
 	return all
 }

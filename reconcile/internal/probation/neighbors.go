@@ -19,9 +19,9 @@ import (
 const (
 	// neighborLimit is how long after its creation a task may crash for that reason.
 	neighborLimit = time.Minute
-	// admissionTime is how long a server that listens may stay away from its callers while it is checked. One that still
+	// CallerDelay is how long a server that listens may stay away from its callers while it is checked. One that still
 	// fails its check may need the task that crashes.
-	admissionTime = 10 * time.Second
+	CallerDelay = 10 * time.Second
 )
 
 // Tolerate updates [state.Probation.Tolerated]. It returns when to look again, or zero, and whether the tasks of other
@@ -71,7 +71,7 @@ func hasReplacedNeighbor(v *state.View, key string, svc *state.Service, now time
 		}
 		isUpOrBroken := func(t rollout.Task) bool {
 			listens := t.Report.Ready() && t.Report.Sockets != nil && len(t.Report.Sockets.Open) > 0
-			isUp := t.Report.Running() && (!t.Done.IsZero() || listens && now.After(t.Since.Add(admissionTime)))
+			isUp := t.Report.Running() && (!t.Done.IsZero() || listens && now.After(t.Since.Add(CallerDelay)))
 			return t.Desired == state.DesiredRun && (isUp || t.Report.Failures > 0)
 		}
 		isOfSource := lookup.Stack(v, lookup.StackName(otherKey)).Source == source

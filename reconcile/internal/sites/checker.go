@@ -261,8 +261,9 @@ func IsDueForTrial(svc *state.Service, r *state.Report) bool {
 	return r.Running() && (r.Ready() || svc.Migrated && r.Reason.Cause.Code == state.CauseNeverPassed)
 }
 
-// askAfter returns the time after which a deployment or a user needs an answer of a site.
-func (r *round) askAfter(s *state.Site) (at time.Time) {
+// askAfter returns the time after which a deployment, a restart or a user needs an answer of a site.
+func (r *round) askAfter(s *state.Site) time.Time {
+	at := r.groups.recheckAfter(s)
 	for _, stack := range r.groups.StacksOf(s) {
 		at = plan.Later(at, plan.Later(stack.Settled, KeptSince(r.v, stack)))
 		if stack.Outcome.Kind == state.Stalled && stack.Settled.IsZero() { // it ended without a check

@@ -249,7 +249,8 @@ func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
 		}
 	}
 	isLasting := w.sent.After(quiet) && !failed.Before(quiet.Add(graceOf(s, r.hasNewImage(s))))
-	isExcused := isStarting && now.Before(a.deadline) && !s.IsUnrelated
+	mayBeRestarting := a.opened.IsZero() && mayBeStarting(s.Answer) && now.Before(lastRestart(r.v, s).Add(normalStart))
+	isExcused := isStarting && now.Before(a.deadline) && !s.IsUnrelated || mayBeRestarting
 	if isLasting && !isExcused {
 		s.Confirmed = plan.Earlier(s.Confirmed, now)
 	} else {
