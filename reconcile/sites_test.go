@@ -142,6 +142,22 @@ func TestSlowFailureHoldsNoLaterCommit(t *testing.T) {
 	}
 }
 
+// The caller's site fails briefly during its own update, just as a bad backend begins to roll out.
+func TestLaterRollbackOfACallerDoesNotExcuseItsBackend(t *testing.T) {
+	w, run := idleSite(t)
+	edits := map[string]string{"shop": "on-80:2"}
+	run("commit c2", siteStacks(edits))
+	w.settleFor(time.Second, false)
+	w.setAnswer("502", "shop/web")
+	edits["api"] = "on-80:2 env.ANSWER=500"
+	run("commit c3", siteStacks(edits))
+	w.settleFor(5*time.Second, false)
+	w.setAnswer("", "shop/web")
+	if w.settleFor(2*time.Minute, false); !strings.Contains(w.failures(), "api RolledBack") {
+		t.Errorf("got %q:\n%s", w.failures(), run("status", ""))
+	}
+}
+
 func TestNewTaskGetsNoTrafficUntilItAnswers(t *testing.T) {
 	w, run := idleSite(t)
 	for i := range 40 { // a second commit keeps the baseline

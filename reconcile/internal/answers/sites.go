@@ -129,15 +129,29 @@ func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
 }
 
 // hadFailedBefore reports whether a site of another stack was failing when this deployment began, too long after the
-// start of its own deployment for an ordinary restart.
+// start of its own deployment for an ordinary restart, or after that had failed.
 func (c *siteCheck) hadFailedBefore(site *state.Site) bool {
 	owner := lookup.Stack(c.View, site.Stack)
 	if owner.Outcome.Kind == state.Deployed || !deployment.StartOf(owner).Before(deployment.StartOf(c.stack)) {
 		return false
 	}
 	began := c.firstRollout(c.stack)
-	isOverdue := c.firstRollout(owner).Add(normalStartTime).Before(began) || c.hasRolledBack(owner) || deployment.WentBack(*owner)
+	undone := c.firstRollback(owner)
+	isOverdue := c.firstRollout(owner).Add(normalStartTime).Before(began) || !undone.IsZero() && undone.Before(began)
 	return isOverdue && site.FailingSince.Before(began.Add(undoTime))
+}
+
+// firstRollback returns when a deployment began to go back, or zero.
+func (c *siteCheck) firstRollback(s *state.Stack) (first time.Time) {
+	if deployment.WentBack(*s) {
+		return s.Outcome.Started
+	}
+	for _, e := range c.View.Services.Below(s.Name + "/") {
+		if deployment.HasJustFailed(s, &e.Value) {
+			first = plan.Earlier(first, e.Value.Started)
+		}
+	}
+	return first
 }
 
 // firstRollout returns when a deployment began to change a service.
