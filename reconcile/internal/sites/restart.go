@@ -26,7 +26,8 @@ func (g *Groups) AwaitsAnswer(stack string) bool {
 
 // recheckAfter returns when a working site is due because of a restart, or zero. Open deployments request it themselves.
 func (g *Groups) recheckAfter(s *state.Site) time.Time {
-	if s.Grade != state.SiteWorking || s.IsTrial {
+	mayHaveOlderLeader := g.View.Format < state.MachinesFormat // commands would wait for a request that it never sends
+	if s.Grade != state.SiteWorking || s.IsTrial || mayHaveOlderLeader {
 		return time.Time{}
 	}
 	restarted := lastRestart(g.View, s)
