@@ -77,7 +77,7 @@ func (s *serviceRun) rollBackAfterUndo(svc *state.Service) bool {
 	}
 	svc.Reason = undo.Why.Restate("%s; no client had written to the new version, so its data went back too, "+
 		"and what it wrote is set aside for 7 days as copy %s", undo.Why.Message, undo.SetAside)
-	svc.Reason.Message += migration.WarnOfOtherWriters(s.v, s.name, undo.Task)
+	svc.Reason.Message += migration.WarnOfOtherWriters(s.v, s.name, undo)
 	svc.Reason.Message += migration.ExplainUndone(s.v, s.name, s.v.ServiceSpec(svc.Target))
 	s.rollback(svc)
 	return true

@@ -158,10 +158,11 @@ func ExplainUndone(v *state.View, stack string, spec *manifest.Service) string {
 
 // WarnOfOtherWriters returns the end of the message about a task's undo, if that has restored host paths. The node stalls
 // for each other writer that it sees, but it does not see all of them on every system.
-func WarnOfOtherWriters(v *state.View, stack, task string) string {
+func WarnOfOtherWriters(v *state.View, stack string, undo state.Undo) string {
 	var paths []string
 	for _, c := range state.CopiesOf(v, stack) {
-		if c.Task == task && c.Volume.Kind == manifest.MountBind && !c.IsIndirect && c.Skipped == "" {
+		wasRestored := c.Task == undo.Task && c.Skipped == "" && (!c.IsIndirect || undo.WithDatabases)
+		if wasRestored && c.Volume.Kind == manifest.MountBind {
 			paths = append(paths, c.Volume.Name)
 		}
 	}
