@@ -115,8 +115,8 @@ func healthOf(status *reconcile.StackStatus, result api.Verdict, concerns []api.
 
 // deferStart reports whether a concern is about tasks that start on a node that has returned, as part of its recovery.
 func (o observation) deferStart(c api.Concern) bool {
-	isEffect := c.Reason == reconcile.ReasonRouteErrors && c.Update == ""
-	isStarting := (c.IsWaiting() || isEffect) && !strings.HasPrefix(c.CausedBy, "node ")
+	isSiteWithoutUpdate := c.Reason == reconcile.ReasonRouteErrors && c.Update == ""
+	isStarting := (c.IsWaiting() || isSiteWithoutUpdate) && !strings.HasPrefix(c.CausedBy, "node ")
 	if isStarting {
 		o.keepOpen(c.Stack)
 	}
