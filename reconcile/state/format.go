@@ -15,8 +15,9 @@ package state
 //	8  written repository mounts as volumes, deployments without a commit
 //	9  ties between stacks, one-off tasks, kept host names
 //	10 site checks, checkpoints, backups of host paths
-//	11 unreleased
-const Format = 11
+//	11 listed stacks, superseded paths, probation
+//	12 unreleased
+const Format = 12
 
 // MachinesFormat is the first log format with stacks that are listed for a node, and whose nodes answer a [HostLook].
 const MachinesFormat = 11
