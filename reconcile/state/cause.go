@@ -21,6 +21,8 @@ type Cause struct {
 	Summary string `json:"summary,omitempty"`
 	// Site is the [Site.URL] that fails.
 	Site string `json:"site,omitempty" since:"10"`
+	// Keep says how to keep the version that was rolled back automatically for this cause.
+	Keep string `json:"keep,omitempty" since:"12"`
 }
 
 // CauseCode distinguishes causes that share a reason ID, and those of a stuck node.
@@ -77,6 +79,7 @@ func (r Reason) Repeats(other Reason) bool {
 	if other.Cause.Code == "" { // a code only adds context
 		r.Cause.Code = ""
 	}
+	r.Cause.Keep = other.Cause.Keep
 	return r.ID == other.ID && (r.Cause == other.Cause || r.Message == other.Message)
 }
 

@@ -120,6 +120,9 @@ type Stack struct {
 	// AsRendered is set once a release of the stack was accepted without any shim for an earlier version of gitopsd.
 	// No shim applies to it from then on.
 	AsRendered bool `json:"asRendered,omitempty" since:"7"`
+	// SparesUnhealthy is set from the stack's first change in [ImageChecksFormat]. A health check that a single task
+	// inherits from its image then restarts nothing. Earlier releases did not store restartUnhealthy: true.
+	SparesUnhealthy bool `json:"sparesUnhealthy,omitempty" since:"12"`
 	// ClusterIPs are the addresses of its Kubernetes Services.
 	ClusterIPs []ClusterIP `json:"clusterIPs,omitempty" since:"8"`
 	// KeptClaims lists, sorted, the keys of [manifest.Stack.Claims] that were marked to be kept when last in Git.
