@@ -28,8 +28,10 @@ type Hold struct {
 	SkipHooks bool `json:"skipHooks,omitempty"`
 	// Isolates keeps all clients from outside the stack away from the tasks that still run.
 	Isolates bool `json:"isolates,omitempty"`
+	// Backup is the ID of the operation, if it only reads the data and the same services run afterward.
+	Backup string `json:"backup,omitempty" since:"12"`
 
-	sparesRunning bool // the targets are unreadable
+	sparesRunning bool // the targets are unreadable, or their node stops them
 }
 
 // Salvage implements [Salvager]. It keeps the fields that it can read. With unreadable targets, no task of the stack
@@ -71,7 +73,7 @@ func (h Hold) Covers(service string) bool {
 
 // Stops reports whether the hold selects a task of its stack.
 func (h Hold) Stops(task Task) bool {
-	if h.sparesRunning {
+	if isSuccessor := h.Backup != "" && h.Backup == task.Backup; h.sparesRunning || isSuccessor {
 		return false
 	}
 	return len(h.Targets) == 0 || slices.ContainsFunc(h.Targets, func(t HoldTarget) bool {

@@ -54,6 +54,11 @@ type Task struct {
 	Hostname string `json:"hostname,omitempty" since:"9"`
 	// Release has the declarations of a one-off task, whose derived spec is in no release.
 	Release string `json:"release,omitempty" since:"10"`
+	// IsAuthorized lets the node start a prepared task without a further entry, once the others of its slot are gone.
+	IsAuthorized bool `json:"authorized,omitempty" since:"12"`
+	// Backup is the [Hold.Backup] for which the task's predecessor was stopped. A node that has no leader abandons that
+	// backup before it starts the task.
+	Backup string `json:"backup,omitempty" since:"12"`
 }
 
 // ReleaseOfTask is [View.ReleaseOf] for a task of the stack, which may name its own release.

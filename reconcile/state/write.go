@@ -36,6 +36,7 @@ func (w writer) task(t *Task) writer {
 		timeIfSet("ended", t.Ended).valueIfSet("credentials", t.Credentials != 0, t.Credentials)
 	w = w.valueIfSet("awaitsImage", t.AwaitsImage, true).
 		valueIfSet("mayStartEmpty", t.MayStartEmpty, true).textIfSet("hostname", t.Hostname).textIfSet("release", t.Release)
+	w = w.valueIfSet("authorized", t.IsAuthorized, true).textIfSet("backup", t.Backup)
 	return append(w, '}')
 }
 

@@ -38,6 +38,9 @@ func holdsOf(v *state.View, op *Operation) map[string]state.Hold {
 	add := func(stack string, target state.HoldTarget) {
 		h := holds[stack]
 		h.Reason = state.Reason{ID: ReasonHeld, Message: "stopped for volume " + string(op.Kind) + " " + op.ID}
+		if op.Kind == Backup && op.Trigger != Prune && v.Format >= state.LeaderlessFormat {
+			h.Backup = op.ID
+		}
 		if !loading[state.ServiceKey(stack, target.Service)] && !slices.Contains(h.Targets, target) {
 			h.Targets = append(h.Targets, target)
 			holds[stack] = h

@@ -3,21 +3,13 @@ package deployment
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // HoldsOn returns the holds that cover a service.
 func HoldsOn(v *state.View, stack, service string) []state.Hold {
-	if v.Records.Len() == 0 { // called for every service, so avoid building a key
-		return nil
-	}
-	var holds []state.Hold
-	for _, e := range state.Holds.Below(v, stack+"/") {
-		if e.Value.Covers(service) {
-			holds = append(holds, e.Value)
-		}
-	}
-	return holds
+	return lookup.Holds(v, stack, service)
 }
 
 // UnstoppedTasks returns the tasks that a hold selects and that may still run, including those on
