@@ -67,6 +67,7 @@ type Worker struct {
 	reach          reachState
 	frontends      frontendIndex
 	edits          editState
+	gates          converge.Gates
 }
 
 // New returns a worker. It changes nothing until Run is called.
@@ -212,9 +213,9 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 		if w.hasImageGate() && len(a.Last.Images) == 0 {
 			a.Images = nil // a pinned image is pulled and checked too, before the task that it replaces stops
 		}
-		a.Gate = converge.Gate(view, a.Task, &a.Spec, func(t state.Task) state.Report { return w.currentReport(view, t) })
 		a.MayMigrate = func() bool { return reconcile.MayMigrate(view, a.Task) }
 	}
+	gatesOpen := w.gates.Set(view, assigned, func(t state.Task) state.Report { return w.currentReport(view, t) }, now)
 	byID := map[string]*converge.Assignment{}
 	for i := range assigned {
 		byID[assigned[i].ID] = &assigned[i]
@@ -236,6 +237,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 		in.Memory[id] = m.Memory
 	}
 	out := converge.Next(in)
+	out.Wake = earliest(out.Wake, gatesOpen)
 	w.reportEdits(assigned, out.Reports)
 	for i := range assigned {
 		a := &assigned[i]

@@ -1,6 +1,8 @@
 package converge
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -39,6 +41,7 @@ func dependencyFailed(code state.CauseCode, dependency string, problem state.Rea
 // come back in order after a reboot. One task is enough to meet a condition, except that a job is
 // complete only when all tasks of its last run are. report must return the node's own observation for
 // local tasks and the replicated report for others. A task of a superseded revision never starts.
+// Nodes use [Gates], which also bounds the waits of a deployed version.
 func Gate(v *state.View, t state.Task, spec *manifest.Service, report reportFunc) state.Reason {
 	if why := GateInStack(v, t, spec, report); why.ID != "" {
 		return why
@@ -51,8 +54,7 @@ func GateInStack(v *state.View, t state.Task, spec *manifest.Service, report rep
 	if why := gateOfRevision(v, t, spec, report); why.ID != "" {
 		return why
 	}
-	svc, _ := v.Services.Get(t.Key())
-	ran := !t.Done.IsZero() || t.Why.ID == ReasonRotated || t.Spec != "" && t.Spec == svc.Value.Stable
+	ran := isDeployed(v, &t)
 	for _, dep := range spec.DependsOn {
 		if dep.Condition == manifest.Completed && ran { // a later version of the job does not undo its completion
 			continue
@@ -64,13 +66,23 @@ func GateInStack(v *state.View, t state.Task, spec *manifest.Service, report rep
 	return state.Reason{}
 }
 
+// isDeployed reports whether a task has its service's stable spec, or one that has been ready in its slot.
+func isDeployed(v *state.View, t *state.Task) bool {
+	return !t.Done.IsZero() || t.Why.ID == ReasonRotated || t.Spec != "" && t.Spec == lookup.Service(v, t.Key()).Stable
+}
+
+// awaitedStacks returns the stacks that one depends on, without the earlier waves on nodes that are away.
+func awaitedStacks(v *state.View, stack string) []string {
+	own := &lookup.Applied(v, stack).Stack
+	return slices.DeleteFunc(slices.Clone(own.DependsOn), func(other string) bool {
+		node := own.WaveNodes[other]
+		return node != "" && !v.HasReachableNode(node)
+	})
+}
+
 // gateOfStacks is the part of [Gate] that is about other stacks.
 func gateOfStacks(v *state.View, t state.Task, report reportFunc) state.Reason {
-	own := &lookup.Applied(v, t.Stack).Stack
-	for _, other := range own.DependsOn {
-		if node := own.WaveNodes[other]; node != "" && !v.HasReachableNode(node) {
-			continue
-		}
+	for _, other := range awaitedStacks(v, t.Stack) {
 		o, ok := v.Stacks.Get(other)
 		if !ok {
 			return plan.Reasonf(ReasonStackOrder, "waits for stack %s, which does not exist", other)
@@ -105,18 +117,27 @@ func stallReason(s state.Stack) state.Reason {
 
 // waitsForStack requires one ready task of each service in another stack's stable release.
 func waitsForStack(v *state.View, stack, release, node string, report reportFunc) state.Reason {
-	rel, _ := v.Releases.Get(release)
-	hooks := rel.Value.Stack.Hooks
-	for _, name := range rel.Value.Names() {
-		if hooks != nil && name == hooks.OnFailure { // a failure hook is not part of the stack's health
-			continue
-		}
-		dep := manifest.Dependency{Service: name, Condition: manifest.Healthy, Optional: true}
+	for _, dep := range dependenciesOn(lookup.ReleaseByHash(v, release)) {
 		if r := waitsFor(v, stack, dep, node, report); r.ID != "" {
-			return plan.Reasonf(ReasonStackOrder, "waits for stack %s: %s is not ready yet", stack, name)
+			return waitsForServiceOf(stack, dep.Service)
 		}
 	}
 	return state.Reason{}
+}
+
+func waitsForServiceOf(stack, service string) state.Reason {
+	return plan.Reasonf(ReasonStackOrder, "waits for stack %s: %s is not ready yet", stack, service)
+}
+
+// dependenciesOn returns what it means to depend on a whole release. A failure hook is not part of its health.
+func dependenciesOn(release *state.Release) (all []manifest.Dependency) {
+	hooks := release.Stack.Hooks
+	for _, name := range release.Names() {
+		if hooks == nil || name != hooks.OnFailure {
+			all = append(all, manifest.Dependency{Service: name, Condition: manifest.Healthy, Optional: true})
+		}
+	}
+	return all
 }
 
 // waitsFor returns the reason why a dependency is not met, or an empty reason if it is.
