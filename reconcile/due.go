@@ -37,6 +37,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 	}
 	builds.AddChangedStacks(v, decided, set)
 	if len(set) > 0 {
+		ix.addWaitingDependents(set)
 		maps.Copy(set, ix.tiedStacks())
 	}
 	nodes, _ := v.Since(decided, "nodes")
@@ -93,6 +94,15 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		}
 	}
 	return state.Keys(set)
+}
+
+// addWaitingDependents adds the stacks whose updates may wait for one of a set.
+func (ix *Index) addWaitingDependents(set map[string]bool) {
+	for _, stack := range ix.serviceIndex().watch {
+		if slices.ContainsFunc(lookup.Applied(ix.v, stack.Name).Stack.DependsOn, func(name string) bool { return set[name] }) {
+			set[stack.Name] = true
+		}
+	}
 }
 
 // stacksWithChangedHolds returns the stacks whose holds, update gates, pending images, standby covers or

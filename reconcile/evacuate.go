@@ -119,7 +119,7 @@ func (s *serviceRun) evacuate(
 				Verb:  rollout.Make,
 				Slot:  slot.Number,
 				Ready: !first,
-				Held:  slot.Held,
+				Held:  s.specForMove(svc, target, slot),
 				Why:   state.Reason{ID: ReasonDisplaced, Message: "replaces " + last.ID + ": " + why},
 			})
 			if len(made) > 0 {

@@ -113,6 +113,7 @@ func (s *serviceRun) classifyLostTasks(
 				s.loss.lost = map[int][]rollout.Task{}
 			}
 			s.loss.lost[slot.Number], slot.Lost = away, true
+			slot.LostSpec = slices.MinFunc(away, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) }).Spec
 		}
 	}
 	if waiting > 0 {

@@ -51,6 +51,8 @@ type serviceRun struct {
 	donors     map[*manifest.Service][]string // the latest result of portDonors
 	imageWaits []state.Change                 // see trackImageWait
 
+	unchangedGens []int // of the tasks that this plan creates with a version that already runs
+
 	placedBecause   string   // explains the node of the next task
 	recordedVolumes []string // keys of the volume records in the service's item
 }
@@ -136,7 +138,7 @@ func (s *serviceRun) resetFindings(svc *state.Service) {
 // selectTarget points the service at the wanted spec if its rollout may start. It returns false if
 // the service does not run yet and may not start.
 func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) bool {
-	held := deployment.PolicyDenial(&s.next).ID != "" || (s.turnOf(s.service) != turnNow && !s.skipsHooks())
+	held := deployment.PolicyDenial(&s.next).ID != "" || s.awaitsTurn(svc, want)
 	returning := svc.Removing || (known && change.WasHandedOver(svc))
 	if svc.Along && s.rollbackTrigger(want) == "" {
 		rollout.Retry(svc)
@@ -187,6 +189,14 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		}
 	}
 	return true
+}
+
+// awaitsTurn reports whether the service must keep its current spec for now. A withdrawal awaits no hook or job.
+func (s *serviceRun) awaitsTurn(svc *state.Service, want string) bool {
+	if s.turnOf(s.service) == turnNow || s.skipsHooks() {
+		return false
+	}
+	return s.awaitsSnapshot || s.tie.IsHeld || !dependency.IsWithdrawal(s.v, s.key, svc, want)
 }
 
 // blockUpdate records why the service keeps its current spec. The stack's outcome reports it.
@@ -264,6 +274,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	out.Moves = s.holdForImageData(svc, out.Moves)
 	awaitsPredecessor := slices.ContainsFunc(slots, func(slot rollout.Slot) bool { return slot.Behind != nil })
 	svc.Watches = target.Placement.Rebalance || s.portConflict || s.hasMovablePorts(svc.Ports) || awaitsPredecessor
+	svc.Watches = svc.Watches || len(s.release.Stack.DependsOn) > 0 && deployment.CanRollBack(s.v, svc)
 	s.plan.WakeAt(s.name, out.Wake)
 	if out.Rollback {
 		s.rollback(svc)
@@ -364,6 +375,8 @@ func (s *serviceRun) stepRollout(
 	}
 	s.markPredecessors(svc, target, slots)
 	if in.CanRollBack {
+		in.Gate = dependency.GateOfUpdate(s.v, s.name, target)
+		in.MayRunStable = func(slot int) bool { return s.mayRunStable(svc, target, slot) }
 		rollout.Hold(in.Service, target, slots)
 		if stable, ok := s.spec(svc.Stable); ok && (target.BlueGreen != nil || target.Autoscale != nil) {
 			in.InPlace = manifest.EffectOf(stable, target) != manifest.Replace

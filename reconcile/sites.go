@@ -166,7 +166,9 @@ func (s *serviceRun) withholdTasks(svc *state.Service, target *manifest.Service,
 		return
 	}
 	for gen := after + 1; gen <= svc.Gen; gen++ {
-		svc.Withheld = append(slices.Clip(svc.Withheld), gen)
+		if !slices.Contains(s.unchangedGens, gen) {
+			svc.Withheld = append(slices.Clip(svc.Withheld), gen)
+		}
 	}
 }
 

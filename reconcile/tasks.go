@@ -129,6 +129,9 @@ func (s *serviceRun) createForSlot(svc *state.Service, target *manifest.Service,
 	of := *svc
 	of.Target, of.Revision = m.Held.Spec, m.Held.Revision
 	item := s.createTask(&of, kept, m)
+	if of.Gen > svc.Gen {
+		s.unchangedGens = append(s.unchangedGens, of.Gen)
+	}
 	svc.Gen, svc.Reason = of.Gen, of.Reason
 	return item
 }

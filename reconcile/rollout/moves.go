@@ -29,8 +29,13 @@ func (m *machine) planMoves() {
 			continue
 		}
 		cur, old := splitCurrent(slot.Tasks)
-		if m.keepStableServing(slot, cur, old) {
+		if m.keepStableServing(slot, cur, old) || m.withdrawGated(slot, cur, old) {
 			m.outdated++
+			continue
+		}
+		if m.tendDeployed(slot, cur, old) {
+			m.outdated++
+			m.busy++
 			continue
 		}
 		if cur != nil && cur.IsUnheard { // the next slot waits until its node returns or is lost
@@ -285,7 +290,10 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 			}
 			return
 		}
-		last := cmp.Or(stoppingTask(slot.Tasks), slot.Behind, m.dataHolder)
+		last := cmp.Or(stoppingTask(slot.Tasks), slot.Behind)
+		if !m.isDeployed(cur) {
+			last = cmp.Or(last, m.dataHolder)
+		}
 		switch {
 		case last == nil && cur.TakesOver && (m.hasFailedRun() || m.awaitsGate(cur)):
 		case last == nil:
@@ -319,7 +327,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 // new task must be able to start. A slot that waits past its deadline pauses the rollout.
 func (m *machine) takeDisruption(slot Slot, cur *Task) bool {
 	if !anyServing(slot.Tasks) {
-		return true
+		return m.isDeployed(cur) || !m.runsDeployed(slot) || !m.awaitsGate(cur)
 	}
 	if m.hasFailedRun() || m.awaitsGate(cur) || m.awaitsLostMember(slot, 0) || m.awaitsUnreadyMember(cur) {
 		return false
@@ -336,11 +344,15 @@ func (m *machine) takeDisruption(slot Slot, cur *Task) bool {
 
 // awaitsGate reports whether a prepared task could not start now. It pauses the rollout at the task's deadline.
 func (m *machine) awaitsGate(cur *Task) bool {
-	if cur.Gate.ID == "" || m.in.Dry {
+	gate := cur.Gate
+	if cur.Spec == m.in.Service.Target {
+		gate = cmp.Or(gate, m.in.Gate)
+	}
+	if gate.ID == "" || m.in.Dry {
 		return false
 	}
 	if m.isOverdue(cur) {
-		m.blocked = cur.blame(converge.ReasonDependedOn, " cannot start, so the old task keeps serving: ").Quote(cur.Gate)
+		m.blocked = cur.blame(converge.ReasonDependedOn, " cannot start, so the old task keeps serving: ").Quote(gate)
 	}
 	return true
 }
@@ -375,9 +387,7 @@ func (m *machine) startReplacement(slot Slot) {
 			m.awaitStoppingTasks(slot)
 			return
 		}
-		why := state.Reason{ID: ReasonMissing, Message: "the slot has no task"}
-		mustWait := (stoppingTask(slot.Tasks) != nil && !m.policy.StartFirst) || m.dataHolder != nil
-		m.addMove(Move{Verb: Make, Slot: slot.Number, Ready: mustWait, Held: slot.Held, Why: why})
+		m.fillSlot(slot)
 		return
 	}
 	paused := m.out.Service.Step == state.StepPaused && !m.in.Unplaced
@@ -480,8 +490,11 @@ func redundantTasks(tasks []*Task, aside []string) []*Task {
 }
 
 // neverReady returns the old tasks that never became ready. Before a blue-green switch, a starting
-// stable task is spared unless another one can serve.
+// stable task is spared unless another one can serve. So is a slot's only one, until its successor can start.
 func (m *machine) neverReady(tasks []*Task) []*Task {
+	if len(tasks) == 1 && m.isDeployed(tasks[0]) && (tasks[0].Desired == state.DesiredRun || tasks[0].IsAuthorized) {
+		return nil
+	}
 	var out []*Task
 	before := m.isBeforeSwitch()
 	for _, t := range tasks {

@@ -63,6 +63,8 @@ type Slot struct {
 	Away bool
 	// Lost slots have no task because its node is gone.
 	Lost bool
+	// LostSpec is the spec of the oldest task that such a slot had.
+	LostSpec string
 	// Behind is another service's stopping task that the slot's newest task waits for, or nil.
 	Behind *Task
 	// Held is the spec that a canary ([Hold]) or a partition ([Keep]) keeps the slot on, or nil.
@@ -77,6 +79,11 @@ type Input struct {
 	// Hold, if set, prevents replacing running tasks. Missing tasks are still created. The IDs
 	// [converge.ReasonDependedOn] and [ReasonPolicy] also pause the rollout.
 	Hold state.Reason
+	// Gate is why a new task of an update could not start now.
+	Gate state.Reason
+	// MayRunStable reports whether a slot may get the deployed version while the update waits. It is nil unless the
+	// service can roll back. It reads the whole stack, so it is called last.
+	MayRunStable func(slot int) bool
 	// Away explains the slots that are Away.
 	Away state.Reason
 	// HasStaleMember is set while the report of a member may be from before the loss of its node.
@@ -263,6 +270,9 @@ func resumeIfUnblocked(in Input) state.Service {
 			return cur != nil && cur.Desired == state.DesiredReady && cur.Gate.ID != "" &&
 				(cur.TakesOver || anyServing(slot.Tasks))
 		})
+	if svc.Reason.ID == converge.ReasonDependedOn && in.Hold.ID != ReasonDependency { // otherwise it is being repaired
+		waits = waits || in.Gate.ID != ""
+	}
 	if svc.Reason.ID == ReasonDisruption {
 		waits = Spare(&in.Target, in.Slots, svc.Aside) <= 0 || unreadyMember(&in) != nil
 	}

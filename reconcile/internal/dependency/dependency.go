@@ -4,9 +4,11 @@ package dependency
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -38,6 +40,9 @@ func (s Stack) HoldReason(svc *state.Service, target *manifest.Service) state.Re
 	stalled := deployment.PolicyDenial(s.Stack)
 	for _, dep := range target.DependsOn {
 		why := s.check(svc, target.Name, dep)
+		if why.ID != "" && s.skipsForWithdrawal(svc, target.Name, dep) {
+			continue
+		}
 		if why.ID == rollout.ReasonDependency {
 			return why
 		}
@@ -49,6 +54,25 @@ func (s Stack) HoldReason(svc *state.Service, target *manifest.Service) state.Re
 		return waitf("%s is superseded; waiting to deploy %s", svc.Revision, s.Stack.Applied.Revision)
 	}
 	return stalled
+}
+
+// skipsForWithdrawal reports whether a service withdraws an update without a dependency that may never finish.
+func (s Stack) skipsForWithdrawal(svc *state.Service, name string, dep manifest.Dependency) bool {
+	up := s.service(dep.Service)
+	mayNeverFinish := s.View.ServiceSpec(up.Target).Job() || s.isParked(up)
+	return mayNeverFinish && IsWithdrawal(s.View, state.ServiceKey(s.Stack.Name, name), svc, svc.Target)
+}
+
+// IsWithdrawal reports whether a spec takes back an unfinished update, such as a canary, while deployed tasks serve.
+// Those show that the deployed version works without a further run of any job.
+func IsWithdrawal(v *state.View, key string, svc *state.Service, spec string) bool {
+	if spec != svc.Stable || v.ServiceSpec(spec).Job() {
+		return false
+	}
+	tasks := deployment.TasksOf(v, key)
+	serves := func(t rollout.Task) bool { return t.Desired == state.DesiredRun && t.Report.Ready() && t.Spec == spec }
+	isWithdrawn := func(t rollout.Task) bool { return t.Desired != state.DesiredStop && t.Spec != spec }
+	return slices.ContainsFunc(tasks, serves) && slices.ContainsFunc(tasks, isWithdrawn)
 }
 
 func waitf(format string, args ...any) state.Reason {
@@ -144,8 +168,7 @@ func (s Stack) isMet(dep manifest.Dependency) bool {
 	return gate(s.View, &state.Task{Stack: s.Stack.Name}, &spec).ID == ""
 }
 
-// GateOf returns what in its own stack keeps a task from starting, according to the log. Other stacks do not count,
-// because a change in them does not trigger a decision.
+// GateOf returns what in its own stack keeps a task from starting, according to the log.
 func GateOf(v *state.View, t *state.Task) state.Reason {
 	if spec := v.FindSpec(t.Spec); spec != nil {
 		return gate(v, t, spec)
@@ -154,10 +177,22 @@ func GateOf(v *state.View, t *state.Task) state.Reason {
 }
 
 func gate(v *state.View, t *state.Task, spec *manifest.Service) state.Reason {
-	return converge.GateInStack(v, *t, spec, func(t state.Task) state.Report {
-		r, _ := v.Reports.Get(t.ID)
-		return r.Value
-	})
+	return converge.GateInStack(v, *t, spec, loggedReports(v))
+}
+
+func loggedReports(v *state.View) func(state.Task) state.Report {
+	return func(t state.Task) state.Report { return *lookup.Report(v, t.ID) }
+}
+
+// GateOfUpdate returns what would keep a new version of a service from starting, according to the log. Other stacks
+// count unless one of them is being deployed, because it may be waiting for a port of the old version.
+func GateOfUpdate(v *state.View, stack string, target *manifest.Service) state.Reason {
+	t := state.Task{Stack: stack}
+	isDeploying := func(other string) bool { return deployment.IsOpen(lookup.Stack(v, other)) }
+	if slices.ContainsFunc(lookup.Applied(v, stack).Stack.DependsOn, isDeploying) {
+		return gate(v, &t, target)
+	}
+	return converge.Gate(v, t, target, loggedReports(v))
 }
 
 // JobProgress reports whether a task of a job is still running, and otherwise why one failed, if any did.

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
@@ -42,6 +43,43 @@ func MayHaveMigrated(v *state.View, key string, svc *state.Service) bool {
 		}
 	}
 	return false
+}
+
+// MayHaveChangedMounts reports whether a new image of another service in the stack, such as a job, has run on data that a
+// spec mounts, even read-only.
+func MayHaveChangedMounts(v *state.View, stack *state.Stack, declarations *manifest.Stack, spec *manifest.Service) bool {
+	var mounted []data.Mount
+	for _, c := range spec.Containers {
+		for _, m := range c.Mounts {
+			m.ReadOnly = false
+			if own, isData := data.MountOf(declarations, c.Name, m); isData {
+				mounted = append(mounted, own)
+			}
+		}
+	}
+	for id, e := range v.Tasks.Below(stack.Name + "/") {
+		t := rollout.Task{Task: e.Value, Report: *lookup.Report(v, id)}
+		if len(mounted) == 0 || t.Service == spec.Name || !hasStarted(&t) {
+			continue
+		}
+		isEarlierRun := t.Report.HasFinished() && t.Made.Before(stableSince(stack))
+		written := data.Stored(v, data.StackOfTask(v, &t.Task), v.ServiceSpec(t.Spec), t.Report.Volumes)
+		_, isShared := data.SharedMount(written, mounted, true)
+		if isShared && !isEarlierRun && hasAnyNewImage(v, t.Task, change.StableSpec(v, stack, t.Service)) {
+			return true
+		}
+	}
+	return false
+}
+
+// stableSince returns when the last deployment that worked began, or zero.
+func stableSince(stack *state.Stack) time.Time {
+	for _, o := range stack.History {
+		if o.Kind == state.Deployed {
+			return o.Started
+		}
+	}
+	return time.Time{}
 }
 
 // oldVersion is a spec that has run in a stack.
