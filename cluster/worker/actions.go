@@ -182,6 +182,11 @@ func (w *Worker) recordResult(a converge.Action, spec *manifest.Service, m *task
 }
 
 func (j *job) perform(ctx context.Context) actionResult {
+	if j.action.Verb == converge.Create {
+		if err := j.awaitHostPaths(ctx); err != nil {
+			return actionResult{err: err}
+		}
+	}
 	if err := j.checkData(); err != nil {
 		return actionResult{err: err}
 	}

@@ -1,10 +1,13 @@
 package worker
 
 import (
+	"context"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/google/renameio/v2"
 
@@ -12,23 +15,70 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// awaitDisk fails while the file system that a host path was last on is not mounted, and nothing is in its place.
-// Otherwise the task would start on an empty directory of the parent's disk. real is the path with links resolved.
+// awaitDisk fails while the file system that a host path was last on is not mounted, and no new file is in its place.
+// Otherwise the task would start on a directory of the parent's disk. real is the path with links resolved.
 func (j *job) awaitDisk(path, real string) error {
 	record := j.diskRecord(path)
 	text, _ := os.ReadFile(record) // most paths have none
 	was, now := string(text), fileinfo.MountPoint(real)
 	isUnmounted := len(was) > len(now) && strings.HasPrefix(real+"/", was+"/")
 	switch {
-	case isUnmounted && isVacant(real):
+	case isUnmounted && !hasFileNewerThan(real, record):
 		return &reasonError{ReasonVolume, false, fmt.Errorf("host path %s was on the file system at %s, which is not "+
-			"mounted; mount it, or put a file into %[1]s to go on without it", path, was)}
+			"mounted; mount it, or put a new file into %[1]s to go on without it", path, was)}
 	case now == "/":
-		_ = os.Remove(record) // it only makes a task wait for an empty path
+		_ = os.Remove(record) // it only makes a task wait
 	case now != was:
 		_ = os.MkdirAll(filepath.Dir(record), 0o700) // a full disk must not keep the task from starting
 		_ = renameio.WriteFile(record, []byte(now), 0o600)
+	default:
+		_ = os.Chtimes(record, time.Time{}, time.Now()) // whatever the disk hides now is old
 	}
+	return nil
+}
+
+// hasFileNewerThan reports whether a path is or contains a file that has changed after another one. It compares change
+// times, because a copy may keep its modification time.
+func hasFileNewerThan(path, other string) (found bool) {
+	reference, err := os.Stat(other)
+	if err != nil {
+		return false
+	}
+	_ = filepath.WalkDir(path, func(_ string, entry fs.DirEntry, err error) error { // an error is no evidence
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		if info, err := entry.Info(); err == nil && fileinfo.Changed(info).After(fileinfo.Changed(reference)) {
+			found = true
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return found
+}
+
+// awaitHostPaths returns once each host path of the task has responded. It names a mount that hangs, and unlike the
+// calls that follow it, it ends when the task is withdrawn.
+func (j *job) awaitHostPaths(ctx context.Context) error {
+	for i := range j.task.Spec.Containers {
+		for _, m := range j.task.Spec.Containers[i].Mounts {
+			if m.Kind != manifest.MountBind {
+				continue
+			}
+			beginCall(ctx, ReasonPreparing, "waiting for the file system of host path %s to respond", m.Source)
+			responded := make(chan struct{})
+			go func() {
+				_, _ = os.Stat(m.Source) // an error is a response too
+				close(responded)
+			}()
+			select {
+			case <-responded:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+	}
+	beginCall(ctx, "", "")
 	return nil
 }
 
@@ -36,8 +86,8 @@ func (w *Worker) diskRecord(path string) string {
 	return filepath.Join(w.cfg.DataRoot, "host-disks", manifest.Hash(path)[:32])
 }
 
-// ForgetDisk ends the wait for the file system of a host path. Call it once the [DataCheck] waits for that path, so that
-// one command ends both.
+// ForgetDisk ends the wait for the file system of a host path. Call it once an operator has ended the wait of the
+// [DataCheck] for that path, so that one command ends both.
 func (w *Worker) ForgetDisk(path string) {
 	_ = os.Remove(w.diskRecord(path)) // most paths have none
 }

@@ -178,6 +178,7 @@ func (j *job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 		}
 		return h, os.MkdirAll(h.Source, 0o755)
 	case manifest.MountBind:
+		beginCall(ctx, ReasonPreparing, "opening host path %s", m.Source)
 		var err error
 		if h.Source, err = j.resolveHostPath(m.Source, m.ReadOnly); err != nil {
 			return h, err

@@ -32,6 +32,10 @@ func (w identityWatch) surveyHostPaths(ctx context.Context, v *state.View) (item
 	for _, record := range v.Volumes.Below(state.VolumeKey(w.node, manifest.MountBind, "")) {
 		vol := record.Value
 		e, hadFiles := volumeid.Get(v, vol)
+		if isAccepted := w.wasMissing[vol.Name] && !hadFiles; isAccepted && w.forgetDisk != nil {
+			w.forgetDisk(vol.Name)
+		}
+		delete(w.wasMissing, vol.Name)
 		isAbandoned := !v.Stacks.Has(vol.Stack) && !reconcile.IsVolumeUsed(v, vol)
 		switch {
 		case isAbandoned || hostpath.IsSystem(vol.Name):
@@ -40,8 +44,8 @@ func (w identityWatch) surveyHostPaths(ctx context.Context, v *state.View) (item
 			}
 		case hadFiles || hasLastingFiles(ctx, vol.Name):
 			id := Identity{ID: volumeid.Arrived, Problem: w.disk.Verify(vol, e.Value)}
-			if id.Problem != "" && w.forgetDisk != nil {
-				w.forgetDisk(vol.Name)
+			if id.Problem != "" {
+				w.wasMissing[vol.Name] = true
 			}
 			if id != e.Value {
 				items = append(items, state.Item{volumeid.Put(vol, e.Version, id)})

@@ -33,10 +33,11 @@ type identityWatch struct {
 	processes  func(task string) []int
 	forgetDisk func(hostPath string) // also nil without real containers
 	usages     map[string]*usage     // by volume key; only surveys use it
+	wasMissing map[string]bool       // by host path; only their survey uses it
 }
 
 func newIdentityWatch(node string, disk volumeid.Disk, log *slog.Logger) identityWatch {
-	return identityWatch{node: node, disk: disk, log: log, usages: map[string]*usage{}}
+	return identityWatch{node: node, disk: disk, log: log, usages: map[string]*usage{}, wasMissing: map[string]bool{}}
 }
 
 func (w identityWatch) run(ctx context.Context, s control.State) error {
