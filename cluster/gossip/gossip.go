@@ -228,14 +228,14 @@ func (g *Gossip) run(ctx context.Context) error {
 // listenRetryDelay is the pause before retrying a port that is in use. The node's tasks keep running meanwhile.
 const listenRetryDelay = 5 * time.Second
 
-// listen opens the port, retrying for as long as it is in use. It returns nil, nil if ctx ends first.
+// listen opens the port, retrying while it is in use or its address is absent. It returns nil, nil if ctx ends first.
 func (g *Gossip) listen(ctx context.Context) (Transport, error) {
 	for {
 		t, err := listen(g.conf.Bind)
-		if !errors.Is(err, syscall.EADDRINUSE) {
+		if !errors.Is(err, syscall.EADDRINUSE) && !errors.Is(err, syscall.EADDRNOTAVAIL) {
 			return t, err
 		}
-		g.log.Error("the gossip port is in use; free it or change --bind", "err", err)
+		g.log.Error("the gossip port is in use, or its address is absent; free it or change --bind", "err", err)
 		if !ctxtime.Sleep(ctx, listenRetryDelay) {
 			return nil, nil
 		}

@@ -44,10 +44,17 @@ func (a Address) Check() error {
 
 // Open returns the listener and the URL for [Config].
 func (a Address) Open(ctx context.Context) (net.Listener, *url.URL, error) {
+	return a.OpenWith(func(address string) (net.Listener, error) {
+		return new(net.ListenConfig).Listen(ctx, "tcp", address)
+	})
+}
+
+// OpenWith is like [Address.Open], with the function that opens the TCP listener.
+func (a Address) OpenWith(listen func(address string) (net.Listener, error)) (net.Listener, *url.URL, error) {
 	if err := a.Check(); err != nil {
 		return nil, nil, err
 	}
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", a.Listen)
+	l, err := listen(a.Listen)
 	if err != nil {
 		return nil, nil, fmt.Errorf("--ui %s: %w; use a free address", a.Listen, err)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"slices"
@@ -78,6 +79,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		monitor.New(host, metricsAddress),
 		selfcheck.New(host, selfcheck.Config{
 			Dirs: []string{o.dataDir, inData("log"), inData("logs"), dirs.DataRoot}, LogFault: d.config.Store.Fault,
+			ListenFault: func() error { return cmp.Or(node.ListenFault(), d.listenFault()) },
 		}),
 		diskspace.New(host, diskspace.Config{
 			Store: d.runtime, History: o.imageHistory, DataDir: o.dataDir, DataRoot: dirs.DataRoot, LogDir: dirs.LogDir,

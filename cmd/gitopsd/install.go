@@ -164,6 +164,9 @@ func (in installOptions) install(ctx context.Context, o *options, settings map[s
 	if err := waitForAgent(ctx, svc, client); err != nil {
 		return fmt.Errorf("%w; see `journalctl -u %s -n 20`, then run this command again", err, svc.Name)
 	}
+	if err := o.checkListeners(); err != nil {
+		return err
+	}
 	fmt.Fprintln(out, "gitopsd is running. Next: gitopsctl status")
 	usedUp := map[string]string{variableName("token"): ""}
 	if in.hasSource && reportSource(ctx, client, cmp.Or(o.source.Name, sourceName(o.source.URL)), out) {

@@ -29,6 +29,7 @@ type addresses struct {
 	bind, gossipBind string // host:port, IP:port
 	port, gossip     string // IP:port that others use; empty = this machine has no address
 	ip               string
+	isFallback       bool // ip only stands in for the previous address, as that of a VPN does before DHCP answers
 }
 
 // addresses reads --bind and --advertise. Where they don't say it, others reach the node at the address that it would use to reach the internet, or else at its first one.
@@ -56,8 +57,8 @@ func (o *options) addresses() (addresses, error) {
 		}
 		outside = p
 	} else if ip.IsUnspecified() {
-		if reach, err = network.OwnAddress(); err != nil {
-			return at, nil //nolint:nilerr // it can run alone
+		if reach, at.isFallback = o.findAddress(); !reach.IsValid() {
+			return at, nil // it can run alone
 		}
 	}
 	if reach.Is6() && ip == netip.IPv4Unspecified() { // which is of IPv4 alone

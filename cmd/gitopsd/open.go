@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 
@@ -38,6 +37,7 @@ func (d *daemon) open(ctx context.Context) error {
 			return err
 		}
 	}
+	d.recordListenFault()
 	return nil
 }
 
@@ -72,11 +72,12 @@ func (d *daemon) lockInstance(context.Context) error {
 	return nil
 }
 
-func (d *daemon) openSources(context.Context) (err error) {
+func (d *daemon) openSources(ctx context.Context) (err error) {
 	if d.sources, err = d.opts.fetch.openSources(d.opts.dataDir, d.opts.cluster, d.opts.plainHTTP, d.log); err != nil {
 		return err
 	}
-	if d.webhook, err = d.sources.ListenWebhook(d.opts.hookAddr, d.opts.hookSecret); err != nil {
+	d.webhook, err = d.sources.ListenWebhook(d.opts.hookAddr, d.opts.hookSecret, d.listenerFor(ctx, "--webhook"))
+	if err != nil {
 		return err
 	}
 	d.closers = append(d.closers, func() { d.webhook.Close() })
@@ -87,7 +88,7 @@ func (d *daemon) openMetrics(ctx context.Context) (err error) {
 	if d.opts.metrics == "" {
 		return nil
 	}
-	if d.metrics, err = new(net.ListenConfig).Listen(ctx, "tcp", d.opts.metrics); err != nil {
+	if d.metrics, err = d.listenerFor(ctx, "--metrics")(d.opts.metrics); err != nil {
 		return fmt.Errorf("--metrics %s: %w; use a free address such as 127.0.0.1:9440", d.opts.metrics, err)
 	}
 	d.closeLater(d.metrics)
@@ -114,6 +115,7 @@ func (d *daemon) openIdentity(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	d.rememberAddress(at)
 	return d.rejoin(ctx, at, nets)
 }
 

@@ -46,6 +46,9 @@ type daemon struct {
 	metrics   net.Listener // nil without --metrics
 	// metricsToken is empty without --metrics-token-file.
 	metricsToken string
+
+	lateListeners      []*lateListener // those that could not be opened at the start
+	hasFallbackAddress bool
 }
 
 // run opens the parts of the agent, wires them together and serves until ctx ends.
@@ -55,6 +58,8 @@ func run(ctx context.Context, o *options, version string) error {
 		return err
 	}
 	switch err = runDaemon(ctx, o, version, log); {
+	case ctx.Err() != nil && errors.Is(err, context.Cause(ctx)):
+		return nil
 	case ctx.Err() != nil:
 	case errors.Is(err, errAddressChanged):
 		log.Warn("restarting the agent to announce its new address", "cause", err)
@@ -72,6 +77,32 @@ func runDaemon(ctx context.Context, o *options, version string, log *slog.Logger
 	d := &daemon{opts: o, log: log}
 	d.config = cluster.Config{Version: version, Now: time.Now, Calendar: new(cron.Calendar), Logger: log}
 	d.group, ctx = errgroup.WithContext(ctx)
+	ended := make(chan error, 1)
+	go func() { ended <- d.openAndServe(ctx, cancel) }()
+	return awaitExit(ctx, ended, log)
+}
+
+// exitTimeout is how long the parts of the agent may take to end.
+const exitTimeout = 20 * time.Second
+
+// awaitExit returns the agent's result. Nothing interrupts a call into a mount that hangs, so it gives up some time after
+// ctx has ended. The locks then stay held until the process ends.
+func awaitExit(ctx context.Context, ended <-chan error, log *slog.Logger) error {
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-ended:
+		return err
+	case <-time.After(exitTimeout):
+	}
+	log.Warn("exiting although a part of the agent is still busy; a mount may hang", "after", exitTimeout.String())
+	return context.Cause(ctx)
+}
+
+func (d *daemon) openAndServe(ctx context.Context, cancel context.CancelFunc) error {
 	defer func() {
 		cancel()
 		_ = d.group.Wait() // open or serve has returned the cause

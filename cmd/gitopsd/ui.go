@@ -144,7 +144,7 @@ func (d *daemon) openUI(ctx context.Context) error {
 	if d.opts.ui.address.Listen == "" {
 		return nil
 	}
-	listener, origin, err := d.opts.ui.address.Open(ctx)
+	listener, origin, err := d.opts.ui.address.OpenWith(d.listenerFor(ctx, "--ui"))
 	if err != nil {
 		return err
 	}
@@ -216,7 +216,10 @@ func (d *daemon) publicUI() string {
 func (d *daemon) createUILink(ctx context.Context, _ api.Reader, _ struct{}) (api.UILink, error) {
 	caller := api.CallerOf(ctx)
 	server := d.ingressUI.current.Load()
-	if d.ui != nil {
+	switch closed := d.faultOf("--ui"); {
+	case closed != nil && server == nil: // the link would give a session to the program that holds the port
+		return api.UILink{}, api.Conflictf("the web UI is not listening: %v; free its address, or change --ui", closed)
+	case closed == nil && d.ui != nil:
 		server = d.ui.Server
 	}
 	if server == nil {

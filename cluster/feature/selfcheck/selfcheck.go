@@ -1,4 +1,4 @@
-// Package selfcheck has each node check its own container runtime, DNS server, firewall rules and disks.
+// Package selfcheck has each node check its own container runtime, DNS server, firewall rules, listeners and disks.
 //
 // A check that keeps failing is stored as a record of the node, which every node turns into a notice. A node also
 // reports its own failures from memory, because a full disk may keep it from storing them.
@@ -24,9 +24,10 @@ import (
 
 // Reasons of failed checks, in addition to those that packages reconcile and api need to know.
 const (
-	ReasonDNS     = "node.dns"
-	ReasonPort    = "node.port"
-	ReasonDiskLow = "node.disk-low"
+	ReasonDNS      = "node.dns"
+	ReasonPort     = "node.port"
+	ReasonDiskLow  = "node.disk-low"
+	ReasonListener = "node.listener"
 )
 
 const (
@@ -54,6 +55,8 @@ type check struct {
 type Config struct {
 	Dirs     []string     // on the disks that it needs
 	LogFault func() error // why the Raft log cannot be written, or nil
+	// ListenFault returns why a listener of the agent is closed, or nil. It is optional.
+	ListenFault func() error
 }
 
 type checker struct {
@@ -78,6 +81,12 @@ func New(host feature.Host, cfg Config) feature.Feature {
 		}
 		return cfg.LogFault()
 	}
+	checkListeners := func(context.Context) error {
+		if cfg.ListenFault == nil {
+			return nil
+		}
+		return cfg.ListenFault()
+	}
 	c := &checker{State: host.State, node: host.ID, checks: []check{
 		{reconcile.ReasonRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
 			"restart containerd there", w.CheckRuntime, true},
@@ -87,6 +96,8 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			"free port 7453 there, and run `gitopsd check`", w.CheckDNS, false},
 		{reconcile.ReasonFirewall, api.SeverityCritical, "cannot install its firewall rules", "", w.CheckFirewall, false},
 		{ReasonPort, api.SeverityWarning, "cannot publish a port", "", w.CheckPorts, false},
+		{ReasonListener, api.SeverityWarning, "cannot open a listener",
+			"free the port or restore the address there, or change the flag with `gitopsd install`", checkListeners, false},
 		{ReasonDiskLow, api.SeverityWarning, "is low on disk space", "free space there", checkLow, true},
 	}}
 	return feature.Feature{

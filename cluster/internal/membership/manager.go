@@ -16,6 +16,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -177,6 +178,12 @@ func (m *Manager) Run(ctx context.Context) error {
 			}
 		}
 	}
+	if m.cfg.Record.Port == "" { // the agent restarts once there is an address, and then checks for a clone
+		m.cfg.Logger.Error("the cluster ports stay closed", "err", errNoAddress)
+		m.setListenErr(errNoAddress)
+		<-ctx.Done()
+		return nil
+	}
 	l, err := m.listen(ctx)
 	if err != nil {
 		return nil //nolint:nilerr // ctx has ended
@@ -189,13 +196,12 @@ func (m *Manager) listen(ctx context.Context) (net.Listener, error) {
 	for {
 		l, err := m.Listen(ctx, "tcp", m.Bind)
 		if err == nil {
+			m.setListenErr(nil)
 			return l, nil
 		}
 		err = fmt.Errorf("open the cluster port: %w; if it is in use, choose another with --bind", err)
 		m.cfg.Logger.Error("failed to open the cluster port; retrying", "err", err)
-		m.mu.Lock()
-		m.listenErr = err
-		m.mu.Unlock()
+		m.setListenErr(err)
 		if !ctxtime.Sleep(ctx, listenRetryInterval) {
 			return nil, ctx.Err()
 		}
@@ -203,6 +209,25 @@ func (m *Manager) listen(ctx context.Context) (net.Listener, error) {
 }
 
 const listenRetryInterval = 5 * time.Second
+
+var errNoAddress = errors.New("the machine has no address at which other nodes can reach it")
+
+func (m *Manager) setListenErr(err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.listenErr = err
+}
+
+// ListenFault returns why the cluster port or the gossip port is still closed, or nil.
+func (m *Manager) ListenFault() error {
+	isClosed := func(member gossip.Member) bool { return member.ID == m.cfg.ID && member.Address == "" }
+	if pool := m.Gossip(); pool != nil && slices.ContainsFunc(pool.Members(), isClosed) {
+		return fmt.Errorf("--bind: the gossip address %s is busy or absent", m.GossipBind)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.listenErr
+}
 
 // portOpenTimeout is how long the port may take to open after the first token is created.
 const portOpenTimeout = 10 * time.Second

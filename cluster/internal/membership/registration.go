@@ -75,6 +75,11 @@ func (m *Manager) RecordUpdate(v *state.View) state.Item {
 		if port := m.Port(); port != nil {
 			p := port.Identity().Peer()
 			record.Certificate = &state.Certificate{Root: p.Root.String(), Ends: p.NotAfter.UTC()}
+		} else if record.Port == "" { // the machine has no address yet, and the next check for a clone needs the old one
+			record.Port = e.Value.Port
+			record.Gossip = e.Value.Gossip
+			record.Addr = e.Value.Addr
+			record.Certificate = e.Value.Certificate
 		} else {
 			record.Port, record.Gossip, record.Addr, record.Certificate = "", "", "", nil // the port is closed
 		}

@@ -55,7 +55,9 @@ type Node interface {
 
 // ListenWebhook opens the webhook port for the values of --webhook and --webhook-secret-file. It returns nil if both
 // are empty. Run serves the port and Close releases it.
-func (s *Sources) ListenWebhook(address, secretPath string) (*Webhook, error) {
+func (s *Sources) ListenWebhook(
+	address, secretPath string, listen func(address string) (net.Listener, error),
+) (*Webhook, error) {
 	log := s.config.Log
 	switch {
 	case address == "" && secretPath == "":
@@ -77,7 +79,7 @@ func (s *Sources) ListenWebhook(address, secretPath string) (*Webhook, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--webhook-secret-file %s: %w", secretPath, err)
 	}
-	l, err := net.Listen("tcp", address)
+	l, err := listen(address)
 	if err != nil {
 		return nil, fmt.Errorf("--webhook %s: %w", address, err)
 	}

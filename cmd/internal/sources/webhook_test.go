@@ -63,7 +63,7 @@ func TestWebhookFlags(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		hook, err := src.ListenWebhook(c.addr, c.secret)
+		hook, err := src.ListenWebhook(c.addr, c.secret, listenTCP)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("--webhook %q --webhook-secret-file %q: %v, want %q", c.addr, c.secret, err, c.want)
 		}
@@ -74,6 +74,8 @@ func TestWebhookFlags(t *testing.T) {
 		src.Close()
 	}
 }
+
+func listenTCP(address string) (net.Listener, error) { return net.Listen("tcp", address) }
 
 // port is a webhook on loopback, before a source whose looks wait until the test lets them go on.
 type port struct {
@@ -96,7 +98,7 @@ func openPort(t *testing.T, change func(*Webhook)) *port {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hook, err := src.ListenWebhook("127.0.0.1:0", secret)
+	hook, err := src.ListenWebhook("127.0.0.1:0", secret, listenTCP)
 	if err != nil {
 		t.Fatal(err)
 	}
