@@ -110,6 +110,11 @@ func (ix *Index) addWaitingDependents(set map[string]bool) {
 func stacksWithChangedHolds(v *state.View, after uint64) (stacks []string) {
 	keys, _ := v.Since(after, "records")
 	for _, key := range keys {
+		if node, isOwn := state.RecordNode(key); isOwn {
+			if service, isStop := strings.CutPrefix(key, state.LocalStops.OnNode(node).Key("")); isStop {
+				stacks = append(stacks, lookup.StackName(service))
+			}
+		}
 		kind, name, _ := strings.Cut(key, "/")
 		if kind == string(state.Holds) || kind == string(state.UpdateGates) || kind == string(state.PendingImages) ||
 			kind == string(StandbyCovers) || kind == string(state.Undos) || kind == string(state.HostLooks) ||

@@ -42,6 +42,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 				stoppedOn[t.Slot], svc.StoppedOn = t.Node, stoppedOn
 			}
 			*item = append(*item, s.stopTask(t, e.Version, CausePerson, holds[at].Reason))
+			*item = append(*item, s.successorAfterBackup(svc, &t, holds)...)
 		}
 	}
 	return true

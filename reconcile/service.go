@@ -43,7 +43,7 @@ type serviceRun struct {
 	found         answers.Answer // of its ports
 	downSince     time.Time      // as stored
 	earlierRuns   []rollout.Task // retained tasks of a job's earlier runs
-	run           state.Task     // tick or request to copy into new job tasks
+	run           state.Task     // tick, request or backup to copy into new tasks
 
 	rotation  map[string]rollout.RotationRules // by spec, built on first use
 	unrotated state.Reason                     // as stored
@@ -104,6 +104,7 @@ func (s *serviceRun) decideService() {
 	s.resetFindings(&svc)
 	switch {
 	case s.applyHolds(&svc, target, &item):
+	case s.recordOwnStarts(&item):
 	case target.Schedule != nil:
 		item = append(item, s.decideSchedule(&svc, target)...)
 	default:
@@ -282,6 +283,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 		item = s.changeTasks(svc, target, slots, out.Moves, item)
 		hasChanges := len(item) > 0
 		item = s.rotateCredentials(svc, target, withSuccessors, out.Moves, item)
+		item = s.authorizeSuccessors(svc, target, slots, out.Moves, item)
 		item = s.storeImageWaits(item)
 		if out.Ended && s.dry == nil {
 			s.requestStackRollback(svc, target)

@@ -291,7 +291,9 @@ func (s *serviceRun) assignTask(
 		Tick:     s.run.Tick,
 		Request:  s.run.Request,
 
-		Credentials: s.credentialsForTask(target),
+		Backup:       s.run.Backup,
+		IsAuthorized: s.run.Backup != "",
+		Credentials:  s.credentialsForTask(target),
 	}
 	if m.Ready {
 		t.Desired = state.DesiredReady

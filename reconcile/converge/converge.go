@@ -128,6 +128,8 @@ type Memory struct {
 	Stale   int       // attempt that must restart, because the output of a template has changed
 	StaleAt time.Time // when it does
 
+	Interrupted int // attempt that root has stopped or restarted on the node
+
 	Renewed map[string]Renewal // by container; see NoteRenewal
 
 	BesideWhy map[string]string // like Why, for each container in Beside

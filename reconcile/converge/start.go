@@ -47,8 +47,13 @@ func (p *taskPlanner) planCreate(rep state.Report, attempt, streak, failures int
 	}
 	awaitsFiles := p.awaitsFiles()
 	isJoined := p.a.Spec.JoinedService() != "" // it can be created only once that service has started
+	isDeferred := p.a.Desired != state.DesiredRun && (awaitsFiles || isJoined || p.a.Backup != "" || p.sharesAddress())
+	hasFetched := p.a.IsAuthorized || len(p.mem.Images) > 0 || rep.Phase == state.PhaseCreated
 	switch {
-	case p.a.Desired != state.DesiredRun && (awaitsFiles || isJoined || p.sharesAddress()):
+	case isDeferred && p.a.Spec.Node != "" && !hasFetched:
+		p.emit(Pull, Action{}) // a listed task must need nothing more of other machines once the old one stops
+		return rep
+	case isDeferred:
 		rep.Phase = state.PhaseCreated // an old task holds its address and files until it is gone
 		return rep
 	case awaitsFiles:

@@ -116,6 +116,8 @@ func (p *taskPlanner) plan() state.Report {
 	switch {
 	case len(p.cur) == 0:
 		return p.planMissing(rep)
+	case p.mem.Interrupted == attempt && attempt > 0:
+		return p.planInterruption(rep, attempt)
 	case p.hasPhase(Lost):
 		rep.Phase = state.PhaseWaiting
 		rep.Reason = plan.Reasonf(ReasonLost, "was no longer running when the node started")

@@ -19,7 +19,8 @@ func (in *Input) isUpdateDelayed() bool {
 func (m *machine) needsDeployed(slot Slot) bool {
 	svc := &m.out.Service
 	isPaused := svc.Step == state.StepPaused && !Awaits(svc.Reason) || svc.Halted != nil
-	isDue := isPaused && slot.LostSpec == svc.Stable
+	followsBackup := slices.ContainsFunc(slot.Tasks, func(t Task) bool { return t.Backup != "" && m.isDeployed(&t) })
+	isDue := isPaused && (slot.LostSpec == svc.Stable || followsBackup)
 	if m.in.isUpdateDelayed() {
 		isDue = isPaused || !m.mayBeStoppedForUpdate()
 	}
@@ -87,6 +88,15 @@ func (m *machine) tendDeployed(slot Slot, cur *Task, old []*Task) bool {
 		return true
 	}
 	return false
+}
+
+// isLeftFromBackup reports whether an outdated task was prepared for the end of a backup, and will not be started.
+func (m *machine) isLeftFromBackup(slot Slot, t *Task) bool {
+	if t.Backup == "" || t.Desired != state.DesiredReady {
+		return false
+	}
+	mayRunLater := m.in.Hold.ID == ReasonDependency && m.isDeployed(t) && m.in.MayRunStable != nil && m.in.MayRunStable(slot.Number)
+	return !mayRunLater
 }
 
 // isDeployed reports whether a task has the version that an unfinished update replaces.

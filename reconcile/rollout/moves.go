@@ -279,7 +279,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 	switch {
 	case cur.Desired == state.DesiredReady && m.awaitsImage(cur):
 	case cur.Desired == state.DesiredReady:
-		if cur.Report.Phase != state.PhaseCreated {
+		if cur.Report.Phase != state.PhaseCreated && !(cur.IsAuthorized && len(old) == 0) {
 			m.failAfter(cur, m.deadlineOf(cur), "could not be prepared within %s (progressDeadline): %s",
 				m.policy.Deadline, cur.Report.Reason.Message)
 			return // the old task serves until the new one is prepared
@@ -299,7 +299,11 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 		case last == nil:
 			m.addMove(Move{Verb: Run, Slot: slot.Number, Task: cur.ID})
 		case last.Report.Phase == state.PhaseStopping:
-			end := last.Since.Add(cmp.Or(last.Limit, m.in.Target.StopLimit().Std()))
+			since := last.Since
+			if cur.IsAuthorized { // its node may have been away, and has yet to report
+				since = plan.Later(since, m.in.Service.Started)
+			}
+			end := since.Add(cmp.Or(last.Limit, m.in.Target.StopLimit().Std()))
 			m.failAfter(cur, end.Add(m.policy.Deadline.Std()), "is waiting for %s, which has not stopped: %s",
 				last.ID, last.Report.Reason.Message)
 			switch svc := &m.out.Service; {
@@ -394,6 +398,7 @@ func (m *machine) startReplacement(slot Slot) {
 	if m.in.Hold.ID != "" || paused || m.out.Service.Step == state.StepDone {
 		// A slot of a deployed service that is left with a superseded task is down. It is healed like an empty one.
 		isDown := !slices.ContainsFunc(old, func(t *Task) bool { return t.Gate.ID != ReasonSuperseded })
+		isDown = isDown || len(old) == 1 && m.isLeftFromBackup(slot, old[0])
 		if isDown && m.in.Service.Stable != "" && !m.in.Target.Job() && m.in.Hold.ID != ReasonPolicy {
 			m.stop(slot, old, state.Reason{ID: ReasonSuperseded, Message: "superseded before it started"})
 		}

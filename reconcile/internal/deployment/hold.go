@@ -58,5 +58,6 @@ func IsInterrupted(v *state.View, s *state.Stack, svc *state.Service) bool {
 // IsStopped reports whether a user keeps a service from running.
 func IsStopped(v *state.View, stack, service string) bool {
 	hold, isHeld := state.Holds.Get(v, state.HoldName(stack, "user"))
-	return isHeld && hold.Value.Covers(service)
+	_, isStoppedLocally := v.LocalHold(stack, service)
+	return isHeld && hold.Value.Covers(service) || isStoppedLocally
 }

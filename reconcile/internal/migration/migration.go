@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -88,7 +89,8 @@ type oldVersion struct{ stack, hash string }
 // ranNewImageOnData reports whether a task has run, on local data, an image that the old spec lacks.
 func ranNewImageOnData(v *state.View, t state.Task, old oldVersion) bool {
 	spec, r := v.Specs.Ref(t.Spec), v.Reports.Ref(t.ID)
-	if spec == nil || r == nil || !hasStarted(&rollout.Task{Task: t, Report: r.Value}) {
+	mayRunUnseen := t.IsAuthorized && (nodes.IsAbsent(v, t.Node) || nodes.IsUnheard(v, t.Node))
+	if spec == nil || r == nil || !mayRunUnseen && !hasStarted(&rollout.Task{Task: t, Report: r.Value}) {
 		return false
 	}
 	for _, m := range data.Stored(v, data.StackOfTask(v, &t), &spec.Value.Service, r.Value.Volumes) {
