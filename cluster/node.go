@@ -213,6 +213,12 @@ func (n *Node) now() reconcile.Now {
 // View returns the node's latest snapshot of the cluster state.
 func (n *Node) View() *state.View { return n.cfg.Store.View() }
 
+// OwnView is [Node.View] with what this node knows of its tasks and cannot log, for its status.
+func (n *Node) OwnView() *state.View {
+	v, _ := n.worker.OwnView(n.View())
+	return v
+}
+
 // Changed returns a channel that is closed once the view's index is greater than after.
 func (n *Node) Changed(after uint64) <-chan struct{} { return n.cfg.Store.Changed(after) }
 

@@ -89,6 +89,9 @@ func (n *Node) Operate(ctx context.Context, op api.Operation) (api.Result, error
 	if replacesCA && api.CallerOf(ctx).Node == "" {
 		return n.replaceCA(ctx, op)
 	}
+	if n.mayOperateLocally(ctx, op) {
+		return n.operateOnOwnStack(ctx, op)
+	}
 	return n.operateWithRetry(ctx, op)
 }
 

@@ -36,6 +36,9 @@ func (w workerLog) Settled() bool {
 	return w.member.IsCaughtUp()
 }
 
+// SyncView makes the current view survive a power cut.
+func (w workerLog) SyncView() error { return w.cfg.Store.SyncApplied() }
+
 // nodeEventOffset separates the keys of node events from those of plan events.
 const nodeEventOffset = 5000
 

@@ -40,7 +40,11 @@ type Caller struct {
 	access  string   // id of its access token
 	granted []string // the entries of that token, from which Stacks follows
 	session bool     // signed in to the web UI
+	isLocal bool
 }
+
+// IsLocal reports whether the caller uses the node's own socket, which only root can open.
+func (c Caller) IsLocal() bool { return c.isLocal }
 
 type callerKey struct{}
 

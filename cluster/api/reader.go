@@ -42,6 +42,9 @@ func (r Reader) Status(stack string) (Status, error) {
 		return Status{}, err
 	}
 	v := r.backend.View()
+	if node, ok := r.backend.(interface{ OwnView() *state.View }); ok {
+		v = node.OwnView()
+	}
 	st, err := statusOf(v, r.caller, stack)
 	if err == nil {
 		r.addConcerns(v, &st, stack != "")

@@ -88,6 +88,9 @@ func serviceActions(v *state.View, stack, name string) (kinds []OperationKind) {
 	if !known || svc.Value.Removing {
 		return nil
 	}
+	if _, isStopped := v.LocalHold(stack, name); isStopped {
+		return []OperationKind{Start.Kind}
+	}
 	isHeld := false
 	for key, hold := range state.Holds.Below(v, stack+"/") {
 		if !hold.Value.Covers(name) {

@@ -17,7 +17,7 @@ import (
 
 // local identifies the caller on the server's Unix socket by its peer credentials. Only root may open the socket.
 func (s *Server) local(c net.Conn) Caller {
-	caller := Caller{Name: "unknown", From: s.cfg.Node, Role: RoleAdmin}
+	caller := Caller{Name: "unknown", From: s.cfg.Node, Role: RoleAdmin, isLocal: true}
 	conn, ok := c.(*net.UnixConn)
 	if !ok {
 		return caller

@@ -168,6 +168,8 @@ type Result struct {
 	Secret   Word              `json:"secret,omitempty"`  // token.create: what the new machine shows; told this once
 	Address  string            `json:"address,omitempty"` // token.create: where it joins, host:port
 	Overlay  string            `json:"overlay,omitempty"` // token.create: as in "vxlan on port 7442"
+	// Local is set if the node has carried out a restart, stop or start by itself, without a log entry.
+	Local bool `json:"local,omitempty"`
 	// MissingDependencies lists, with commas, the services that a one-off task depends on and that do not run.
 	MissingDependencies string `json:"missingDependencies,omitempty"`
 }

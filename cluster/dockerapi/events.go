@@ -107,9 +107,10 @@ func (c *client) next(ctx context.Context, before *snapshot) *snapshot {
 	case <-ctx.Done():
 		return nil
 	case <-c.Changed(before.view.Index):
-		after, _ := c.current()
-		return after
+	case <-before.changed:
 	}
+	after, _ := c.current()
+	return after
 }
 
 // pair calls visit with both versions of each object. A missing version is nil.

@@ -54,6 +54,7 @@ func (s scope) projectOf(stack, original string) string {
 type snapshot struct {
 	scope      scope
 	view       *state.View
+	changed    <-chan struct{} // closed when the view changes without a log entry
 	wall       func(logTime time.Time) time.Time
 	services   []*service
 	tasks      []*task
@@ -117,10 +118,11 @@ func (c *client) current() (*snapshot, error) {
 func (s *server) snapshotOf(of scope) *snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	view := s.View()
-	maps.DeleteFunc(s.snapshots, func(_ scope, old *snapshot) bool { return old.view.Index != view.Index })
+	view, changed := s.Worker.OwnView(s.View())
+	maps.DeleteFunc(s.snapshots, func(_ scope, old *snapshot) bool { return old.view.Index != view.Index || old.changed != changed })
 	if s.snapshots[of] == nil {
 		s.snapshots[of] = buildSnapshot(view, of)
+		s.snapshots[of].changed = changed
 	}
 	return s.snapshots[of]
 }

@@ -40,6 +40,7 @@ func (s proxyStatus) equal(other proxyStatus) bool {
 type nodeLoop struct {
 	*router
 	layout     *layout
+	isOutdated bool // the view of the layout has changed without a log entry
 	secretsErr error
 	// memo and oldMemo hold the unsealed and generated values of this table and the previous one.
 	memo, oldMemo map[string]string
@@ -53,9 +54,13 @@ func (r *router) runNode(ctx context.Context, _ control.State) error {
 	n := &nodeLoop{router: r, redirected: &worker.Proxy{}}
 	defer func() { n.ui.close() }()
 	var index routes.Index
+	var seen <-chan struct{}
 	for isIdle := false; ; {
-		view := r.View()
-		services := index.Services(view)
+		logged := r.View()
+		services := index.Services(logged)
+		view, changedLocally := r.Worker.OwnView(logged)
+		n.isOutdated = n.isOutdated || changedLocally != seen
+		seen = changedLocally
 		isUsed := len(services) > 0 || routes.SettingsOf(view).Value.UIHost != ""
 		r.isUsed.Store(isUsed)
 		var check <-chan time.Time
@@ -68,6 +73,7 @@ func (r *router) runNode(ctx context.Context, _ control.State) error {
 		case <-ctx.Done():
 			return nil
 		case <-r.Changed(view.Index):
+		case <-changedLocally:
 		case <-check:
 		}
 	}
@@ -102,9 +108,10 @@ func (n *nodeLoop) apply(ctx context.Context, v *state.View, services []string) 
 
 func (n *nodeLoop) refreshLayout(ctx context.Context, v *state.View, services []string) {
 	old, avoid := n.layout, append(n.Worker.UnreachablePeers(), n.Fresh.Silent()...)
-	if old != nil && old.view.Index == v.Index && slices.Equal(old.observer.Avoid, avoid) {
+	if old != nil && old.view.Index == v.Index && slices.Equal(old.observer.Avoid, avoid) && !n.isOutdated {
 		return
 	}
+	n.isOutdated = false
 	n.layout = newLayout(v, n.ID, endpoints.Observer{Avoid: avoid}, services)
 	n.refreshUI(ctx, n.layout)
 	n.addSecrets(v, n.layout)

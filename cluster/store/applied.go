@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/durable"
 )
 
 // The commit index in the log store lags one batch behind, because a batch is stored before it is committed. An agent
@@ -24,6 +26,11 @@ func (s *Store) appliedFile() string { return filepath.Join(s.opts.Dir, "applied
 func (s *Store) saveApplied(entry *raft.Log) {
 	data := binary.BigEndian.AppendUint64(indexKey(entry.Index), entry.Term)
 	_ = overwrite(s.appliedFile(), data)
+}
+
+// SyncApplied makes the current view survive a power cut, for a node that is about to do what cannot be taken back.
+func (s *Store) SyncApplied() error {
+	return errors.Join(durable.Sync(s.appliedFile()), durable.Sync(s.opts.Dir))
 }
 
 // savedApplied returns the index that saveApplied wrote last, or 0 unless the log has that entry. By Raft's Log

@@ -82,7 +82,8 @@ func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 	if err := checkEditable(r.Operation, e.Value); err != nil {
 		return api.Result{}, err
 	}
-	changes := append(startJoined(v, r.Stack, r.Service), releaseDockerHolds(v, r.Stack, r.Service)...)
+	changes := slices.Concat(
+		startJoined(v, r.Stack, r.Service), releaseDockerHolds(v, r.Stack, r.Service), endLocalStops(v, r.Stack, r.Service))
 	if r.Service == "" {
 		for other, hold := range state.Holds.Below(v, r.Stack+"/") {
 			// An owner that still needs an unreadable hold rewrites it, so nothing else would release this one.
@@ -125,6 +126,20 @@ func start(ctx context.Context, r feature.Request, _ struct{}) (api.Result, erro
 		return r.Commit(ctx, "started "+target, append(changes, state.Holds.Delete(name, e.Version))...)
 	}
 	return r.Commit(ctx, "started "+target, append(changes, state.Holds.Put(name, e.Version, rest))...)
+}
+
+// endLocalStops returns the changes that have nodes remove their own stops of a service, or of all if service is empty.
+func endLocalStops(v *state.View, stack, service string) (changes []state.Change) {
+	for node := range v.Nodes.All() {
+		records := state.LocalStops.OnNode(node)
+		for key, e := range records.Below(v, stack+"/") {
+			if !e.Value.IsEnded && (service == "" || key == state.ServiceKey(stack, service)) {
+				e.Value.IsEnded = true
+				changes = append(changes, records.Put(key, e.Version, e.Value))
+			}
+		}
+	}
+	return changes
 }
 
 // runHoldCleanup deletes the hold of a stack when the stack is removed.

@@ -143,7 +143,13 @@ func (j *job) Write(p []byte) (int, error) {
 
 func (j *job) performWithProgress(ctx context.Context) error {
 	result := make(chan error)
-	go func() { result <- j.perform(ctx) }()
+	go func() {
+		if j.op.Phase == workflow.Snapshotting && j.Worker != nil {
+			result <- j.Worker.WhileStopped(ctx, j.op.ID, j.perform)
+		} else {
+			result <- j.perform(ctx)
+		}
+	}()
 	ticker := time.NewTicker(progressInterval)
 	defer ticker.Stop()
 	for reported := (workflow.Report{}); ; {

@@ -371,7 +371,11 @@ func (d *draft) isWrittenBy(task string) bool {
 func (k *keeper) splitByWriters(drafts []*draft) (stopped, running []*draft) {
 	tasks := slices.Collect(maps.Values(k.Worker.RunningContainers()))
 	v := k.View()
+	own, _ := v.Tasks.Get(drafts[0].Task)
 	for id, e := range v.Tasks.Below(drafts[0].Stack + "/") { // these may restart at any moment
+		if own.Value.IsAuthorized && e.Value.Key() == own.Value.Key() && e.Value.Slot == own.Value.Slot {
+			continue // it is gone, although the log may not say so yet
+		}
 		if r, _ := v.Reports.Get(id); e.Value.Node == k.ID && !r.Value.HasEnded() && reconcile.HasStarted(v, e.Value) {
 			tasks = append(tasks, id)
 		}

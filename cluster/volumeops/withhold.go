@@ -21,7 +21,7 @@ const (
 // runWithholding follows the admission of watched tasks. Their first rules are in place before they start.
 func (k *keeper) runWithholding(ctx context.Context, _ control.State) error {
 	for ctx.Err() == nil {
-		v := k.View()
+		v, changedLocally := k.Worker.OwnView(k.View())
 		var renewal <-chan time.Time
 		for _, w := range k.watches.Range {
 			if k.withhold(v, w.(*watch)) {
@@ -31,6 +31,7 @@ func (k *keeper) runWithholding(ctx context.Context, _ control.State) error {
 		select {
 		case <-ctx.Done():
 		case <-k.Changed(v.Index):
+		case <-changedLocally:
 		case <-renewal:
 		}
 	}

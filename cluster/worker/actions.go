@@ -192,7 +192,7 @@ func (j *job) perform(ctx context.Context) actionResult {
 	}
 	switch j.action.Verb {
 	case converge.Pull:
-		return j.prepareData(ctx, j.pull(ctx))
+		return j.prepareData(ctx, j.fetchInputs(ctx, j.pull(ctx)))
 	case converge.Create:
 		return j.prepareData(ctx, j.create(ctx))
 	case converge.Renew:

@@ -8,12 +8,16 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // taskMemory is converge's memory of a task, with its running checks.
 type taskMemory struct {
 	converge.Memory
+	gate        state.Reason // of the last pass
+	isSuccessor bool         // the node runs it without a further log entry
+
 	checks  map[checkKind]*runningCheck
 	images  map[string]Image
 	sockets *socketWatch // nil unless the task runs and its sockets are reported

@@ -36,6 +36,9 @@ func (w *Worker) proposeReports(
 	var items []state.Item
 	room := state.Batch
 	add := func(c state.Change) { items, room = append(items, state.Item{c}), room-c.Size() }
+	for _, change := range w.unreportedStops(view) { // first, because they explain the reports
+		add(change)
+	}
 	node, _ := view.Nodes.Get(w.cfg.Node)
 	isRepeated := false
 	for _, id := range slices.Sorted(maps.Keys(reports)) {

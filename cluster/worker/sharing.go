@@ -50,7 +50,7 @@ func (j *job) joinNamespaces(ctx context.Context, c *manifest.Container, spec *C
 		if ref.Service == "" {
 			continue
 		}
-		other, err := j.Container(ctx, j.joinedTask(j.cfg.Log.View(), ref).ID, ref.Container)
+		other, err := j.Container(ctx, j.joinedTask(j.routingView(j.cfg.Log.View()), ref).ID, ref.Container)
 		if err != nil || other.Phase == Exited || other.Phase == Lost {
 			return errNotHere(ref)
 		}
@@ -73,7 +73,7 @@ func (j *job) sharedMounts(ctx context.Context, c *manifest.Container, taken map
 	}
 	for _, ref := range c.VolumesFrom {
 		owner := job{Worker: j.Worker, stack: j.stack}
-		owner.task.Task = j.joinedTask(j.cfg.Log.View(), ref)
+		owner.task.Task = j.joinedTask(j.routingView(j.cfg.Log.View()), ref)
 		volumes, err := j.anonymousVolumes(ctx, owner.task.Task, ref)
 		if err != nil {
 			return nil, err
@@ -83,7 +83,7 @@ func (j *job) sharedMounts(ctx context.Context, c *manifest.Container, taken map
 		}
 	}
 	if ref := c.IPCFrom; ref.Service != "" {
-		bind(shmDir(j.cfg.RunDir, j.joinedTask(j.cfg.Log.View(), ref).ID, ref.Container), shmTarget, false)
+		bind(shmDir(j.cfg.RunDir, j.joinedTask(j.routingView(j.cfg.Log.View()), ref).ID, ref.Container), shmTarget, false)
 	}
 	if !c.SharesIPC {
 		return out, nil
@@ -95,7 +95,7 @@ func (j *job) sharedMounts(ctx context.Context, c *manifest.Container, taken map
 
 // anonymousVolumes lists those of a container in a task, including its image's.
 func (j *job) anonymousVolumes(ctx context.Context, t state.Task, ref manifest.ContainerRef) ([]manifest.Mount, error) {
-	view := j.cfg.Log.View()
+	view := j.routingView(j.cfg.Log.View())
 	spec, _ := view.Specs.Get(t.Spec)
 	containers := spec.Value.Service.Containers
 	at := slices.IndexFunc(containers, func(c manifest.Container) bool { return c.Name == ref.Container })

@@ -40,6 +40,9 @@ type Worker struct {
 	layerLock  sync.Mutex
 	workCopies workcopy.Store
 
+	own     ownView
+	readers backupReaders
+
 	sessions    sync.Map // of *session, by ID
 	accesses    sync.Map // each key points to the ID of a task
 	newSessions chan *session
@@ -68,6 +71,7 @@ type Worker struct {
 	frontends      frontendIndex
 	edits          editState
 	gates          converge.Gates
+	localStops     map[string]state.LocalStop // by service key
 }
 
 // New returns a worker. It changes nothing until Run is called.
@@ -102,6 +106,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	if err := w.prepareDirs(); err != nil {
 		return err
 	}
+	w.loadStops()
 	neighbors, err := w.cfg.Network.Prepare(ctx)
 	if err != nil {
 		return fmt.Errorf("prepare the node's network: %w", err)
@@ -154,6 +159,7 @@ func (w *Worker) Run(ctx context.Context) error {
 			w.dirty = true
 			w.removeOldLogs(view)
 			w.removeStaleContent()
+			w.forgetAbandoned(view)
 			w.sweepLayers(ctx, group, view)
 			w.checkEdits(ctx, group, view)
 			w.checkNetwork(ctx)
@@ -215,7 +221,10 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 		}
 		a.MayMigrate = func() bool { return reconcile.MayMigrate(view, a.Task) }
 	}
-	gatesOpen := w.gates.Set(view, assigned, func(t state.Task) state.Report { return w.currentReport(view, t) }, now)
+	retryStart := w.startSuccessors(view, assigned, now)
+	routed := w.routingView(view)
+	gatesOpen := w.gates.Set(routed, assigned, func(t state.Task) state.Report { return w.currentReport(routed, t) }, now)
+	w.applyStops(view, assigned)
 	byID := map[string]*converge.Assignment{}
 	for i := range assigned {
 		byID[assigned[i].ID] = &assigned[i]
@@ -237,7 +246,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 		in.Memory[id] = m.Memory
 	}
 	out := converge.Next(in)
-	out.Wake = earliest(out.Wake, gatesOpen)
+	out.Wake = earliest(out.Wake, earliest(gatesOpen, retryStart))
 	w.reportEdits(assigned, out.Reports)
 	for i := range assigned {
 		a := &assigned[i]
@@ -255,7 +264,8 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.reportDockerFacts(view, assigned)
 	w.reportSockets(ctx, group, view, assigned)
 	out.Wake = earliest(out.Wake, w.reportMemoryKills(ctx, group, view, assigned, now))
-	w.makeReachable(ctx, view, assigned)
+	out.Wake = earliest(out.Wake, w.trustOwnReports(view, now))
+	w.makeReachable(ctx, w.routingView(view), assigned)
 	w.publishNetworkHealth()
 	w.forgetUnassigned(byID)
 	for _, a := range out.Actions {
@@ -264,5 +274,6 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.reportAppliedSpecs(view, assigned)
 	wake := earliest(out.Wake, w.trackPreparations(byID, now))
 	w.proposeReports(ctx, group, view, w.lastReports)
+	wake = earliest(wake, w.leaderlessAt(view, assigned, now))
 	return earliest(wake, w.removeVolumes(ctx, group, view, now))
 }

@@ -40,6 +40,9 @@ func (c *cli) stop(ctx context.Context, op api.Operation) error {
 	if err != nil {
 		return err
 	}
+	if res.Local { // the node has waited
+		return c.printResult(res)
+	}
 	ctx, cancel := c.limit(ctx, waitLimit)
 	defer cancel()
 	if err := c.awaitStopped(ctx, op.Stack, op.Service); err != nil {
