@@ -117,6 +117,7 @@ func (m *Manager) ipv6Chains(local []IPv6Interface) []chainSpec {
 		return &nftables.Chain{Type: t, Hooknum: h, Priority: &prio}
 	}
 	return []chainSpec{
+		m.clampChain(),
 		{name: "forward", base: hook(nftables.ChainTypeFilter, nftables.ChainHookForward, 0), rules: append(forward, uplinkRules()...)},
 		{name: "input", base: hook(nftables.ChainTypeFilter, nftables.ChainHookInput, 0), rules: []ruleSpec{
 			established,

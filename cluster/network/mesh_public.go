@@ -11,7 +11,8 @@ import (
 )
 
 // This file keeps forwarded clients from passing an allow list of private addresses. A node forwards clients with a
-// public address from its public mesh address, which is in no private range.
+// public address from its public mesh address, which is in no range of RFC 1918. Some libraries, such as Python's,
+// count reserved addresses as private too.
 
 // publicMeshRange is reserved (RFC 1112). It has one address for each possible block of the smallest size.
 var publicMeshRange = netip.MustParsePrefix("240.0.0.0/6")

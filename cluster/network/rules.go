@@ -114,6 +114,7 @@ func (m *Manager) spec() tableSpec {
 					payload(netDst), []expr.Any{compare(expr.CmpOpNeq, []byte{127, 0, 0, 1}), verdict(expr.VerdictReturn, "")})},
 				{text: "protocol . port: chain of the service", exprs: toChain(portSet, false)},
 			}...)},
+			m.clampChain(),
 			{name: "forward", base: hook(nftables.ChainTypeFilter, nftables.ChainHookForward, 0), rules: append([]ruleSpec{
 				{text: "established or related: accept", exprs: join(ctBits(expr.CtKeySTATE, ctEstablished|ctRelated), accept())},
 				{text: "within one network: accept", exprs: join([]expr.Any{

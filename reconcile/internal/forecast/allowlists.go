@@ -50,7 +50,8 @@ func addAllowListWarnings(steps []plan.Step, r *change.Revision, files change.Mo
 		}
 		if proxy != "" {
 			s.Warnings = append(s.Warnings, plan.Reasonf(ReasonClientHidden,
-				"its allow list needs the client's address, which %s does not see if another node forwards the port", proxy).
+				"its allow list needs the client's address, which %s does not see if another node forwards the port; "+
+					"public clients then share one address, which some programs take for private", proxy).
 				Advise("set `mode: host` on the ports of %s", proxy))
 		}
 	}
