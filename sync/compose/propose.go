@@ -25,6 +25,7 @@ type ProposedStack struct {
 	Files    []string // relative to Path; empty if discovery selects them
 	EnvFiles []string
 	Seeds    []string
+	Profiles []string
 	// Exclude is the directory of an overlay that discovery would take for a stack.
 	Exclude string
 	// Disabled says why the entry should not be enabled without review, such as that it is a variant
@@ -166,6 +167,7 @@ func (l proposer) shapeOf(file string) fileShape {
 
 var (
 	genericWords = regexp.MustCompile(`(?i)(^|[._-])(docker[._-])?(compose|stack)($|[._-])`)
+	overrideWord = regexp.MustCompile(`(?i)(^|[._-])overrides?($|[._-])`)
 	// auxiliaryWords mark a file that is not meant for servers.
 	auxiliaryWords = regexp.MustCompile(
 		`(?i)(^|[._-])(dev|development|local|ci|tests?|example|sample|template)($|[._-])`)
@@ -204,6 +206,9 @@ func (l proposer) groupFiles(ctx context.Context, all []*proposal, unused []rend
 		isMerged, err := l.relate(ctx, p, all)
 		if err != nil {
 			return nil, err
+		}
+		if p.disabled == "" && overrideWord.MatchString(p.shape.stem) {
+			p.disabled = "it overrides a file that is not here"
 		}
 		if !isMerged {
 			all = append(all, p)

@@ -87,6 +87,9 @@ defaults:
 		if len(e.EnvFiles) > 0 {
 			fmt.Fprintf(&b, "%s  envFiles: [%s]\n", indent, yamlList(e.EnvFiles...))
 		}
+		if len(e.Profiles) > 0 {
+			fmt.Fprintf(&b, "%s  profiles: [%s]\n", indent, yamlList(e.Profiles...))
+		}
 		if len(e.Seeds) > 0 {
 			fmt.Fprintf(&b, "%s  # These have files that Git ignores, so they are kept as data. Later commits do not change them.\n", indent)
 			fmt.Fprintf(&b, "%s  seed: [%s]\n", indent, yamlList(e.Seeds...))

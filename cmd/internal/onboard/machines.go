@@ -1,6 +1,7 @@
 package onboard
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"path"
@@ -26,6 +27,9 @@ type assignment struct {
 	files []string
 	// pattern is set if the stack is in the machine's directory.
 	pattern string
+	// project and profiles are set if another tool has deployed it.
+	project  string
+	profiles []string
 }
 
 // machines works out the assignments of one repository.
@@ -44,34 +48,48 @@ func (r *Result) proposeNodes(o compose.Options, entries []compose.ProposedStack
 	if err != nil {
 		return nil, "", err
 	}
-	m := machines{base: o.Path, entries: slices.Clone(entries), known: slices.Clone(r.Nodes), problems: problems}
+	m := machines{base: o.Path, entries: slices.Clone(entries), known: slices.Clone(r.Nodes), problems: slices.Clone(problems)}
 	for _, d := range deployments {
-		m.assignDeployment(d)
+		for _, found := range m.expand(d) {
+			m.assignDeployment(found)
+		}
 	}
+	m.keepProjects()
+	isSingle := len(m.nodes()) < 2 && len(r.Nodes) == 0
+	for _, a := range m.assignments {
+		if a.files != nil && (isSingle || a.node == "") { // it gets no second name
+			problems = append(problems, m.lostProject(a))
+			m.problems = append(m.problems, m.lostProject(a))
+		}
+	}
+	m.assignments = slices.DeleteFunc(m.assignments, func(a assignment) bool { return a.node == "" })
 	if len(m.assignments) == 0 {
 		m.assignDirectories()
 	}
 	m.assignHostFiles()
 	if len(m.nodes()) < 2 && len(r.Nodes) == 0 {
 		r.Problems = problems
-		return entries, "", nil
+		return m.entries, "", nil
 	}
 	r.Nodes = m.nodes()
-	r.Problems = m.problems
 	text := m.text()
+	r.Problems = m.problems
 	return m.entries, text, nil
 }
 
 func (m *machines) nodes() (names []string) {
 	for _, a := range m.assignments {
-		names = append(names, a.node)
+		if a.node != "" {
+			names = append(names, a.node)
+		}
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
 func (m *machines) add(a assignment) {
-	if !slices.ContainsFunc(m.assignments, func(o assignment) bool { return o.entry == a.entry && o.node == a.node }) {
+	isSame := func(o assignment) bool { return o.entry == a.entry && o.node == a.node && o.project == a.project }
+	if !slices.ContainsFunc(m.assignments, isSame) {
 		m.assignments = append(m.assignments, a)
 	}
 }
@@ -98,12 +116,16 @@ func (m *machines) assignDeployment(d deployment) {
 	if at < 0 && len(d.files) == 0 && d.dir == "" { // its own repository or directory is named after it
 		at = slices.IndexFunc(m.entries, func(e compose.ProposedStack) bool { return e.Disabled == "" && e.Project == d.name })
 	}
+	if at < 0 && d.node == "" {
+		return
+	}
 	if at < 0 {
 		m.problems = append(m.problems, unassigned(d.origin,
 			"stack %.80q of node %.80q matches no Compose file here; if it has one, list it under nodes:", d.name, d.node))
 		return
 	}
-	a, e := assignment{entry: at, node: d.node}, m.entries[at]
+	e := m.entries[at]
+	a := assignment{entry: at, node: d.node, pattern: d.pattern, project: projectOf(d.name), profiles: d.profiles}
 	for _, file := range d.files {
 		relative, _ := filepath.Rel(path.Dir(path.Join("/", d.dir, d.files[len(d.files)-1])), path.Join("/", d.dir, file))
 		a.files = append(a.files, path.Join(path.Dir(e.AllFiles[len(e.AllFiles)-1]), filepath.ToSlash(relative)))
@@ -280,7 +302,10 @@ func (b *block) itemWithFiles(a assignment, files []string) string {
 		isReplacedBase := o.pattern != "" && len(b.entries[o.entry].Files) == 0
 		return o.entry != a.entry && o.node == a.node && b.entries[o.entry].Path == e.Path && !isReplacedBase
 	})
-	own := compose.ProposedStack{EnvFiles: e.EnvFiles, Seeds: e.Seeds}
+	own := compose.ProposedStack{EnvFiles: e.EnvFiles, Seeds: e.Seeds, Profiles: a.profiles}
+	if a.project != "" && (hasNeighbor || !b.nameDirectory(e.Path, a.project)) {
+		b.problems = append(b.problems, b.lostProject(a))
+	}
 	if hasNeighbor {
 		own.Name = render.SecondName(e.Project, a.node, b.isTaken)
 		own.Path = e.Path
@@ -288,8 +313,9 @@ func (b *block) itemWithFiles(a assignment, files []string) string {
 		b.added = append(b.added, own)
 		return fmt.Sprintf("{name: %s}", yamlList(own.Name))
 	}
-	own.Name = render.SecondName(strings.TrimPrefix(path.Base(e.Path), "."), a.node, b.isTaken)
-	if len(e.EnvFiles)+len(e.Seeds) > 0 {
+	ofDirectory := strings.TrimPrefix(path.Base(e.Path), ".")
+	own.Name = render.SecondName(cmp.Or(a.project, ofDirectory), a.node, b.isTaken)
+	if len(e.EnvFiles)+len(e.Seeds)+len(own.Profiles) > 0 {
 		b.added = append(b.added, own)
 	}
 	return fmt.Sprintf("{path: %s, name: %s, files: [%s]}", yamlList(e.Path), yamlList(own.Name), yamlList(files...))

@@ -131,6 +131,9 @@ func (r *Result) proposeAndSurvey(ctx context.Context, o compose.Options) ([]com
 		stacks, problems, err = compose.Survey(ctx, o)
 	}
 	r.Files = append(r.Files, File{settingsFile, string(o.Settings)})
+	if nodes == "" && len(named) == 0 {
+		problems = append(problems, suggestNodes(entries, stacks)...)
+	}
 	isEnabled := func(e compose.ProposedStack) bool { return e.Disabled == "" }
 	r.Disabled = others.countDisabled() + len(slices.DeleteFunc(entries, isEnabled))
 	return stacks, slices.Concat(problems, r.Problems, findUnassigned(stacks, named)), err
