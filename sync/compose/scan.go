@@ -52,9 +52,27 @@ func (s *scanner) scan(files []string, dir string, vars *variables.Set) {
 	traceSecrets(s.Taint, s.units)
 	for _, u := range s.units { // the expensive checks come after all limits
 		if !s.Stopped() {
-			s.validate(u)
-			s.checkExtensions(u, u.root)
+			s.checkUsed(u)
 		}
+	}
+}
+
+// checkUsed checks the parts of a file that the stack uses. Like Docker Compose, it ignores the rest of an extended file.
+func (s *scanner) checkUsed(u *unit) {
+	for _, kv := range u.services() {
+		name := kv[0].Value
+		if !u.isUsed(name) {
+			continue
+		}
+		s.checkService(u, name, kv[1])
+		if !u.isWhole {
+			s.checkExtensions(u, kv[1], "services", name)
+		}
+	}
+	s.validate(u)
+	if u.isWhole {
+		s.checkFiles(u)
+		s.checkExtensions(u, u.root)
 	}
 }
 
@@ -101,6 +119,7 @@ func (s *scanner) visit(file, base string, vars *variables.Set, trail []string, 
 	u := &unit{
 		file: file, files: 1, root: root, base: base, vars: vars,
 		extends: map[string]extendsRef{}, ports: map[string]int{},
+		extended: map[string]bool{}, absent: map[string]*yaml.Node{},
 	}
 	s.known[key] = u
 	u.texts, u.weights = map[*yaml.Node]string{}, map[*yaml.Node]diag.Weight{}
@@ -122,7 +141,6 @@ func (s *scanner) visit(file, base string, vars *variables.Set, trail []string, 
 	if expanded {
 		s.units = append(s.units, u)
 		s.checkServices(u)
-		s.checkFiles(u)
 	}
 	trail = append(slices.Clone(trail), file)
 	s.followIncludes(u, trail)

@@ -51,6 +51,10 @@ func (s *scanner) followExtends(u *unit) {
 		other := u // a file may extend its own services by name
 		if name != u.file {
 			s.reads[name] = true
+			if s.Tree.IsAbsent(name) { // checkExtends reports that if the service is used
+				u.absent[kv[0].Value] = file
+				continue
+			}
 			// Files may refer to each other. checkExtends finds the cycles of services.
 			other = s.visit(name, path.Dir(name), u.vars, nil, u.pos(file))
 		}
@@ -58,12 +62,18 @@ func (s *scanner) followExtends(u *unit) {
 	}
 }
 
-// checkExtends follows the chain of each service to its end.
+// checkExtends follows the chain of each service to its end, and marks what the stack uses.
 func (s *scanner) checkExtends(u *unit) {
+	u.isWhole = true
 	for _, kv := range u.services() {
 		at, name := u, kv[0].Value
 		seen := []string{}
 		for {
+			at.extended[name] = true
+			if file := at.absent[name]; file != nil {
+				missing := path.Join(at.base, at.text(file))
+				s.visit(missing, path.Dir(missing), at.vars, nil, at.pos(file))
+			}
 			ext, ok := at.extends[name]
 			if !ok || ext.unit == nil {
 				break

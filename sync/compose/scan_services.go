@@ -21,7 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// checkServices checks the short forms in each service, and the paths of its mounts and env files.
+// checkServices checks the limits and the ports of all services, because compose-go expands unused ones too.
 func (s *scanner) checkServices(u *unit) {
 	list := u.services()
 	if len(list) > s.Tree.Limits.Services {
@@ -46,28 +46,32 @@ func (s *scanner) checkServices(u *unit) {
 				return
 			}
 		}
-		for _, h := range u.completeItems(yamlfile.Child(svc, "extra_hosts")) {
-			if h.Kind == yaml.ScalarNode && !strings.ContainsAny(u.text(h), ":=") {
-				s.Add(manifest.Error, "extra-hosts", u.pos(h), name,
-					"extra_hosts: %q has no address; use NAME=ADDRESS", diag.Shorten(u.text(h)))
-			}
+	}
+}
+
+// checkService checks the short forms in a service, and the paths of its mounts and env files.
+func (s *scanner) checkService(u *unit, name string, svc *yaml.Node) {
+	for _, h := range u.completeItems(yamlfile.Child(svc, "extra_hosts")) {
+		if h.Kind == yaml.ScalarNode && !strings.ContainsAny(u.text(h), ":=") {
+			s.Add(manifest.Error, "extra-hosts", u.pos(h), name,
+				"extra_hosts: %q has no address; use NAME=ADDRESS", diag.Shorten(u.text(h)))
 		}
-		for _, v := range u.completeItems(yamlfile.Child(svc, "volumes")) {
-			s.checkVolume(u, name, v)
+	}
+	for _, v := range u.completeItems(yamlfile.Child(svc, "volumes")) {
+		s.checkVolume(u, name, v)
+	}
+	for _, e := range yamlfile.Items(yamlfile.Child(svc, "env_file")) {
+		file := e
+		if e.Kind == yaml.MappingNode {
+			file = yamlfile.Child(e, "path")
 		}
-		for _, e := range yamlfile.Items(yamlfile.Child(svc, "env_file")) {
-			file := e
-			if e.Kind == yaml.MappingNode {
-				file = yamlfile.Child(e, "path")
-			}
-			if file != nil && path.IsAbs(u.text(file)) && !checkout.IsWithin(path.Clean(u.text(file)), s.Tree.Root) {
-				continue // never read; the cluster can store its variables
-			}
-			s.confine(u, name, "env_file", file)
+		if file != nil && path.IsAbs(u.text(file)) && !checkout.IsWithin(path.Clean(u.text(file)), s.Tree.Root) {
+			continue // never read; the cluster can store its variables
 		}
-		for _, e := range yamlfile.Items(yamlfile.Child(svc, "label_file")) {
-			s.confine(u, name, "label_file", e)
-		}
+		s.confine(u, name, "env_file", file)
+	}
+	for _, e := range yamlfile.Items(yamlfile.Child(svc, "label_file")) {
+		s.confine(u, name, "label_file", e)
 	}
 }
 

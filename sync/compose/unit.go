@@ -23,6 +23,10 @@ type unit struct {
 	files    int                   // number of files that are read for it, counting repeated includes
 	extends  map[string]extendsRef // by the service that has the key
 	ports    map[string]int        // number of ports by service, without inherited ones
+	// isWhole is set unless the file is read only through extends. Then only the services in extended count.
+	isWhole  bool
+	extended map[string]bool
+	absent   map[string]*yaml.Node // extends.file by service, if that file does not exist
 
 	total   diag.Weight           // of the file and all that it includes
 	texts   map[*yaml.Node]string // scalars that have variables, substituted
@@ -48,6 +52,9 @@ func (u *unit) pos(n *yaml.Node) manifest.Pos { return manifest.Pos{File: u.file
 
 // services lists the services of the file, in order.
 func (u *unit) services() [][2]*yaml.Node { return yamlfile.Pairs(yamlfile.Child(u.root, "services")) }
+
+// isUsed reports whether a service of the file becomes part of the stack.
+func (u *unit) isUsed(service string) bool { return u.isWhole || u.extended[service] }
 
 // findService returns the unit that defines a service: this one, or one that it includes.
 func (u *unit) findService(service string) *unit {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"strings"
 	"sync"
@@ -71,6 +72,10 @@ func (s *scanner) validate(u *unit) {
 	}
 	if doc["include"] == nil { // only this key may be null, because compose-go reads it before validation
 		delete(doc, "include")
+	}
+	if services, isMapping := doc["services"].(map[string]any); isMapping && !u.isWhole {
+		maps.DeleteFunc(services, func(name string, _ any) bool { return !u.isUsed(name) })
+		doc = map[string]any{"services": services}
 	}
 	sch, err := composeSchema()
 	if err != nil {
