@@ -93,12 +93,18 @@ func (w *world) describeSockets(r *state.Report, t state.Task) {
 	if t.ID == w.unready {
 		r.Health = state.HealthStarting
 	}
+	if t.Key() == w.unready || w.view().ServiceSpec(t.Spec).Main().Env["CHECK"] == "fails" { // that of its image
+		r.Health = state.HealthStarting
+		if w.now.Sub(t.Made) >= 90*time.Second {
+			r.Health = state.HealthUnhealthy
+		}
+	}
 	r.Spec, r.Sockets, r.MemoryKills = t.Spec, &state.Sockets{}, w.kills[t.ID]
 	name, exposed, hasExposed := strings.Cut(name, "-ex")
 	if hasExposed {
 		r.Exposed = map[string][]string{t.Service: {exposed + "/tcp"}}
 	}
-	for _, port := range strings.Split(cmp.Or(w.sockets[t.ID], name), "-")[1:] {
+	for _, port := range strings.Split(cmp.Or(w.sockets[t.ID], w.sockets[t.Key()], name), "-")[1:] {
 		if local, isLocal := strings.CutPrefix(port, "lo"); isLocal {
 			r.Sockets.Loopback = append(r.Sockets.Loopback, local+"/tcp")
 		} else {
@@ -132,23 +138,6 @@ func addRoutes(in *reconcile.Intake, args []datadriven.CmdArg) {
 				svc.IgnoresAnswers = true
 			}
 		}
-	}
-}
-
-func TestServedPortThatClosesIsAnOutage(t *testing.T) {
-	w, run := threeNodes(t)
-	run("commit c1", "git\n  gitea on-22-3000:1 port=222:22 port=3000:3000")
-	run("settle", "")
-	run("listen git/gitea.1.1 on-22-3001", "")
-	w.settleFor(time.Minute, false)
-	if got := run("down", ""); !strings.Contains(got, "port.closed: published port 3000") {
-		t.Errorf("a minute after one of two ports has moved: %s", got)
-	}
-	w.sockets["git/gitea.1.2"] = "on-22-3001"
-	run("commit c2", "git\n  gitea on-22-3000:1 port=222:22 port=3000:3000 env.TZ=UTC")
-	w.settleFor(15*time.Minute, false)
-	if o := w.view().Stacks.Ref("git").Value.Outcome; o.Kind == state.Deployed {
-		t.Errorf("a commit that leaves the port closed is Deployed")
 	}
 }
 

@@ -139,6 +139,7 @@ func (s *serviceRun) rollback(svc *state.Service) {
 	if !svc.Along && state.UndoOf(s.v, s.key, svc).SetAside == "" {
 		svc.Reason.Message += migration.WarnOfChangedData(s.v, s.key, svc)
 	}
+	svc.Reason.Cause.Keep = deployment.AdviseKeeping(s.v, &s.release.Stack, svc.Reason, manifest.ActionContinue)
 	why := svc.Reason
 	if s.release.Stack.RollbackStack && s.next.Back == nil {
 		s.next.Back = deployment.StackRollbackReason(s.service, why)

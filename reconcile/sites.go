@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
@@ -31,7 +32,9 @@ func AwaitsSites(v *state.View) func(stack string) bool { return (&sites.Groups{
 
 // AcceptAnswers returns the changes that make the failing answers of a stack's sites count as working, and those sites.
 func AcceptAnswers(v *state.View, stack string) (state.Item, []state.Site) {
-	return sites.Accept(v, stack, ties.UndoneFor(v, stack))
+	item, accepted := sites.Accept(v, stack, ties.UndoneFor(v, stack))
+	services, ports := answers.AcceptClosedPorts(v, stack)
+	return append(item, services...), append(accepted, ports...)
 }
 
 // UncheckedServices returns the services that a plan starts or replaces, and whose answers nothing checks.
@@ -124,8 +127,23 @@ func (s *stackRun) watchRemoval(isLast bool) bool {
 	return true
 }
 
+// updateExemptions decides which failures of checks, ports and sites do not count against the service's tasks.
+func (s *serviceRun) updateExemptions(svc *state.Service) {
+	if s.dry != nil || s.v.Format < state.ImageChecksFormat {
+		return
+	}
+	svc.WaivedCheck = answers.WaivedCheck(s.v, s.key, svc)
+	svc.AcceptedPorts = answers.StillAccepted(s.v, s.key, svc)
+	if svc.Step == state.StepUpdating && s.hasSites() {
+		target := s.v.ServiceSpec(svc.Target)
+		stable := change.StableSpec(s.v, &s.next, s.service)
+		svc.MayMigrate = migration.MigratedSince(s.v, s.key, stable) != "" || len(migration.DatabasesOf(s.v, s.name, target)) > 0
+	}
+}
+
 // admitTasks gives traffic to the withheld tasks that have answered.
 func (s *serviceRun) admitTasks(svc *state.Service) {
+	s.updateExemptions(svc)
 	svc.AwaitsCaller = false
 	if len(svc.Withheld) == 0 {
 		return

@@ -95,7 +95,8 @@ func TestIdleSitesDecideDeployments(t *testing.T) {
 	}{
 		"correct bumps":                {"", edits{"blog": bump, "shop": bump, "api": bump, "wiki": bump}, 6 * time.Second, ""},
 		"one bad bump":                 {"", edits{"blog": bad, "shop": bump, "api": bump, "wiki": bump}, 25 * time.Second, "blog RolledBack"},
-		"one bad bump on data":         {"", edits{"blog": bump, "api": bump, "wiki": bad}, 25 * time.Second, "wiki Stalled"},
+		"one bad bump on data":         {"", edits{"blog": bump, "api": bump, "wiki": bad}, time.Minute, "wiki Stalled"},
+		"errors of a migration":        {"", edits{"wiki": bad}, 40 * time.Second, "wiki open"},
 		"a crash on data":              {"", edits{"blog": bump, "wiki": "crash:2"}, time.Minute, "wiki Stalled"},
 		"a backend":                    {"", edits{"api": bad}, 35 * time.Second, "api RolledBack"},
 		"a backend and its caller":     {"", edits{"api": bad, "shop": bump}, time.Minute, "api RolledBack, shop RolledBack"},

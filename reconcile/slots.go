@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -39,6 +40,7 @@ func (s *serviceRun) gatherSlots(
 		t := rollout.Task{Task: e.Value, Version: e.Version}
 		if r, ok := s.v.Reports.Get(t.ID); ok {
 			t.Report, t.Since = r.Value, r.At
+			t.Report = *imagecheck.Waive(s.v, &svc, &t.Task, &t.Report)
 			s.recheckGate(&t)
 			if t.Report.Failures >= manyFailures && s.now.Log.Before(r.At.Add(failureWindow)) {
 				s.board().Fail(t.Node, s.key, t.Report.Failures)
@@ -75,6 +77,7 @@ func (s *serviceRun) gatherSlots(
 			}
 		}
 		if t.Current && !absent {
+			s.plan.WakeAt(s.name, probation.ExcuseExit(s.v, &t, &svc, target, s.now.Log))
 			s.plan.WakeAt(s.name, probation.Excuse(&t, &svc, target, s.now.Log))
 			s.plan.WakeAt(s.name, answers.RequireServing(&t, &svc, target, s.now.Log, s.dry != nil))
 			s.trackImageWait(&t, &svc)

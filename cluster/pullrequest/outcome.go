@@ -108,6 +108,9 @@ func currentResult(v *state.View, verdict api.Verdict) result {
 	if service := verdict.Reason.Cause.Service; service != "" && (verdict.End == api.EndRolledBack || verdict.End == api.EndStalled) {
 		out.why = state.ServiceKey(verdict.Stack, service) + ": " + publicReason(verdict.Reason)
 	}
+	if keep := verdict.Reason.Cause.Keep; keep != "" && verdict.End == api.EndRolledBack {
+		out.why += "; " + keep
+	}
 	if verdict.StillNew != "" {
 		out.why += ". Still on the new version: " + verdict.StillNew
 	}

@@ -160,7 +160,7 @@ func (w *Worker) ensureCheck(
 	case last.Attempt == c.Attempt && (last.Ready() || k == healthCheck && last.Health == state.HealthUnready):
 	case last.Attempt == c.Attempt && last.Health == state.HealthUnready:
 		from = state.HealthUnhealthy
-	case last.Attempt == c.Attempt && last.Health == state.HealthUnhealthy && !converge.RestartsUnhealthy(&a.Spec):
+	case last.Attempt == c.Attempt && last.Health == state.HealthUnhealthy && !a.RestartsUnhealthy():
 		from = state.HealthUnhealthy
 	default:
 		from = state.HealthStarting

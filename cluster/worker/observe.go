@@ -108,6 +108,7 @@ func (w *Worker) assignments(view *state.View) []converge.Assignment {
 			rel, _ := view.Releases.Get(st.Value.Applied.Release)
 			a.Report = rel.Value.Stack.Drift == manifest.DriftReport
 			a.Ignore = rel.Value.Stack.IgnoreDrift
+			a.SparesUnhealthy = st.Value.SparesUnhealthy
 		}
 		out = append(out, a)
 	}

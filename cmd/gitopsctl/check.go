@@ -20,7 +20,8 @@ func (c *cli) siteCheckCmd() *cobra.Command {
 web ports, and declared checks. Deployments send the same requests.
 
 With --accept, the failing answers of the stack's sites count as working from now on. If the stack
-was rolled back for such an answer, it is deployed again.
+was rolled back for such an answer, it is deployed again. It also ends the warning about a published
+port that is closed beside a working one.
 
 Exit codes: 0 no site fails, 1 a site fails, 2 error.`,
 		Example: "  gitopsctl check\n" +
@@ -86,7 +87,8 @@ func (c *cli) findUndoneFor(ctx context.Context, stack string, sites []state.Sit
 	for _, s := range all.Stacks {
 		verdict := all.VerdictOf(s.Name)
 		isCause := func(site state.Site) bool { return site.URL == verdict.Reason.Cause.Site }
-		if verdict.End == api.EndRolledBack && (s.Name == stack || undone == "" && slices.ContainsFunc(sites, isCause)) {
+		isForAnswer := verdict.Reason.Cause.Site != "" || verdict.Reason.Cause.Task == "" // not for a crash
+		if verdict.End == api.EndRolledBack && isForAnswer && (s.Name == stack || undone == "" && slices.ContainsFunc(sites, isCause)) {
 			undone = s.Name
 		}
 	}

@@ -38,6 +38,8 @@ type Assignment struct {
 	// MayMigrate keeps a task that has never been ready from being stopped for failing its health check. It
 	// may be nil, and is called only for such a failure.
 	MayMigrate func() bool
+	// SparesUnhealthy is [state.Stack.SparesUnhealthy].
+	SparesUnhealthy bool
 	// Lease is when an exclusive task's lease expires, on the node's clock. It cannot start without one.
 	Lease time.Time
 	// Report means that drift is reported but not corrected. Ignore lists field paths, such as

@@ -126,7 +126,7 @@ func hashChecks(spec *manifest.Service) string {
 // does.
 func (p *taskPlanner) wasKilled(attempt int) bool {
 	last := &p.a.Last
-	reported := last.Attempt == attempt && last.Reason.ID == ReasonUnhealthy && RestartsUnhealthy(&p.a.Spec)
+	reported := last.Attempt == attempt && last.Reason.ID == ReasonUnhealthy && p.a.RestartsUnhealthy()
 	return attempt > 0 && (p.mem.Killed == attempt || reported)
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -54,7 +55,7 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	if rep.Health == state.HealthStarting && p.mem.Why != "" {
 		rep.Reason = plan.Reasonf(ReasonStarting, "is still starting: %s", p.mem.Why)
 		if cause, never := p.mem.checkError(""); never {
-			rep.Reason = rep.Reason.Restate("has never passed its health check: %s", cause).Advise(neverPassedAdvice)
+			rep.Reason = rep.Reason.Restate("has never passed its health check: %s", cause).Advise("%s", p.adviseOnNeverPassed())
 			if rep.Ended.ID == ReasonUnhealthy { // an earlier attempt may have passed it for a long time
 				rep.Reason = rep.Reason.Restate("has not passed its health check since it was restarted: %s", cause)
 			}
@@ -128,6 +129,22 @@ func RestartsUnhealthy(spec *manifest.Service) bool {
 	return (spec.Restart.Condition != manifest.RestartNever || spec.IsPod()) && !spec.KeepUnhealthy
 }
 
+// RestartsUnhealthy is like the function, but also leaves a task running that only fails the check of its image.
+func (a *Assignment) RestartsUnhealthy() bool {
+	return RestartsUnhealthy(&a.Spec) && !a.inheritsCheck()
+}
+
+func (a *Assignment) inheritsCheck() bool {
+	return a.SparesUnhealthy && imagecheck.IsInherited(&a.Spec)
+}
+
+func (p *taskPlanner) adviseOnNeverPassed() string {
+	if p.a.inheritsCheck() {
+		return imagecheck.AdviseDisabling
+	}
+	return neverPassedAdvice
+}
+
 // planUnhealthy handles an attempt that fails its health check and reports whether it is being
 // stopped.
 func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
@@ -139,8 +156,14 @@ func (p *taskPlanner) planUnhealthy(rep *state.Report) bool {
 	}
 	rep.Reason = plan.Reasonf(ReasonUnhealthy, "fails its health check")
 	rep.Reason.Message += p.mem.checkDetail()
+	if p.a.inheritsCheck() && p.mem.Health == state.HealthUnhealthy {
+		rep.Reason = rep.Reason.Advise("%s", imagecheck.AdviseDisabling)
+		if RestartsUnhealthy(&p.a.Spec) {
+			rep.Reason = rep.Reason.Advise("%s", imagecheck.AdviseRestarting)
+		}
+	}
 	// A paused container cannot pass a check. It is handled as drift instead.
-	if !RestartsUnhealthy(&p.a.Spec) || p.hasPhase(Paused) || p.isBackingOff() {
+	if !p.a.RestartsUnhealthy() || p.hasPhase(Paused) || p.isBackingOff() {
 		return false
 	}
 	if main := p.container(p.a.Spec.Main().Name); p.isUp() && main != nil && RestartsAlone(&p.a.Spec, main.Name) {

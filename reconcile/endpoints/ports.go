@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -80,6 +81,9 @@ func Publish(v *state.View, services []Service, node string) []Publication {
 		}
 		isHere := func(t Task) bool { return t.Node == node }
 		tasks := Filter(s.Tasks, func(t Task) bool { return isBackend(t) && (isHere(t) || !t.hasSeparateSubnet(v)) })
+		for i := range tasks {
+			tasks[i].failsCheck = tasks[i].failsCheck || s.servesUnchecked(v, tasks[i])
+		}
 		here := Filter(tasks, isHere)
 		local := answering(here)
 		if len(here) > 0 && len(nodeLocal) > 0 {
@@ -141,6 +145,18 @@ func answering(tasks []Task) []Task {
 		return all
 	}
 	return Filter(tasks, func(t Task) bool { return t.failsCheck && !t.avoided })
+}
+
+// servesUnchecked reports whether a task gets its published ports without waiting for the health check of its image.
+func (s Service) servesUnchecked(v *state.View, t Task) bool {
+	isHeldBack := s.IsIsolated || slices.Contains(s.Withheld, t.Gen)
+	if t.fitness != starting || t.isClosed || isHeldBack || !imagecheck.IsInherited(t.Manifest) {
+		return false
+	}
+	if s.WaivedCheck != "" {
+		return imagecheck.ReportOf(v, t.Task).Ready()
+	}
+	return imagecheck.HasAnswered(v, t.Task)
 }
 
 // dropDuplicatePorts leaves each port to the publication with the highest standing and priority. One that loses all its

@@ -96,6 +96,13 @@ type Service struct {
 	AwaitsCaller bool `json:"awaitsCaller,omitempty" since:"11"`
 	// Probation says whether the last update has worked.
 	Probation Probation `json:"probation,omitzero" since:"11"`
+	// WaivedCheck is set if the last Deployed version served although the health check of its image failed. It is the
+	// latest target that inherits its check.
+	WaivedCheck string `json:"waivedCheck,omitempty" since:"12"`
+	// AcceptedPorts lists, sorted, the published container ports that a user has declared to be closed on purpose.
+	AcceptedPorts []string `json:"acceptedPorts,omitempty" since:"12"`
+	// MayMigrate is set if the latest update of a service with sites has access to data, which a new image may migrate.
+	MayMigrate bool `json:"mayMigrate,omitempty" since:"12"`
 }
 
 // Probation follows the crashes of a service during an update, and for some minutes after it. No rollout waits for it.
@@ -132,7 +139,8 @@ func (s *Service) Equal(o *Service) bool {
 		s.Balanced == o.Balanced && maps.Equal(s.VIPs, o.VIPs) && s.Migrated == o.Migrated && s.BadReason == o.BadReason &&
 		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince) &&
 		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former &&
-		slices.Equal(s.Withheld, o.Withheld) && s.AwaitsCaller == o.AwaitsCaller && s.Probation.equal(o.Probation)
+		slices.Equal(s.Withheld, o.Withheld) && s.AwaitsCaller == o.AwaitsCaller && s.Probation.equal(o.Probation) &&
+		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

@@ -59,6 +59,8 @@ type Site struct {
 	UpstreamOf string `json:"upstreamOf,omitempty" since:"11"`
 	// HostPort is the port at a node's address to which the proxy passes the site, if it does.
 	HostPort uint16 `json:"hostPort,omitempty" since:"11"`
+	// ServedBy identifies the attempt of a task that gave a working answer while it did not pass its image's health check.
+	ServedBy string `json:"servedBy,omitempty" since:"12"`
 	// IsUnrelated is set if no open deployment has caused the failure: it is older, or a node is lost.
 	IsUnrelated bool `json:"unrelated,omitempty"`
 }

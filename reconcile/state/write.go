@@ -76,6 +76,11 @@ func (w writer) service(s *Service) writer {
 	if !s.Probation.equal(Probation{}) {
 		w = w.key("probation").value(s.Probation)
 	}
+	w = w.textIfSet("waivedCheck", s.WaivedCheck)
+	if len(s.AcceptedPorts) > 0 {
+		w = w.key("acceptedPorts").value(s.AcceptedPorts)
+	}
+	w = w.valueIfSet("mayMigrate", s.MayMigrate, true)
 	return append(w, '}')
 }
 

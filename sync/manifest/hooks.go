@@ -27,7 +27,11 @@ func (s *Stack) MarkHooks() {
 	if s.Hooks == nil {
 		return
 	}
-	release := Hash(s.Services)[:12]
+	services := slices.Clone(s.Services)
+	for i := range services { // releases up to 0.8.0 did not store it, and an upgrade must run no hook
+		services[i].RestartUnhealthy = false
+	}
+	release := Hash(services)[:12]
 	for _, h := range s.Hooks.entries() {
 		if svc := s.Service(h[1]); svc != nil {
 			svc.Release = release

@@ -107,6 +107,8 @@ type Service struct {
 	SkipsCheckpoints bool `json:"skipsCheckpoints,omitzero" since:"10"`
 	// KeepUnhealthy leaves a task running when it turns unhealthy (x-gitops: restartUnhealthy: false).
 	KeepUnhealthy bool `json:"keepUnhealthy,omitzero"`
+	// RestartUnhealthy restarts a task for the health check of its image too (x-gitops: restartUnhealthy: true).
+	RestartUnhealthy bool `json:"restartUnhealthy,omitzero" since:"12"`
 	// IgnoresAnswers leaves its ports and sites out of the outcome (x-gitops: rollout: checkAnswers: false).
 	IgnoresAnswers bool    `json:"ignoresAnswers,omitzero" since:"7"`
 	Checks         []Check `json:"checks,omitempty" since:"10"` // x-gitops: check and checks

@@ -68,6 +68,9 @@ var stepRules = []struct {
 	advise  func(failure) string
 }{
 	{"a new value has failed", func(f failure) bool { return f.stack.Outcome.Trigger.IsValue() }, nil},
+	{"only the image's check fails", failure.servesUnchecked, func(failure) string {
+		return "if the program works, set `healthcheck: {disable: true}`; otherwise wait, or push a fix"
+	}},
 	{"still migrating", func(f failure) bool { return f.Phase == reconcile.UpdateMigrating }, func(f failure) string {
 		return fmt.Sprintf("wait, because it may still be migrating; if `gitopsctl logs %s/%s` shows that it fails, run %s",
 			f.stack.Name, f.Service, f.rollback().command())
@@ -87,6 +90,11 @@ func (f failure) needsData() bool {
 	isStalled := f.stack.Outcome.Kind == state.Stalled && !reconcile.AwaitsData(f.stack.Outcome.Reason)
 	isFailing := findService(f.stack, f.Service).Step == state.StepPaused || f.Phase == reconcile.UpdateOpen && f.isForSite()
 	return !f.Checkpoint.IsZero() && (isStalled && isFailing || f.Phase == reconcile.UpdateCrashed)
+}
+
+func (f failure) servesUnchecked() bool {
+	svc := findService(f.stack, f.Service)
+	return servesUnchecked(svc) && svc.Step == state.StepPaused && svc.Reason.Cause.Site == ""
 }
 
 func (f failure) isForSite() bool { return f.stack.Outcome.Reason.ID == reconcile.ReasonRouteErrors }
@@ -170,6 +178,15 @@ func (c *Concern) addFailure(s *reconcile.StackStatus, all []reconcile.StackStat
 		c.Now = describeNow(own, c.service())
 		c.Task = cmp.Or(c.Task, s.Outcome.Reason.Task(s.Name))
 		c.advise(f)
+	}
+	if c.Kind == ConcernRollback {
+		why := s.Outcome.Reason
+		if service := c.service(); service != "" {
+			why = findService(s, service).Reason
+		}
+		if isEarlierAnswer := why != s.Outcome.Reason && why.Cause.Site != ""; !isEarlierAnswer { // that one is forgotten
+			c.Next = joinAdvice(c.Next, why.Cause.Keep)
+		}
 	}
 	c.addSteps(own, s)
 }

@@ -20,7 +20,7 @@ func serviceConcern(stack *reconcile.StackStatus, svc *reconcile.ServiceStatus) 
 		return Concern{}, false
 	}
 	task := failingTask(svc)
-	isUnreachable := svc.Down.ID != "" && svc.Down.ID != reconcile.ReasonPortUnused
+	isUnreachable := svc.Down.ID != "" && svc.Down.ID != reconcile.ReasonPortUnused && !servesUnchecked(svc)
 	isPaused := svc.Step == state.StepPaused
 	switch {
 	case isUnreachable && !(isPaused && isDown(svc, task)): // otherwise the reason of the pause says more
@@ -42,6 +42,11 @@ func newServiceConcern(svc *reconcile.ServiceStatus, severity Severity, why stat
 	c := newStackConcern(ConcernService, state.ServiceKey(svc.Stack, svc.Name), severity, why)
 	c.Task = why.Task(svc.Stack)
 	return c
+}
+
+// servesUnchecked reports whether a service serves although it fails the health check of its image.
+func servesUnchecked(svc *reconcile.ServiceStatus) bool {
+	return svc.Down.ID == converge.ReasonUnhealthy
 }
 
 func isUnhealthy(svc *reconcile.ServiceStatus) bool {

@@ -19,8 +19,9 @@ const seedChangedRule = "seed-changed"
 // modify b.
 func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
 	b = limitNestedMounts(v, keepWorkCopies(v, b), format)
-	plain, changed := compat.WithoutWrites(v, b, format)
-	return compat.RestoreWrites(v, adaptStacks(v, compat.AdaptBundle(v, plain, format), format), b, changed, format)
+	plain, changed := compat.WithoutWrites(v, compat.WithoutRestarts(v, b), format)
+	adapted := compat.RestoreWrites(v, adaptStacks(v, compat.AdaptBundle(v, plain, format), format), b, changed, format)
+	return compat.RestoreRestarts(v, adapted, b, format)
 }
 
 func adaptStacks(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {

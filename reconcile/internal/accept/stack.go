@@ -51,6 +51,10 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	}
 	if frozen == nil && next.Wanted.Decision == state.DecisionAccepted {
 		next.AsRendered = compat.IsAsRendered(a.v, old, next.Wanted.Release, spec, problems)
+		isChanged := next.Wanted.Release != old.Wanted.Release || old.Wanted.Decision != state.DecisionAccepted
+		isNew := old.Applied == nil || isChanged && next.Wanted.Release != old.Applied.Release
+		canStore := a.in.Format == 0 || a.in.Format >= state.ImageChecksFormat
+		next.SparesUnhealthy = old.SparesUnhealthy || isNew && canStore
 	}
 
 	isUpToDate := deployment.IsUpToDate(*old, next.Wanted)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -87,7 +89,7 @@ func (s *Service) checkUpdate(out *PortResult, c *clock) {
 			}
 		}
 	}
-	if newest == nil {
+	if serves, _ := ServesUnchecked(s.View, s.Key); serves || newest == nil {
 		return
 	}
 	out.DownSince = cmp.Or(s.DownSince, s.Now)
@@ -114,10 +116,13 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 		s.checkUnproven(out)
 		return
 	}
+	all, sockets := converge.Entrances(s.Target, &newest.Value), newest.Value.Sockets
+	if len(open) > 0 && isBetweenDeployments(s.View, s.Key, s.Planned) {
+		out.Baseline = withoutClosed(out.Baseline, all, open)
+	}
 	if lacksBaseline := out.Baseline == nil || len(out.Baseline.Entrances) == 0; lacksBaseline && len(open) > 0 {
 		out.Baseline = Baseline(s.View, s.Key) // it has served
 	}
-	all, sockets := converge.Entrances(s.Target, &newest.Value), newest.Value.Sockets
 	served := func(e converge.Entrance) bool { return out.Baseline != nil && out.Baseline.Entrances[e.Name] != "" }
 	isNewlyOpen := func(e converge.Entrance) bool { return open[e.Name] && !e.InRange && !served(e) }
 	isClosedAgain := func(e converge.Entrance) bool { return !open[e.Name] && served(e) }
@@ -125,10 +130,8 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	if isStarting && slices.ContainsFunc(all, isNewlyOpen) && !slices.ContainsFunc(all, isClosedAgain) {
 		out.Baseline = Baseline(s.View, s.Key)
 	}
-	closed := slices.DeleteFunc(slices.Clone(all), func(e converge.Entrance) bool {
-		isOptional := e.InRange && len(open) > 0
-		isInvisible := strings.HasSuffix(e.Port, "/udp") || mayForward(s.Target)
-		return open[e.Name] || isOptional || isInvisible
+	closed := slices.DeleteFunc(findClosed(s.Target, all, open), func(e converge.Entrance) bool {
+		return len(open) > 0 && !e.IsRoute && !served(e) && slices.Contains(s.Planned.AcceptedPorts, e.Port)
 	})
 	if len(closed) == 0 {
 		return
@@ -155,6 +158,9 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	switch {
 	case !isOutage:
 		why.ID = ReasonPortUnused
+		if len(open) > 0 && s.View.Format >= state.ImageChecksFormat {
+			why = why.Advise("if it is closed on purpose, run `gitopsctl check %s --accept`", lookup.StackName(s.Key))
+		}
 	case isDue:
 		out.Failure = s.asFailure(why)
 	default:
@@ -170,9 +176,8 @@ func (s *Service) checkUnproven(out *PortResult) {
 	if out.Baseline != nil && len(out.Baseline.Entrances) > 0 || mayForward(s.Target) {
 		return
 	}
-	for id, t := range s.View.TasksOf(s.Key) {
-		e, _ := s.View.Reports.Get(id)
-		r := &e.Value
+	for _, t := range s.View.TasksOf(s.Key) {
+		r := imagecheck.ReportOf(s.View, &t.Value)
 		hasExited := t.Value.Desired == state.DesiredRun && !r.Ready() && (r.Attempt > 1 || r.Ended.ID != "")
 		isTCP := func(e converge.Entrance) bool { return strings.HasSuffix(e.Port, "/tcp") }
 		if !hasExited || nodes.IsAbsent(s.View, t.Value.Node) || !slices.ContainsFunc(converge.Entrances(s.Target, r), isTCP) {
@@ -201,7 +206,7 @@ func findOpenEntrances(
 	open = map[string]bool{}
 	for id, e := range v.TasksOf(key) {
 		r := v.Reports.Ref(id)
-		isCurrent := r != nil && hasSockets(&e.Value, &r.Value) && r.Value.Spec == hash
+		isCurrent := r != nil && hasSockets(&e.Value, imagecheck.ReportOf(v, &e.Value)) && r.Value.Spec == hash
 		if !isCurrent || nodes.IsAbsent(v, e.Value.Node) {
 			continue
 		}
@@ -224,7 +229,7 @@ func findUnpublished(v *state.View, key string, svc *state.Service) (why state.R
 		if r == nil || e.Value.Desired != state.DesiredRun || nodes.IsAbsent(v, e.Value.Node) {
 			continue
 		}
-		if !isUnpublished(svc, &r.Value) {
+		if !isUnpublished(svc, imagecheck.ReportOf(v, &e.Value)) {
 			return state.Reason{}
 		}
 		why = r.Value.Unpublished
@@ -236,7 +241,7 @@ func findUnpublished(v *state.View, key string, svc *state.Service) (why state.R
 func Baseline(v *state.View, key string) (b *state.Baseline) {
 	for id, e := range v.TasksOf(key) {
 		r, spec := v.Reports.Ref(id), v.FindSpec(e.Value.Spec)
-		if r == nil || spec == nil || !hasSockets(&e.Value, &r.Value) {
+		if r == nil || spec == nil || !hasSockets(&e.Value, imagecheck.ReportOf(v, &e.Value)) {
 			continue
 		}
 		b = cmp.Or(b, &state.Baseline{})

@@ -3,10 +3,12 @@ package answers
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
@@ -262,7 +264,7 @@ func isServing(v *state.View, key string, except []string) bool {
 	svc, _ := v.Services.Get(key)
 	return slices.ContainsFunc(deployment.TasksOf(v, key), func(t rollout.Task) bool {
 		isAdmitted := !slices.Contains(svc.Value.Withheld, t.Gen) && !slices.Contains(except, t.ID)
-		return t.Desired == state.DesiredRun && t.Report.Ready() && isAdmitted
+		return t.Desired == state.DesiredRun && imagecheck.ReportOf(v, &t.Task).Ready() && isAdmitted
 	})
 }
 
@@ -306,6 +308,12 @@ func ChangedStacks(v *state.View, after uint64) (stacks []string) {
 	for name, e := range v.Stacks.All() {
 		if kind := e.Value.Outcome.Kind; kind == "" || kind == state.Stalled || e.Value.Removing || e.Value.Ties != nil {
 			stacks = append(stacks, name)
+		}
+	}
+	keys, _ := v.Since(after, "records")
+	for _, key := range keys { // see WaivedCheck
+		if name, isSite := strings.CutPrefix(key, state.Sites.Key("")); isSite {
+			stacks = append(stacks, lookup.StackName(name))
 		}
 	}
 	return stacks

@@ -56,6 +56,10 @@
 //
 //   - [deferOverlays]: driver: overlay was discarded.
 //
+// # Stacks that 0.8.0 deployed
+//
+//   - [WithoutRestarts]: the health check of an image restarted a task, and restartUnhealthy: true was not stored.
+//
 // # Stacks that any earlier release deployed
 //
 //   - [KeepDeployed]: a correction of a renderer waits for the next commit. It needs no shim of its own.

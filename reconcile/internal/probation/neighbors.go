@@ -89,6 +89,12 @@ func Excuse(t *rollout.Task, svc *state.Service, target *manifest.Service, now t
 	if r.Failures == 0 || r.Failures > svc.Probation.Tolerated || r.Phase == state.PhaseFailed {
 		return time.Time{}
 	}
+	return awaitSteady(t, target, now)
+}
+
+// awaitSteady hides the exits of a task from its rollout, which then monitors the current attempt.
+func awaitSteady(t *rollout.Task, target *manifest.Service, now time.Time) time.Time {
+	r := &t.Report
 	r.Failures = 0
 	r.Ended = state.Reason{}
 	steady := t.Since.Add(target.Update.Monitor.Std())

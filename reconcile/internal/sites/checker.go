@@ -11,7 +11,9 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -46,6 +48,10 @@ type watch struct {
 	busy       time.Time // when the site's networks were last seen to change
 	unserved   time.Time // when its service was last seen without a ready task
 	unknown    time.Time // since when its node does not answer
+
+	attempt string // see [state.Site.ServedBy]
+	isEarly bool   // the task may still have been starting
+	isExtra bool   // only the task's health check has caused the request
 }
 
 // Receive takes the answer to a request.
@@ -179,10 +185,20 @@ func (r *round) check(id string, t *target) {
 	if w.isOpen && w.answer != "" {
 		r.record(id, t)
 	}
-	if w.isOpen || !r.isDue(s, w) {
+	if w.isOpen {
+		return
+	}
+	unready := r.findUnready(t)
+	w.isEarly = r.isEarly(t, unready)
+	w.isExtra = s.IsTrial && w.isEarly || !r.isDue(s, w)
+	if w.isExtra && !r.isDueUnready(t, w, unready) {
 		return
 	}
 	request, answer := r.prepare(t, s)
+	w.attempt = ""
+	if unready != nil && request.Task == unready.ID {
+		w.attempt = imagecheck.AttemptOf(r.v, unready.ID)
+	}
 	if lacksPort := request.Port+request.TLSPort == 0; lacksPort { // its image does not tell
 		answer = cmp.Or(answer, state.AnswerIdle)
 	}
@@ -201,6 +217,7 @@ func (r *round) check(id string, t *target) {
 	}
 	r.record(id, t)
 	r.isDue(s, w) // for the wake time
+	r.isDueUnready(t, w, unready)
 }
 
 // siteFor returns the record of a target, or nil if it should have none.
@@ -252,13 +269,15 @@ func (r *round) canAnswer(t *target) bool {
 	task, _ := r.v.Tasks.Get(t.Task)
 	_, isClosed := r.requestTo(t, &task.Value)
 	isDue := IsDueForTrial(lookup.Service(r.v, task.Value.Key()), lookup.Report(r.v, t.Task))
+	isDue = isDue || r.findUnready(t) != nil
 	return task.Value.Desired == state.DesiredRun && isDue && !isClosed
 }
 
 // IsDueForTrial reports whether a withheld task is ready, or is left running on local data although its health check has
-// failed. Only its answer can tell a broken version from a migration.
+// failed. Only its answer can tell a broken version from a migration. A waived check is not awaited.
 func IsDueForTrial(svc *state.Service, r *state.Report) bool {
-	return r.Running() && (r.Ready() || svc.Migrated && r.Reason.Cause.Code == state.CauseNeverPassed)
+	isWaived := svc.WaivedCheck != "" && svc.WaivedCheck == svc.Target
+	return r.Running() && (r.Ready() || isWaived || svc.Migrated && r.Reason.Cause.Code == state.CauseNeverPassed)
 }
 
 // askAfter returns the time after which a deployment, a restart or a user needs an answer of a site.
@@ -359,6 +378,13 @@ func (r *round) prepare(t *target, s *state.Site) (Request, state.SiteAnswer) {
 		s.Task = slices.MaxFunc(own.Tasks, byAge).ID
 	}
 	ready := endpoints.Ready(receiver.Tasks)
+	if unready := imagecheck.FindUnpassed(r.v, t.receiver()); unready != nil && t.route == nil { // a route needs readiness
+		isKnownToFail := receiver.WaivedCheck != "" || imagecheck.HasFailed(lookup.Report(r.v, unready.ID))
+		isReachable := !slices.Contains(receiver.Withheld, unready.Gen) && !nodes.IsAbsent(r.v, unready.Node)
+		if isReachable && (t.proxy == "" || isKnownToFail) {
+			ready = []endpoints.Task{{Task: unready}}
+		}
+	}
 	if len(ready) == 0 {
 		return Request{}, state.AnswerNoTask
 	}

@@ -27,6 +27,7 @@ const (
 const (
 	badRequest  state.SiteAnswer = "400"
 	notFound    state.SiteAnswer = "404"
+	serverError state.SiteAnswer = "500"
 	unavailable state.SiteAnswer = "503"
 )
 
@@ -97,9 +98,11 @@ func mayBeStarting(answer state.SiteAnswer) bool {
 }
 
 // graceOf returns how long a site must fail while nothing changes.
-func graceOf(s *state.Site, hasNewImage bool) time.Duration {
+func graceOf(s *state.Site, hasNewImage, mayMigrate bool) time.Duration {
 	switch {
 	case s.Answer == notFound && hasNewImage: // some programs answer so between their migrations and their readiness
+		return normalStart
+	case s.Answer == serverError && hasNewImage && mayMigrate: // its tables may not exist yet
 		return normalStart
 	case !mayBeStarting(s.Answer):
 		return errorGrace

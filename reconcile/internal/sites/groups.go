@@ -219,7 +219,7 @@ func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string)
 	}
 	for _, t := range ownTargets(state.ServiceKey(stack.Name, spec.Name), spec) {
 		id := idAmong(g.byID, &t, stack.Source)
-		if site := g.byID[id]; site == nil || !isBaseline(site) {
+		if site := g.byID[id]; site == nil || !isBaseline(site) || t.wasClosed(g.View, site) {
 			continue
 		}
 		all = append(all, *cmp.Or(g.byID[trialID(id, task)], &state.Site{URL: t.shownURL()}))
@@ -234,6 +234,16 @@ func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string)
 		}
 	}
 	return all
+}
+
+// wasClosed reports whether the published port of a site was closed before the update, while another one worked.
+func (t *target) wasClosed(v *state.View, site *state.Site) bool {
+	before := lookup.Service(v, t.service).Baseline
+	isPort := t.kind == kindEntrance && t.route == nil && site.Port != 0
+	if !isPort || site.Grade == state.SiteWorking || before == nil || len(before.Entrances) == 0 {
+		return false
+	}
+	return !slices.Contains(before.Open, fmt.Sprint(site.Port, "/tcp"))
 }
 
 // isUnchanged reports whether a service runs what Git wants, and no deployment is changing it.

@@ -23,6 +23,9 @@ import (
 func (r *round) record(id string, t *target) {
 	s, w := r.sites[id], r.watches[id]
 	w.isOpen = false
+	if r.discardsEarly(t, s, w) {
+		return
+	}
 	if w.answer == state.AnswerUnknown {
 		w.unknown = plan.Earlier(w.unknown, w.sent)
 		if r.now.Log.Before(w.unknown.Add(unknownWait)) {
@@ -63,8 +66,10 @@ func (r *round) record(id string, t *target) {
 	if t.proxy != "" { // the trial of a proxy says nothing about the task behind it
 		site = s
 	}
+	s.ServedBy = ""
 	switch s.Grade {
 	case state.SiteWorking:
+		s.ServedBy = w.attempt
 		if s.IsTrial || s.AddedBy != "" {
 			site.WarmUp = r.warmUpOf(&before, w)
 		}
@@ -248,7 +253,8 @@ func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
 			return
 		}
 	}
-	isLasting := w.sent.After(quiet) && !failed.Before(quiet.Add(graceOf(s, r.hasNewImage(s))))
+	grace := graceOf(s, r.hasNewImage(s), lookup.Service(r.v, t.service).MayMigrate)
+	isLasting := w.sent.After(quiet) && !failed.Before(quiet.Add(grace))
 	mayBeRestarting := a.opened.IsZero() && mayBeStarting(s.Answer) && now.Before(lastRestart(r.v, s).Add(normalStart))
 	isExcused := isStarting && now.Before(a.deadline) && !s.IsUnrelated || mayBeRestarting
 	if isLasting && !isExcused {

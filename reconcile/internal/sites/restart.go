@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -52,7 +53,7 @@ func lastRestart(v *state.View, s *state.Site) (at time.Time) {
 			r := v.Reports.Ref(id)
 			switch {
 			case t.Value.Desired != state.DesiredRun || r == nil || r.Value.HasEnded():
-			case !r.Value.Ready():
+			case !imagecheck.ReportOf(v, &t.Value).Ready():
 				return time.Time{}
 			case r.Value.Attempt > 1:
 				at = plan.Later(at, r.At)

@@ -31,6 +31,7 @@ type statusBuilder struct {
 	st     ServiceStatus
 
 	problem, crashLoop, drift, stopped state.Reason // each of one task
+	failedCheck                        state.Reason // of a task that serves nevertheless
 	// The tasks of a slot are adjacent in the task table, so remembering the last slot counts each once.
 	updatedSlot, readySlot int
 	oneShots               int // slots whose command finished, although the service is not declared as a job
@@ -116,6 +117,7 @@ func (b *statusBuilder) addHealth() {
 		st.worsen(Degraded)
 		st.Reason = cmp.Or(st.Reason, st.Down)
 	}
+	st.Down = cmp.Or(st.Down, b.failedCheck)
 	if b.stopped.ID != "" && st.Health == Healthy {
 		st.worsen(Suspended)
 		st.Reason = cmp.Or(st.Reason, b.stopped)
@@ -169,6 +171,11 @@ func (b *statusBuilder) countTask(t *TaskStatus) {
 	svc, st := &b.svc, &b.st
 	standsIn := svc.Instead != "" && t.Spec == svc.Instead
 	serves := t.Report.Ready() && t.Desired == state.DesiredRun && answers.Listens(&t.Task, &t.Report, svc, b.target)
+	if t.Desired == state.DesiredRun && t.Report.Running() && !t.Report.Ready() {
+		serves, b.failedCheck = answers.ServesUnchecked(b.v, t.Key())
+		isAwaited := svc.Step == state.StepUpdating && b.failedCheck.ID == "" // its rollout still waits for the check
+		serves = serves && !isAwaited
+	}
 	isUpdated := t.Spec == svc.Target && t.Restart >= svc.Restart && (serves || !b.hasServingPredecessor(t))
 	if (isUpdated || standsIn) && t.Slot != b.updatedSlot {
 		b.updatedSlot = t.Slot

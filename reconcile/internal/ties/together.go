@@ -16,7 +16,8 @@ func isUndoneBySite(v *state.View, s *state.Stack) bool {
 	isRolledBack := func(svc *state.Service) bool { return deployment.HasJustFailed(s, svc) }
 	hasEnded := last.Kind == state.RolledBack || last.Kind == state.Stalled
 	isUndone := deployment.WentBack(*s) || last.Kind == state.RolledBack || lookup.HasService(v, s.Name, isRolledBack)
-	return hasEnded && isUndone && last.Reason.ID == plan.ReasonRouteErrors
+	isForSite := last.Reason.ID == plan.ReasonRouteErrors || last.Reason.Cause.Site != "" // a 503 lasts until the deadline
+	return hasEnded && isUndone && isForSite
 }
 
 // Companions returns the other stacks on the networks of one that were rolled back for a site while it failed, or by the

@@ -109,6 +109,7 @@ func (c *Converter) ApplyScheduling(s *manifest.Service) {
 	x := c.keysOf(s)
 	s.Exclusive, s.Stateful, s.Partition = x.Exclusive, x.Stateful.On, x.Stateful.Partition
 	s.ShareData, s.KeepUnhealthy = x.ShareData, x.RestartUnhealthy != nil && !*x.RestartUnhealthy
+	s.RestartUnhealthy = x.RestartUnhealthy != nil && *x.RestartUnhealthy
 	if x.Disconnect == string(manifest.KeepOriginal) {
 		s.Disconnect = manifest.KeepOriginal
 	}

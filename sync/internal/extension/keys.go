@@ -92,7 +92,7 @@ type Service struct {
 
 	ShareData        bool  `yaml:"shareData" doc:"Let old and new tasks use the same local data during an update. Unsafe for databases."`
 	KeepFiles        *bool `yaml:"keepFiles" doc:"Keep what the container wrote outside its mounts when it restarts. Default true, or false with deploy.restart_policy. Compose files only."`
-	RestartUnhealthy *bool `yaml:"restartUnhealthy" doc:"Restart a task that turns unhealthy. Default true, unless other services have joined its network."`
+	RestartUnhealthy *bool `yaml:"restartUnhealthy" doc:"Restart a task that turns unhealthy. Default true, unless other services have joined its network, or it has one replica and the test comes from its image."`
 }
 
 // containerKeys are the keys that each container of a task may set.

@@ -1,0 +1,77 @@
+package sites
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file requests the sites of a task that does not pass the health check of its image. While the task may still be
+// starting, only a working answer counts.
+
+// unreadyInterval is the longest time between two such requests. Nothing else would show that the program hangs.
+const unreadyInterval = 15 * time.Second
+
+// findUnready returns that task of a target's service, or nil. A withheld one gets only its trials.
+func (r *round) findUnready(t *target) *state.Task {
+	task := imagecheck.FindUnpassed(r.v, t.service)
+	if task == nil || t.kind == kindClients || nodes.IsAbsent(r.v, task.Node) {
+		return nil
+	}
+	isWithheld := slices.Contains(lookup.Service(r.v, t.service).Withheld, task.Gen)
+	if isTrial := t.Task != ""; isTrial && t.Task != task.ID || !isTrial && isWithheld {
+		return nil
+	}
+	return task
+}
+
+// isEarly reports whether the request for a target goes to a task that may still be starting.
+func (r *round) isEarly(t *target, unready *state.Task) bool {
+	if unready == nil || t.proxy != "" {
+		return false
+	}
+	report := lookup.Report(r.v, unready.ID)
+	if isTrial := t.Task != ""; isTrial {
+		return !IsDueForTrial(lookup.Service(r.v, t.service), report)
+	}
+	return !imagecheck.HasFailed(report)
+}
+
+// isDueUnready reports whether a site is requested because its task is not ready.
+func (r *round) isDueUnready(t *target, w *watch, unready *state.Task) bool {
+	if unready == nil {
+		return false
+	}
+	report := r.v.Reports.Ref(unready.ID)
+	isDirect := t.proxy == "" && (t.route == nil || t.Task != "")
+	if !isDirect && !imagecheck.HasFailed(&report.Value) {
+		return false
+	}
+	if w.sent.Before(report.At) {
+		return true
+	}
+	return r.isAfter(w.sent.Add(min(max(w.sent.Sub(report.At)/4, time.Second), unreadyInterval)))
+}
+
+// discardsEarly reports whether the answer to an early request leaves the record as it is. Another one that does not
+// work only says that no task is ready.
+func (r *round) discardsEarly(t *target, s *state.Site, w *watch) bool {
+	tried := *s
+	tried.Answer = w.answer
+	if tried.Answer == state.AnswerNoRoute {
+		tried.Answer = notFound
+	}
+	switch {
+	case !w.isEarly, t.grade(&tried, circumstances{isChanging: true}) == state.SiteWorking:
+		return false
+	case s.IsTrial, w.isExtra && (w.attempt == "" || s.ServedBy != w.attempt):
+		return true
+	case w.answer != state.AnswerIdle && lookup.Service(r.v, t.service).WaivedCheck == "":
+		w.answer = state.AnswerNoTask
+	}
+	return false
+}
