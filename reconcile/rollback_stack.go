@@ -254,6 +254,8 @@ func (s *stackRun) returnTo(stable *state.Release, why state.Reason) {
 	}
 	o := &s.next.Outcome
 	if !deployment.IsUnfinishedRollback(*o) {
+		// Only a pause keeps a stack from following a failed service.
+		why.Cause.Keep = deployment.AdviseKeeping(s.v, &s.release.Stack, why, manifest.ActionPause)
 		why.Message += deployment.NotUndone(s.v, s.name, s.next.Applied.Release, to.Release)
 		deployment.Transition(o, deployment.Result{Kind: state.RolledBack, Why: why, To: to.Revision, IsUnfinished: true}, s.now.Log)
 		s.addStep(Step{Action: ActRollback, Cause: CauseRevision, Revision: to.Revision, Reason: why})

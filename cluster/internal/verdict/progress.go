@@ -62,7 +62,7 @@ func (p *Progress) endWith(o state.Outcome) {
 	}
 	if o.Kind == state.RolledBack {
 		p.To = o.To
-		p.Next = reconcile.NextStep(p.Stack, o)
+		p.Next = joinAdvice(reconcile.NextStep(p.Stack, o), o.Reason.Cause.Keep)
 	}
 	if o.Kind == state.Stalled && hasTaskFailed(o.Reason.ID) {
 		p.Next = adviseOnStall(p.Stack)
@@ -106,7 +106,7 @@ func (p Progress) Explained() Concern {
 	}
 	c.Severity, c.Title = p.headline()
 	if p.End == EndRolledBack {
-		c.Next = cmp.Or(c.Next, "push a fix to try again")
+		c.Next = joinAdvice(cmp.Or(c.Next, "push a fix to try again"), p.Reason.Cause.Keep)
 	} else if c.Severity == SeverityError && c.Reason != "" {
 		c.Next = cmp.Or(c.Next, "see `gitopsctl explain "+c.Reason+"`")
 	}
