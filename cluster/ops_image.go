@@ -66,11 +66,21 @@ func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result,
 				moved = append(moved, ref.Service)
 			}
 		}
-		if err := l.permit(ctx, op.Stack, requested(policy.ActionReplace, op.Stack, moved...)); err != nil {
+		runs := jobRuns(op.Stack, reconcile.JobsBefore(v, op.Stack, refs, l.Now().Log))
+		if err := l.permit(ctx, op.Stack, append(requested(policy.ActionReplace, op.Stack, moved...), runs...)); err != nil {
 			return api.Result{}, err
 		}
 		return l.commitRevision(ctx, op, st.Value.Outcome.Revision, message, items...)
 	})
+}
+
+// jobRuns returns what policy must allow for the jobs that services await.
+func jobRuns(stack string, awaited map[string][]string) []policy.Item {
+	var jobs []string
+	for _, service := range state.Keys(awaited) {
+		jobs = append(jobs, awaited[service]...)
+	}
+	return requested(policy.ActionStart, stack, jobs...)
 }
 
 // restart resolves the images with pull_policy: always and restarts the services. If that lookup

@@ -68,7 +68,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 }
 
 // restartServices replaces the tasks of a service or stack according to the update policy. Jobs are
-// skipped, because they must not run twice.
+// skipped, because they must not run twice. A service that awaits jobs and has a new digest is refreshed instead.
 func (l *leader) restartServices(
 	ctx context.Context, op api.Operation, images []reconcile.ImageRef,
 ) (api.Result, error) {
@@ -77,10 +77,23 @@ func (l *leader) restartServices(
 	if !ok {
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
-	var items []state.Item
 	var known, restarted []string
 	var jobs, startsFresh []string
 	var delay, leaving string
+	awaited := reconcile.JobsBefore(v, op.Stack, images, l.Now().Log)
+	isRefreshed := func(service string) bool {
+		_, awaitsJobs := awaited[service]
+		return awaitsJobs && !op.Fresh
+	}
+	var refreshed, pinned []reconcile.ImageRef
+	for _, ref := range images {
+		if isRefreshed(ref.Service) {
+			refreshed = append(refreshed, ref)
+		} else {
+			pinned = append(pinned, ref)
+		}
+	}
+	items, refreshMessage := reconcile.Refresh(v, op.Stack, refreshed, l.Now().Log)
 	for key, e := range v.Services.Below(op.Stack + "/") {
 		name := key[len(op.Stack)+1:]
 		known = append(known, name)
@@ -97,6 +110,9 @@ func (l *leader) restartServices(
 			leaving = key
 			continue
 		}
+		if restarted = append(restarted, name); isRefreshed(name) {
+			continue
+		}
 		next.Restart++
 		if spec := &target.Value.Service; op.Fresh {
 			next.Fresh = next.Restart
@@ -108,9 +124,10 @@ func (l *leader) restartServices(
 		if why := reconcile.RestartDelay(v, st.Value, next); why.ID != "" && delay == "" {
 			delay = describeDelay(op.Stack, name, why)
 		}
-		restarted = append(restarted, name)
 	}
 	switch {
+	case len(items) == 0 && len(refreshed) > 0:
+		return api.Result{}, api.Conflictf("%s", refreshMessage)
 	case len(items) == 0 && leaving != "":
 		return api.Result{}, api.Conflictf("%s has left Git and does not serve; revert its removal to run it again", leaving)
 	case len(items) == 0 && len(jobs) > 0:
@@ -118,10 +135,11 @@ func (l *leader) restartServices(
 	case len(items) == 0:
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
 	}
-	if err := l.permit(ctx, op.Stack, requested(policy.ActionReplace, op.Stack, restarted...)); err != nil {
+	changes := append(requested(policy.ActionReplace, op.Stack, restarted...), jobRuns(op.Stack, awaited)...)
+	if err := l.permit(ctx, op.Stack, changes); err != nil {
 		return api.Result{}, err
 	}
-	items[0] = append(reconcile.PinImages(v, op.Stack, images), items[0]...)
+	items[0] = append(reconcile.PinImages(v, op.Stack, pinned), items[0]...)
 	what := op.Stack
 	if op.Service != "" {
 		what += "/" + op.Service
@@ -135,6 +153,9 @@ func (l *leader) restartServices(
 		message = delay
 	} else if len(startsFresh) > 0 {
 		message += "; " + state.ListSome(startsFresh) + " will not keep files that were written outside mounts"
+	}
+	if len(refreshed) > 0 {
+		message += "; " + refreshMessage
 	}
 	return l.commitRevision(ctx, op, rev, message, items...)
 }

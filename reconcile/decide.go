@@ -82,6 +82,9 @@ func (s *stackRun) prepare() {
 	if rel == nil { // it has none, or it arrives in a later entry
 		return
 	}
+	if s.retryUndone() || s.advanceRefreshes() {
+		return
+	}
 	s.release = *rel
 	s.names = rel.Names()
 	s.services = map[string]*state.Service{}
@@ -92,6 +95,7 @@ func (s *stackRun) prepare() {
 	s.next.ClusterIPs = s.vips.ClusterIPs(s.v, &s.next, &rel.Stack)
 	s.next.KeptClaims = volumes.KeptClaims(s.v, &s.next, &rel.Stack)
 	s.awaitsSnapshot = rel.Stack.HasBackups && s.dry == nil && volumes.IsSnapshotAwaited(s.v, &s.next)
+	s.vacated = s.findVacatedNetworks()
 	s.order, s.rank = s.orderServices(rel, s.names)
 	s.findTurns()
 	if s.dry != nil {

@@ -24,6 +24,7 @@
 //	ties         what a deployment waits for in other stacks, and which of their failures it shares
 //	deployment   outcomes, pins and holds
 //	dependency, jobs, migration   waits for other services, schedules, and data that a new image may have changed
+//	retry, subnets   which rolled-back changes a commit tries again, and which networks it recreates
 //	machine      what a service uses of its host, and which nodes have that
 //	data, volumes                 where local data is, and who may use or delete it
 //	plan         Plan, Step and the shared reasons
@@ -36,11 +37,11 @@
 // rollout sets the pace of an update, and package schedule picks nodes.
 //
 //	run.go, index.go, due.go     the state of one decision, what is kept between them, and which stacks need one
-//	gate.go, hook.go, dependency.go, order.go, hold.go   what an update waits for
+//	gate.go, hook.go, dependency.go, order.go, hold.go, refresh.go   what an update waits for
 //	slots.go, tasks.go, job.go   from tasks to a rollout, and from its moves back to tasks
 //	place.go, home.go, subnet.go, ports.go     the node, data, addresses and host ports of a new task
 //	machine.go                   a service stays with the machine whose files or devices it uses
-//	nodeloss.go, evacuate.go, rebalance.go, priority.go   why a task moves
+//	nodeloss.go, evacuate.go, rebalance.go, spread.go, priority.go   why a task moves
 //	handover_tasks.go            a removed service stops for its successor
 //	handover_ports.go            a port moves while both services run
 //	rollback_service.go          one service returns to its stable spec

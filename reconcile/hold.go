@@ -1,9 +1,11 @@
 package reconcile
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -17,12 +19,21 @@ import (
 
 // applyHolds appends the changes that stop a held service, and reports whether it is held.
 func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, item *state.Item) bool {
-	holds := deployment.HoldsOn(s.v, s.name, s.service)
+	ofNetworks := s.networkHolds(s.service, target)
+	holds := append(deployment.HoldsOn(s.v, s.name, s.service), ofNetworks...)
 	if len(holds) == 0 || s.dry != nil { // a plan shows what happens after the release
 		s.resumeAfterHold(svc, target)
 		return false
 	}
 	svc.Hold = state.HoldStopped
+	cause := CausePerson
+	if len(ofNetworks) > 0 {
+		cause = CauseRevision
+		if svc.Step == state.StepDone && !target.Job() { // the deployment must see it work again
+			svc.Baseline = cmp.Or(answers.Baseline(s.v, s.key), svc.Baseline)
+			deployment.BeginRollout(svc, s.now.Log)
+		}
+	}
 	for id, e := range s.v.TasksOf(s.key) {
 		if s.isItemFull(*item) {
 			break
@@ -33,6 +44,10 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 		at := slices.IndexFunc(holds, func(h state.Hold) bool { return h.Stops(t) })
 		switch {
 		case !stopping && deployment.IsFinishedRun(s.v, t, r.Value):
+			if s.blocksNetwork(&t) { // its node then detaches it
+				t.Addrs = nil
+				*item = append(*item, state.Put(id, e.Version, t))
+			}
 		case stopping && r.Value.Phase == state.PhaseGone, s.node(t.Node) == nil:
 			*item = append(*item, plan.DeleteTask(s.v, id, e.Version)...)
 		case !stopping && at >= 0:
@@ -41,7 +56,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 				maps.Copy(stoppedOn, svc.StoppedOn)
 				stoppedOn[t.Slot], svc.StoppedOn = t.Node, stoppedOn
 			}
-			*item = append(*item, s.stopTask(t, e.Version, CausePerson, holds[at].Reason))
+			*item = append(*item, s.stopTask(t, e.Version, cause, holds[at].Reason))
 			*item = append(*item, s.successorAfterBackup(svc, &t, holds)...)
 		}
 	}

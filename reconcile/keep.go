@@ -131,7 +131,7 @@ func (s *stackRun) keepService(name string) {
 	case change.WasHandedOver(svc):
 		hasHeir := s.tie.IsSuccessorGone && change.HasDeployedHeir(s.v, &s.next, *s.v.Services.Ref(key))
 		mayRun = s.tie.IsSuccessorGone && !hasHeir && !change.HasHeir(s.v, &s.next, svc)
-	case isHeld:
+	case isHeld, len(s.networkHolds(name, spec)) > 0:
 		mayRun = true
 	case spec.Job(): // its successor may be running the same schedule
 		mayRun = change.IsKept(&s.next) && s.tie.IsSuccessorGone

@@ -29,7 +29,7 @@ type serviceResults struct {
 
 // collectResults inspects the services as they will be after this plan.
 func (s *stackRun) collectResults() (r serviceResults) {
-	if s.awaitsLook {
+	if s.awaitsLook || len(s.vacated) > 0 {
 		return serviceResults{pending: true}
 	}
 	for _, name := range s.names { // these come first, because the rollouts of their dependents stay pending
@@ -155,7 +155,7 @@ func (s *stackRun) updateOutcome(routes *answers.Result) {
 		return
 	}
 	o := &s.next.Outcome
-	services := s.collectResults()
+	services := s.withRefreshes(s.collectResults())
 	if services.pending {
 		if s.hasResumed() {
 			deployment.Transition(o, deployment.Result{}, s.now.Log)

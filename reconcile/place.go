@@ -123,8 +123,9 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 	return true
 }
 
-// placePreferringCurrent places a replacement on the node of the task it replaces, if it fits there.
-// That keeps node-local ports and cached images in use. A slot without a task prefers the node with its files.
+// placePreferringCurrent places a replacement on the node of the task it replaces, if it fits there and that node
+// is not crowded. That keeps node-local ports and cached images in use. A slot without a task prefers the node with
+// its files.
 func (s *serviceRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule.Placement {
 	ask.ReusesRoom = true
 	bound := ask.Node != "" || ask.Home != ""
@@ -132,7 +133,8 @@ func (s *serviceRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule
 	if bound || portsCollide {
 		return s.board().Place(ask)
 	}
-	same, oldest, hasTask := ask, 0, false
+	same, hasTask := ask, false
+	var oldest state.Task
 	for id, e := range s.v.TasksIn(state.SlotKey(s.key, slot)) {
 		t, r := &e.Value, s.v.Reports.Ref(id)
 		if t.Desired == state.DesiredStop || ask.Spec.Job() {
@@ -142,8 +144,14 @@ func (s *serviceRun) placePreferringCurrent(ask schedule.Ask, slot int) schedule
 		if r != nil && r.Value.Failures >= manyFailures && s.now.Log.Before(r.At.Add(failureWindow)) {
 			continue
 		}
-		if same.Node == "" || t.Gen < oldest {
-			same.Node, oldest = t.Node, t.Gen
+		if same.Node == "" || t.Gen < oldest.Gen {
+			same.Node = t.Node
+			oldest = *t
+		}
+	}
+	if same.Node != "" {
+		if place := s.spreadReplacement(ask, &oldest); place.Node != "" {
+			return place
 		}
 	}
 	if !hasTask {

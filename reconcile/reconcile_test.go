@@ -58,7 +58,8 @@ import (
 //	status [STACK] / tasks / networks / volumes / ports / history STACK
 //
 // An image named crash… ends with code 1 and is started again, fail… ends so for good, sick… never gets healthy, missing… does not exist, done… ends with 0,
-// unheard… is in a registry that does not answer, stays… does not stop until a report says that it is gone.
+// unheard… is in a registry that does not answer, stays… does not stop until a report says that it is gone,
+// and ends… runs until a report says that it has finished.
 func TestReconcile(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		t.Parallel()
@@ -854,9 +855,9 @@ func (w *world) nodes() bool {
 		r := state.Report{Node: e.Value.Node, Attempt: 1, Images: map[string]string{e.Value.Service: "sha256:" + w.image(e.Value.Spec)}}
 		image := w.image(e.Value.Spec)
 		w.describeImage(&r, e.Value)
-		switch {
+		switch old, _ := w.view().Reports.Get(id); {
 		case e.Value.Desired == state.DesiredStop && strings.HasPrefix(image, "stays"):
-			if old, _ := w.view().Reports.Get(id); old.Value.Phase == state.PhaseGone {
+			if old.Value.Phase == state.PhaseGone {
 				continue
 			}
 			r.Phase = state.PhaseStopping
@@ -872,6 +873,8 @@ func (w *world) nodes() bool {
 			r.Phase = state.PhaseCreated
 		case w.gate(e.Value).ID != "":
 			r.Phase, r.Reason = state.PhaseWaiting, w.gate(e.Value)
+		case strings.HasPrefix(image, "ends") && old.Value.HasFinished():
+			continue
 		case strings.HasPrefix(image, "unheard"):
 			r.Phase, r.Attempt, r.Images, r.Retry, r.Reason = state.PhasePulling, 0, nil, true, state.Reason{ID: "image.registry", Message: "its registry does not answer"}
 		case strings.HasPrefix(image, "fail"):

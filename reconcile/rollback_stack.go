@@ -33,6 +33,7 @@ var rollbackCauses = []rollbackCause{
 	{find: (*stackRun).findFailedSuccessor, overridesPin: true}, // it checks for migrations itself
 	{find: (*stackRun).findFailedTakeover, isGuarded: true},
 	{find: (*stackRun).findFailedTie, isGuarded: true},
+	{find: (*stackRun).findFailureOnNewNetwork, isGuarded: true},
 	{find: (*stackRun).findAnnouncedRollback, needsRoutes: true},
 	{find: (*stackRun).findBrokenChange, needsRoutes: true, isGuarded: true},
 }
@@ -174,7 +175,9 @@ func (s *stackRun) findBrokenChange(d change.Deployment, routes *answers.Result)
 	}
 	switch first := s.collectResults().rolledBack; {
 	case first == nil && routes.MustUndo:
-		return new(answers.Describe(routes.Site, s.name))
+		why := answers.Describe(routes.Site, s.name)
+		why.Cause.Proxy = routes.Site.Proxy
+		return &why
 	case first != nil && len(deployment.StillNew(s.v, &s.next)) > 0:
 		return &first.Reason
 	}

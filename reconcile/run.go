@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
+	"github.com/gitopsd/gitopsd/reconcile/internal/subnets"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -123,6 +124,9 @@ type stackRun struct {
 	workCopyNodes map[string]string
 
 	portAnswer answers.Answer // of the services decided so far
+
+	vacated []subnets.Change // see findVacatedNetworks
+	spreads []spreadMove     // of this plan
 
 	awaitsSnapshot bool // no update may start; see volumes.IsSnapshotAwaited
 }

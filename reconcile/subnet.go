@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/subnets"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -106,7 +107,7 @@ func (s *stackRun) allocateAddress(
 		if n.Pool != nil && n.Pool.Range != "" {
 			fix = "set a larger ip_range under ipam.config"
 		} else if n.Subnet != "" {
-			fix = "set a larger subnet under ipam.config, then scale its services to 0 and back"
+			fix = "set a larger subnet under ipam.config"
 		}
 		return "", plan.Reasonf(ReasonNoAddress, "network %s (%s) has no free address left on %s",
 			where.network, prefix, s.v.NodeName(where.node)).Advise("%s", fix)
@@ -141,7 +142,7 @@ func (s *stackRun) checkFixedAddress(where place, n state.Network, prefix netip.
 	case !address.Contains(prefix, addr):
 		return plan.Reasonf(ReasonNoAddress, "fixed address %s is outside subnet %s of network %s on %s",
 			addr, prefix, where.network, s.v.NodeName(where.node)).
-			Advise("scale the network's services to 0 and back to apply a new subnet")
+			Advise("see `gitopsctl diff %s` for a subnet that is not applied, or correct the address", s.name)
 	}
 	return state.Reason{}
 }
@@ -215,15 +216,10 @@ func (s *stackRun) network(name string, n state.Network, known bool) state.Netwo
 	if n.Subnet == declared.Subnet { // it applies to the next addresses, even while tasks have others
 		n.Pool = declared.Pool
 	}
-	if known && (hasSameLayout(n, declared) || s.ix.addresses().busy[name] > 0) {
+	if known && (subnets.HaveSameLayout(n, declared) || s.ix.addresses().busy[name] > 0) {
 		return n
 	}
 	return declared
-}
-
-// hasSameLayout compares the settings that cannot change while tasks are attached.
-func hasSameLayout(a, b state.Network) bool {
-	return a.Subnet == b.Subnet && a.Gateway == b.Gateway && a.Internal == b.Internal && a.Macvlan.Equal(b.Macvlan)
 }
 
 // asDeclared returns the initial state of a declared network.
@@ -267,10 +263,10 @@ func (d *decision) subnet(where place, n *state.Network, chosen []address.Subnet
 				Advise("remove unused networks, or add a node with a larger block (--block-bits)")
 		}
 	}
-	subnets := map[string]string{}
-	maps.Copy(subnets, n.Subnets)
-	subnets[where.node] = p.Masked().String()
-	n.Subnets = subnets
+	byNode := map[string]string{}
+	maps.Copy(byNode, n.Subnets)
+	byNode[where.node] = p.Masked().String()
+	n.Subnets = byNode
 	return p.Masked(), state.Reason{}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/subnets"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -31,7 +32,7 @@ func (s *stackRun) networkFor(where place, target *manifest.Service, fixed strin
 		return s.network(where.network, n, known), state.Reason{}
 	}
 	declared := s.declaredOn(where.network, target.Machine())
-	isSame := hasSameLayout(n.On(where.node), declared)
+	isSame := subnets.HaveSameLayout(n.On(where.node), declared)
 	if !known || !isSame && s.ix.addresses().busy[where.network] == 0 {
 		return declared, state.Reason{}
 	}

@@ -57,7 +57,7 @@ func (s *serviceRun) tendTasks(slots []rollout.Slot) state.Item {
 func (s *serviceRun) applyMoves(
 	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move, item state.Item,
 ) state.Item {
-	if len(moves) == 0 {
+	if moves = s.holdForPulledImages(svc, target, slots, moves); len(moves) == 0 {
 		return item
 	}
 	tasks := map[string]*rollout.Task{}

@@ -1,11 +1,14 @@
 package reconcile
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/retry"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,14 +20,36 @@ func (s *stackRun) isUndoneEarlier(name string) bool {
 	return deployment.IsUndoneEarlier(&s.next, name, s.release.Services[name])
 }
 
+// retryUndone tries the updates again that the applied commit may have fixed. It reports whether there are any, which
+// leaves the services to the next plan.
+func (s *stackRun) retryUndone() bool {
+	due := retry.Due(s.v, &s.next)
+	if len(due) == 0 || s.dry != nil {
+		return false
+	}
+	s.relocations = retry.Begin(s.v, &s.next)
+	why := plan.Reasonf(ReasonRevision, "retrying the rolled-back change of %s", state.ListSome(due))
+	s.addStep(Step{Action: ActAccept, Cause: CauseRevision, Revision: s.next.Applied.Revision, Reason: why})
+	return true
+}
+
+// isRetrying reports whether such a retry of a service is under way.
+func (s *stackRun) isRetrying(name string) bool {
+	svc := cmp.Or(s.services[name], lookup.Service(s.v, state.ServiceKey(s.name, name)))
+	return retry.IsUnderWay(&s.next, name, s.release.Services[name], svc)
+}
+
 // trackUndone records the updates that a rolled-back deployment has ended without. It forgets those that Git has
-// changed, and those that are being retried.
+// changed, and those that a user retries. An automatic retry keeps them, so that its failure fails no other change.
 func (s *stackRun) trackUndone() {
 	if s.dry != nil || s.v.Format < state.MachinesFormat {
 		return
 	}
 	isRolledBack := s.next.Outcome.Kind == state.RolledBack && !deployment.IsUnfinishedRollback(s.next.Outcome)
 	if !isRolledBack && len(s.next.Undone) == 0 {
+		return
+	}
+	if slices.ContainsFunc(s.names, s.isRetrying) {
 		return
 	}
 	hasBad := func(name string) bool { return s.plannedService(name).Bad == s.release.Services[name] }
@@ -83,7 +108,7 @@ func (s *stackRun) storeWorkingRelease(kind state.OutcomeKind) string {
 // mayIgnore reports whether the update of a service goes ahead although that of one which it needs was undone. That is
 // so if it comes from a later commit.
 func (s *stackRun) mayIgnore(needed, name string) bool {
-	return s.isUndoneEarlier(needed) && !s.isUndoneEarlier(name)
+	return s.isUndoneEarlier(needed) && !s.isUndoneEarlier(name) && !s.isRetrying(needed)
 }
 
 // hasJustFailed reports whether the current deployment has rolled a service back.

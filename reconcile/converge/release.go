@@ -4,9 +4,12 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// isHistory reports whether the task is a scheduled run whose result the leader has recorded.
+// isHistory reports whether the task is a scheduled run whose result the leader has recorded, or another finished one
+// whose addresses the leader has taken.
 func (p *taskPlanner) isHistory() bool {
-	return p.a.Spec.Schedule != nil && !p.a.Ended.IsZero() && p.a.Last.HasFinished()
+	isRecorded := p.a.Spec.Schedule != nil && !p.a.Ended.IsZero()
+	isDetached := len(p.a.Spec.Networks) > 0 && p.a.Spec.NetworkMode == "" && len(p.a.Addrs) == 0
+	return (isRecorded || isDetached) && p.a.Last.HasFinished()
 }
 
 // planRelease removes the containers, mounts and network of a finished run. Its result and its log stay.

@@ -23,6 +23,8 @@ type Cause struct {
 	Site string `json:"site,omitempty" since:"10"`
 	// Keep says how to keep the version that was rolled back automatically for this cause.
 	Keep string `json:"keep,omitempty" since:"12"`
+	// Proxy is the [Site.Proxy] through which it fails.
+	Proxy string `json:"proxy,omitempty" since:"12"`
 }
 
 // CauseCode distinguishes causes that share a reason ID, and those of a stuck node.

@@ -135,6 +135,17 @@ type Stack struct {
 	Settled time.Time `json:"settled,omitzero" since:"10"`
 	// Undone has the updates that a deployment has ended without, while Git still has them. Later ones leave them out.
 	Undone []Undone `json:"undone,omitempty" since:"11"`
+	// Refreshes has the new digests that services get once the jobs that they await have run, oldest first.
+	Refreshes []Refresh `json:"refreshes,omitempty" since:"12"`
+}
+
+// Refresh is a new digest for the image of a container.
+type Refresh struct {
+	Service   string    `json:"service"`
+	Container string    `json:"container"`
+	Image     string    `json:"image"`
+	Digest    string    `json:"digest"`
+	At        time.Time `json:"at"` // log time
 }
 
 // Undone is the update of a service that was rolled back, or that has not begun because of such a service.
@@ -142,6 +153,8 @@ type Undone struct {
 	Service string    `json:"service"`
 	Spec    string    `json:"spec"` // empty for its removal
 	By      time.Time `json:"by"`   // the start of that deployment
+	// IsRetried is set once a later commit has begun the only automatic retry.
+	IsRetried bool `json:"retried,omitempty" since:"12"`
 }
 
 // LifetimesFormat is the first log format with the fields that [manifest.Stack.DropLifetimes] clears.
@@ -184,6 +197,8 @@ type Outcome struct {
 	Trigger  Trigger           `json:"trigger,omitzero" since:"8"`
 	// Working is the release that ran at the end, if only a part of Release did: each service has its last working spec.
 	Working string `json:"working,omitempty" since:"11"`
+	// IsRetry is set if a commit to the stack's proxy has begun this deployment of a release that had failed.
+	IsRetry bool `json:"retry,omitempty" since:"12"`
 }
 
 // WorkingRelease returns the release that a deployment has left running, or "" if nothing of it has worked.

@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -149,7 +147,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	}
 	for i := range b.Stacks {
 		st := &b.Stacks[i]
-		out.Problems = append(slices.Concat(out.Problems, unsetSecretWarnings(v, st)), networkChangeWarnings(v, st)...)
+		out.Problems = slices.Concat(out.Problems, unsetSecretWarnings(v, st))
 		out.Charts = append(out.Charts, chartChanges(v, b.Source, st)...)
 		out.Findings = append(out.Findings, input.Reviews[st.Name].Findings...)
 		if e, known := v.Stacks.Get(st.Name); known && !changesStack(plan, st.Name) {
@@ -291,53 +289,6 @@ func standbyWarnings(v *state.View, st *manifest.Stack) (out []manifest.Problem)
 		}
 		if why := reconcile.CheckStandbyServers(v, state.ServiceKey(st.Name, st.Services[i].Name)); why.ID != "" {
 			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: why.ID, Stack: st.Name, Message: why.Message})
-		}
-	}
-	return out
-}
-
-// networkChangeWarnings warns about network changes that take effect only after the last task has
-// left the network.
-func networkChangeWarnings(v *state.View, st *manifest.Stack) []manifest.Problem {
-	var out []manifest.Problem
-	for _, n := range st.Networks {
-		has, known := v.Networks.Get(n.Name)
-		if !known || n.External {
-			continue
-		}
-		on := ""
-		for id, t := range v.Tasks.All() {
-			_, isAttached := t.Value.Addrs[n.Name]
-			if isAttached && manifest.CanSee(st.Machine(), endpoints.MachineOf(v, &t.Value), n.Overlay) {
-				on = id
-				has.Value = has.Value.On(t.Value.Node)
-				break
-			}
-		}
-		var keeps []string
-		if !has.Value.Macvlan.Equal(n.Macvlan) {
-			keeps = append(keeps, "its driver settings")
-		}
-		if is := has.Value.Internal; is != n.Internal {
-			keeps = append(keeps, fmt.Sprintf("internal: %t", is))
-		}
-		for _, f := range []struct {
-			key, is, wanted string
-		}{{"subnet", has.Value.Subnet, n.Subnet}, {"gateway", has.Value.Gateway, n.Gateway}} {
-			switch {
-			case f.is == f.wanted:
-			case f.is == "":
-				keeps = append(keeps, "its default ipam "+f.key)
-			default:
-				keeps = append(keeps, "ipam "+f.key+" "+f.is)
-			}
-		}
-		if len(keeps) > 0 && on != "" {
-			out = append(out, manifest.Problem{Severity: manifest.Warn, Rule: "network-kept", Stack: st.Name,
-				Message: fmt.Sprintf(
-					"network %s keeps %s while tasks such as %s are attached; scale its services to 0 and back, "+
-						"or rename it with networks.%s.name",
-					n.Name, strings.Join(keeps, ", "), on, n.Key)})
 		}
 	}
 	return out

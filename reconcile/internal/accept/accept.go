@@ -120,6 +120,7 @@ func Revision(v *state.View, in Intake) plan.Plan {
 		a.acceptStacks()
 		a.prune()
 		a.retryRestOfCommit()
+		a.retryBehindProxies()
 		a.tieOtherStacks()
 		a.plan.Items = append(a.plan.Items, a.origins...)
 		a.recordSubmoduleStacks()

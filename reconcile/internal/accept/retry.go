@@ -6,12 +6,14 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/retry"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file retries the stacks that went back together with one that a revision changes.
+// This file retries the stacks that went back together with one that a revision changes, or failed through its proxy.
 
 // returningStacks returns the companions of the stacks that the revision deploys. It leaves out those that failed
 // themselves: only their own change, or a user, tries them again.
@@ -41,9 +43,41 @@ func (a *acceptance) retryRestOfCommit() {
 		if written[name] {
 			a.retryUnchangedServices(name)
 		} else {
-			a.retry(a.v.Stacks.Ref(name))
+			a.retry(a.v.Stacks.Ref(name), false)
 		}
 	}
+}
+
+// retryBehindProxies deploys the stacks again that failed through a proxy whose settings the revision changes.
+func (a *acceptance) retryBehindProxies() {
+	for _, f := range a.in.Bundle.Found {
+		e := a.v.Stacks.Ref(f.Name)
+		if e == nil || e.Value.Source != a.in.Source {
+			continue
+		}
+		if proxy := retry.AwaitedProxy(a.v, &e.Value); proxy != "" && a.reconfigures(proxy) && !a.writtenStacks()[f.Name] {
+			a.retry(e, true)
+		}
+	}
+}
+
+// reconfigures reports whether the plan deploys more than new images in a stack.
+func (a *acceptance) reconfigures(stack string) bool {
+	if !a.deploysChange(stack) {
+		return false
+	}
+	next := a.revision.Rendered(stack)
+	var specs []*manifest.Service
+	for i := range next.Services {
+		specs = append(specs, &next.Services[i])
+	}
+	return retry.MayFix(a.v, lookup.Applied(a.v, stack), next, specs)
+}
+
+// deploysChange reports whether the plan gives a stack a new release.
+func (a *acceptance) deploysChange(stack string) bool {
+	isDeployed := func(s plan.Step) bool { return s.Action == plan.ActAccept && s.Stack == stack }
+	return a.revision.Rendered(stack) != nil && a.isChanged(stack) && slices.ContainsFunc(a.plan.Steps, isDeployed)
 }
 
 // isDeployedAgain reports whether the revision is about to retry a stack.
@@ -53,12 +87,10 @@ func (a *acceptance) isDeployedAgain(name string) bool {
 
 // retryUnchangedServices has a stack that gets a new release try the specs again that were rolled back.
 func (a *acceptance) retryUnchangedServices(stack string) {
-	isDeployed := func(s plan.Step) bool { return s.Action == plan.ActAccept && s.Stack == stack }
-	next := a.revision.Rendered(stack)
-	if next == nil || !a.isChanged(stack) || !slices.ContainsFunc(a.plan.Steps, isDeployed) {
+	if !a.deploysChange(stack) {
 		return
 	}
-	release := ReleaseOf(next)
+	release := ReleaseOf(a.revision.Rendered(stack))
 	for _, name := range release.Names() {
 		key := state.ServiceKey(stack, name)
 		e, _ := a.v.Services.Get(key)
@@ -87,7 +119,7 @@ func (a *acceptance) canRetry(s state.Stack) bool {
 }
 
 // retry deploys the wanted release of a stack again, if that has failed.
-func (a *acceptance) retry(e *state.Entry[state.Stack]) {
+func (a *acceptance) retry(e *state.Entry[state.Stack], isForProxy bool) {
 	if !a.canRetry(e.Value) {
 		return
 	}
@@ -113,6 +145,9 @@ func (a *acceptance) retry(e *state.Entry[state.Stack]) {
 	}
 	a.tie(&e.Value, &next)
 	deployment.Follow(&next, state.Applied{Revision: next.Wanted.Revision, Release: next.Wanted.Release}, a.now())
+	if isForProxy {
+		deployment.MarkRetry(&next)
+	}
 	a.plan.Items = append(a.plan.Items, append(item, state.Put(next.Name, e.Version, next)))
 	a.addStep(plan.ActAccept, plan.CauseRevision, next.Name, plan.Reasonf(plan.ReasonRevision, "deploying %s again", last.Change()))
 }

@@ -55,6 +55,9 @@ func Follow(s *state.Stack, to state.Applied, now time.Time) {
 	EndRollback(s, state.Stalled, now) // it was still waiting for its failure hook
 }
 
+// MarkRetry records that the deployment which has just begun is an automatic retry.
+func MarkRetry(s *state.Stack) { s.Outcome.IsRetry = true }
+
 // Begin applies a release and starts its outcome. The previous one moves to the history.
 func Begin(s *state.Stack, to state.Applied, trigger state.Trigger, now time.Time) {
 	next := state.Outcome{Revision: to.Revision, Release: to.Release, Started: now, Trigger: trigger}
@@ -152,16 +155,15 @@ func Latest(s *state.Stack) (o state.Outcome, isFromHistory bool) {
 	return o, isFromHistory
 }
 
-// RecordMovedTags starts a deployment for tags that lead to new images. During another deployment they are part of it.
-func RecordMovedTags(v *state.View, stack string, images []string, now time.Time) state.Item {
-	e, _ := v.Stacks.Get(stack)
-	s := e.Value
+// RecordMovedTags starts a deployment for tags that lead to new images, and reports whether it did. During another
+// deployment they are part of it.
+func RecordMovedTags(v *state.View, s *state.Stack, images []string, now time.Time) bool {
 	isSettled := s.Outcome.Kind == state.Deployed || s.Outcome.Trigger.Kind == state.TriggerImage
 	if len(images) == 0 || !isSettled || s.Pinned != nil || v.Format < state.TriggersFormat {
-		return nil
+		return false
 	}
-	Begin(&s, *s.Applied, NewTrigger(state.TriggerImage, images), now)
-	return state.Item{state.Put(stack, e.Version, s)}
+	Begin(s, *s.Applied, NewTrigger(state.TriggerImage, images), now)
+	return true
 }
 
 // NewTrigger returns the trigger for the changed names, which is zero if there are none.

@@ -67,6 +67,8 @@ func adviseInPlace(v *state.View, step plan.Step, next *manifest.Service) string
 type side struct {
 	next *manifest.Service
 	task *state.Task
+	// isMoved is set if that task belongs to another stack, which removes it instead of updating it.
+	isMoved bool
 }
 
 func sideOf(r *change.Revision, s *plan.Step) side {
@@ -79,7 +81,7 @@ func sideOf(r *change.Revision, s *plan.Step) side {
 	for _, old := range r.Predecessors(data.User{Stack: s.Stack, Declarations: stack, Spec: next}) {
 		task = cmp.Or(task, servingTask(r.View, old.Stack, old.Spec.Name))
 	}
-	return side{next, task}
+	return side{next, task, task != nil && task.Stack != s.Stack}
 }
 
 // servingTask returns a ready task of a service, or nil.
@@ -131,7 +133,8 @@ func pendingTakeoverDowntime(r *change.Revision, removal *plan.Step, steps []pla
 // couplingDowntime returns a warning if the new tasks of a service and the old tasks of a peer cannot reach each other.
 // A renamed service has none, because its old name stays meanwhile.
 func couplingDowntime(v *state.View, own, peer side) state.Reason {
-	if peer.task == nil || own.task.Service != own.next.Name || !change.SharesNetwork(own.next, peer.next) {
+	areBothRemoved := own.isMoved && peer.isMoved
+	if peer.task == nil || own.task.Service != own.next.Name || areBothRemoved || !change.SharesNetwork(own.next, peer.next) {
 		return state.Reason{}
 	}
 	oldPeer := v.ServiceSpec(peer.task.Spec)

@@ -44,7 +44,7 @@ func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) 
 	for _, s := range slices.Concat(first.Steps, resumed.Steps) {
 		switch s.Action {
 		case plan.ActAccept:
-			out.Steps = append(out.Steps, serviceSteps(v, after, s)...)
+			out.Steps = append(out.Steps, withNetworkChanges(after, s, withLeftOut(after, s, serviceSteps(v, after, s)))...)
 		case plan.ActRemove:
 			out.Steps = append(out.Steps, s)
 			out.Steps = append(out.Steps, serviceRemovalSteps(v, s)...)
@@ -55,7 +55,11 @@ func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) 
 	}
 	out.Steps = append(out.Steps, standingRefusals(after, in, first)...)
 	out.Steps = append(out.Steps, nodeWaits(after, in)...)
-	after, err := withFindings(after, in.LookAtHosts, now, simulate)
+	after, err := afterNetworkChanges(after, now)
+	if err != nil {
+		return out, err
+	}
+	after, err = withFindings(after, in.LookAtHosts, now, simulate)
 	if err != nil {
 		return out, err
 	}
@@ -99,12 +103,8 @@ func Back(v *state.View, stack string, to state.Applied, now plan.Now) ([]plan.S
 	if err := plan.ApplyToFork(fork, now, state.Item{state.Set(stack, e.Value)}); err != nil {
 		return nil, err
 	}
-	return serviceSteps(v, fork.View(), plan.Step{
-		Cause:    plan.CausePerson,
-		Source:   e.Value.Source,
-		Stack:    stack,
-		Revision: to.Revision,
-	}), nil
+	step := plan.Step{Cause: plan.CausePerson, Source: e.Value.Source, Stack: stack, Revision: to.Revision}
+	return withNetworkChanges(fork.View(), step, serviceSteps(v, fork.View(), step)), nil
 }
 
 // standingRefusals returns steps for the stacks that were already Blocked or Failed. Accept reports

@@ -90,7 +90,8 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 		}
 		changed[key] = true
 		if after.Nodes.Len() > 1 && s.Action != plan.ActRemove {
-			s.Places, s.Warnings = d.placements(key), d.portWarnings(after, key)
+			s.Places = d.placements(key)
+			s.Warnings = append(s.Warnings, d.portWarnings(after, key)...)
 		}
 		if s.Action == plan.ActUpdate && d.awaitsData(s.Stack) && leavesNodes(before, after, key) {
 			s.Action = plan.ActReplace

@@ -33,15 +33,18 @@ func Pending(v *state.View, name string) (waiting, obsolete []Ref) {
 	for key, e := range state.PendingImages.Below(v, name+"/") {
 		ref := Ref{Image: e.Value.Ref, Digest: e.Value.Digest}
 		ref.Service, ref.Container, _ = strings.Cut(key[len(name)+1:], "/")
-		stack, _ := v.Stacks.Get(name)
-		rolledBack := stack.Value.Pinned != nil && !e.At.After(stack.Value.Outcome.Started)
-		if rolledBack || !keepsImage(v, &stack.Value, ref) {
+		if isObsolete(v, lookup.Stack(v, name), ref, e.At) {
 			obsolete = append(obsolete, ref)
 		} else {
 			waiting = append(waiting, ref)
 		}
 	}
 	return waiting, obsolete
+}
+
+func isObsolete(v *state.View, stack *state.Stack, ref Ref, requested time.Time) bool {
+	isRolledBack := stack.Pinned != nil && !requested.After(stack.Outcome.Started)
+	return isRolledBack || !keepsImage(v, stack, ref)
 }
 
 // keepsImage reports whether a container uses an image, and would inherit its digest in the applied

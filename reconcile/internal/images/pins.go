@@ -9,10 +9,12 @@ package images
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -95,36 +97,88 @@ func Refs(v *state.View, stack, service string) []Ref {
 
 // Pin returns the changes that make future tasks use the given digests. It ignores a
 // reference that is already pinned to its digest, or that the service no longer uses.
-// In a stack with beforeUpdate data, the digests take effect after a snapshot.
+// The digests take effect after a beforeUpdate snapshot, and after the jobs that their services await.
 func Pin(v *state.View, stack string, refs []Ref) state.Item {
 	var item state.Item
-	delay := delaysRefresh(v, stack)
+	p := newPinning(v, stack, v.At, delaysRefresh(v, stack))
 	for _, ref := range refs {
-		changes, _ := pinImage(v, stack, ref, delay)
+		changes, _ := p.add(ref)
 		item = append(item, changes...)
 	}
-	return item
+	return append(item, p.storeStack()...)
 }
 
-// pinImage pins a digest, or with delay stores it as pending. Either replaces an earlier pending
-// digest. moved reports whether the digest differs from the pinned one.
-func pinImage(v *state.View, stack string, ref Ref, delay bool) (item state.Item, moved bool) {
-	svc, _ := v.Services.Get(state.ServiceKey(stack, ref.Service))
-	c, image := v.ServiceSpec(svc.Value.Target).Container(ref.Container), state.Image{Ref: ref.Image, Digest: ref.Digest}
-	switch {
-	case c == nil || c.Image != ref.Image || ref.Digest == "":
-		return nil, false
-	case ref.Digest == PinOf(v, stack, svc.Value.Target, c.Name):
-		return deletePendingImage(v, stack, ref), false
-	case delay:
-		return state.Item{state.PendingImages.Set(pendingImageName(stack, ref), image)}, true
+// pinning collects the new digests of one stack.
+type pinning struct {
+	v              *state.View
+	stack          state.Stack
+	now            time.Time
+	awaitsSnapshot bool
+	deployed       []string // the tags whose deployment begins
+}
+
+func newPinning(v *state.View, stack string, now time.Time, awaitsSnapshot bool) *pinning {
+	return &pinning{v: v, stack: *lookup.Stack(v, stack), now: now, awaitsSnapshot: awaitsSnapshot}
+}
+
+func (r Ref) isOf(waiting state.Refresh) bool {
+	return waiting.Service == r.Service && waiting.Container == r.Container
+}
+
+// isNew reports whether a container uses the image, and has or awaits another digest of it.
+func isNew(v *state.View, stack string, ref Ref) bool {
+	target := lookup.Service(v, state.ServiceKey(stack, ref.Service)).Target
+	if c := v.ServiceSpec(target).Container(ref.Container); c == nil || c.Image != ref.Image || ref.Digest == "" {
+		return false
 	}
-	return append(deletePendingImage(v, stack, ref), state.Set(PinKey(stack, svc.Value.Target, c.Name), image)), true
+	waiting := lookup.Stack(v, stack).Refreshes
+	if at := slices.IndexFunc(waiting, ref.isOf); at >= 0 {
+		return waiting[at].Digest != ref.Digest
+	}
+	return ref.Digest != PinOf(v, stack, target, ref.Container)
 }
 
-// Refresh pins newly resolved digests and restarts the services whose images changed. A job uses
-// the new digest for its next run. It returns no items if every image is up to date.
-// In a stack with beforeUpdate data, both happen after a snapshot.
+// add pins a digest, or stores it until the snapshot or the jobs are done. Each replaces an earlier pending digest.
+func (p *pinning) add(ref Ref) (item state.Item, isPinned bool) {
+	v := p.v
+	stack := p.stack.Name
+	image := state.Image{Ref: ref.Image, Digest: ref.Digest}
+	switch {
+	case ref.Digest == "":
+		return nil, false
+	case !isNew(v, stack, ref), p.lacksFormat(ref.Service):
+	case p.awaitsSnapshot:
+		return state.Item{state.PendingImages.Set(pendingImageName(stack, ref), image)}, false
+	case len(AwaitedJobs(v, stack, ref.Service)) > 0:
+		p.stack.Refreshes = append(slices.DeleteFunc(slices.Clone(p.stack.Refreshes), ref.isOf), ref.asRefresh(p.now))
+		p.deployed = append(p.deployed, ref.Image)
+	default:
+		target := lookup.Service(v, state.ServiceKey(stack, ref.Service)).Target
+		item = state.Item{state.Set(PinKey(stack, target, ref.Container), image)}
+	}
+	return append(deletePendingImage(v, stack, ref), item...), len(item) > 0
+}
+
+// lacksFormat reports whether a service awaits jobs, and the log cannot store a digest meanwhile.
+func (p *pinning) lacksFormat(service string) bool {
+	return !canAwaitJobs(p.v) && len(AwaitedJobs(p.v, p.stack.Name, service)) > 0
+}
+
+func canAwaitJobs(v *state.View) bool { return max(v.Format, v.Readable("")) >= refreshesFormat }
+
+// storeStack returns the change that records the deployment and the waiting digests, if there are any.
+func (p *pinning) storeStack() state.Item {
+	e, _ := p.v.Stacks.Get(p.stack.Name)
+	hasBegun := deployment.RecordMovedTags(p.v, &p.stack, p.deployed, p.now)
+	if !hasBegun && slices.Equal(p.stack.Refreshes, e.Value.Refreshes) {
+		return nil
+	}
+	return state.Item{state.Put(p.stack.Name, e.Version, p.stack)}
+}
+
+// Refresh pins newly resolved digests and restarts the services whose images changed, after the jobs that they await.
+// Any other job uses the new digest for its next run. It returns no items if every image is up to date.
+// In a stack with beforeUpdate data, all that happens after a snapshot.
 func Refresh(v *state.View, stack string, refs []Ref, now time.Time) (items []state.Item, message string) {
 	return applyRefresh(v, stack, refs, now, delaysRefresh(v, stack))
 }
@@ -137,44 +191,69 @@ func writtenFormerPath(v *state.View, service string) (path string) {
 }
 
 func applyRefresh(v *state.View, stack string, refs []Ref, now time.Time, delay bool) ([]state.Item, string) {
-	var items []state.Item
-	var changed, restarted []string
+	var item state.Item
+	var changed []string
+	p := newPinning(v, stack, now, delay)
+	jobs := JobsBefore(v, stack, refs, now)
 	for key, e := range v.Services.Below(stack + "/") {
 		if path := writtenFormerPath(v, key); path != "" {
 			changed = append(changed, key+" keeps its images, because new tasks would delete what it has written to "+path)
 			continue
 		}
-		var item state.Item
+		name := key[len(stack)+1:]
+		var own state.Item
 		var tags []string
 		for _, ref := range refs {
-			if state.ServiceKey(stack, ref.Service) != key {
+			if ref.Service != name {
 				continue
 			}
-			changes, moved := pinImage(v, stack, ref, delay)
-			item = append(item, changes...)
-			if moved {
+			if text := p.describe(ref, e.Value.Target); text != "" {
+				changed = append(changed, text)
+			}
+			changes, isPinned := p.add(ref)
+			own = append(own, changes...)
+			if isPinned {
 				tags = append(tags, ref.Image)
-				old := cmp.Or(PinOf(v, stack, e.Value.Target, ref.Container), "unresolved")
-				changed = append(changed, fmt.Sprintf("%s: %s changes from %s to %s", key, ref.Image, old, ref.Digest))
 			}
 		}
-		if len(item) == 0 {
+		if len(jobs[name]) > 0 {
+			changed = append(changed, key+" first waits for a run of "+state.ListSome(jobs[name]))
+		}
+		if len(own) == 0 {
 			continue
 		}
-		if len(tags) > 0 && !delay && !v.Specs.Ref(e.Value.Target).Value.Service.Job() {
-			restarted = append(restarted, tags...)
+		if len(tags) > 0 && !v.ServiceSpec(e.Value.Target).Job() {
+			p.deployed = append(p.deployed, tags...)
 			e.Value.Restart++
 			deployment.BeginRollout(&e.Value, now)
 		}
-		items = append(items, append(item, state.Put(key, e.Version, e.Value)))
-	}
-	if len(items) > 0 {
-		items[0] = append(items[0], deployment.RecordMovedTags(v, stack, restarted, now)...)
+		item = append(append(item, own...), state.Put(key, e.Version, e.Value))
 	}
 	if delay && len(changed) > 0 {
 		changed = append(changed, deployment.SnapshotAwaited.Message)
 	}
-	return items, cmp.Or(strings.Join(changed, "; "), "all images are up to date")
+	message := cmp.Or(strings.Join(changed, "; "), "all images are up to date")
+	if item = append(item, p.storeStack()...); len(item) == 0 {
+		return nil, message
+	}
+	return []state.Item{item}, message
+}
+
+// describe says what a refresh does with a digest. It returns "" if the service has it.
+func (p *pinning) describe(ref Ref, target string) string {
+	key := state.ServiceKey(p.stack.Name, ref.Service)
+	old := cmp.Or(PinOf(p.v, p.stack.Name, target, ref.Container), "unresolved")
+	switch hasMoved := isNew(p.v, p.stack.Name, ref); {
+	case !hasMoved && slices.ContainsFunc(p.stack.Refreshes, ref.isOf):
+		return fmt.Sprintf("%s still waits for its jobs (see `gitopsctl status %s`)", key, p.stack.Name)
+	case !hasMoved:
+		return ""
+	case p.lacksFormat(ref.Service):
+		return key + " keeps its image, because its jobs can run first only once all nodes are upgraded"
+	case old == ref.Digest:
+		return fmt.Sprintf("%s: %s stays at %s", key, ref.Image, old)
+	}
+	return fmt.Sprintf("%s: %s changes from %s to %s", key, ref.Image, old, ref.Digest)
 }
 
 // RecordDigests stores the digests that a node resolved, so that all tasks of a spec run the same

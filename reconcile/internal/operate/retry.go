@@ -122,6 +122,9 @@ func retryServices(v *state.View, e state.Entry[state.Stack], req RetryRequest, 
 		r.Message = "checking the rollout of " + req.Stack + " again"
 	}
 	r.FollowsGit = stack.Outcome.Trigger.IsValue() // a commit may have waited for this value
+	stack.Undone = slices.DeleteFunc(slices.Clone(stack.Undone), func(u state.Undone) bool {
+		return u.IsRetried && slices.Contains(repeated, u.Service) // this attempt has a result of its own
+	})
 	deployment.Follow(&stack, *stack.Applied, now)
 	r.Changes = append(r.Changes, state.Put(req.Stack, e.Version, stack))
 	return r, nil

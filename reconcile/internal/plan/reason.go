@@ -71,3 +71,6 @@ func ShortCommit(r manifest.Revision) string { return r.Commit[:min(8, len(r.Com
 
 // InPlaceReason is the reason for an update that restarts nothing.
 var InPlaceReason = state.Reason{ID: ReasonRevision, Message: "in place: no task restarts"}
+
+// ReasonCrowded is the note about replicas that share a node needlessly.
+const ReasonCrowded = "placement.crowded"

@@ -107,7 +107,8 @@ func openingTime(before *state.Baseline, spec *manifest.Service, r *state.Report
 	hasMoved := slices.ContainsFunc(r.Sockets.Loopback, wasOpen) ||
 		slices.ContainsFunc(r.Sockets.Open, func(port string) bool { return !wasOpen(port) })
 	listensNowhere := len(r.Sockets.Open)+len(r.Sockets.Loopback) == 0
-	isServer := len(was)+len(r.Exposed)+len(labeledHosts(spec)) > 0
+	isExposed := len(r.Exposed) > 0 && before == nil // a ready predecessor shows more than an image that workers share
+	isServer := isExposed || len(was)+len(labeledHosts(spec)) > 0
 	switch {
 	case hasMoved:
 		return 0

@@ -6,12 +6,14 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/retry"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -48,6 +50,37 @@ func addHoldStatus(v *state.View, st *ServiceStatus) {
 	})
 	if svc.Hold != "" && !blocked && !failing && !awaitsStoppedDependency(v, st, svc) {
 		st.Health = Progressing
+	}
+}
+
+// addRepeatStatus shows a service as updating while its retry or its new digest has yet to start.
+func addRepeatStatus(v *state.View, s *state.Stack, st *ServiceStatus, wanted string) {
+	isDue := slices.ContainsFunc(s.Refreshes, func(r state.Refresh) bool { return r.Service == st.Name })
+	if st.IsUndoneEarlier {
+		svc := lookup.Service(v, state.ServiceKey(s.Name, st.Name))
+		st.IsUndoneEarlier = svc.Target != wanted && !retry.IsUnderWay(s, st.Name, wanted, svc)
+		isDue = isDue || !st.IsUndoneEarlier && svc.Target != wanted
+	}
+	if isDue && deployment.IsOpen(s) && st.Step == state.StepDone {
+		st.worsen(Progressing)
+		st.Step = state.StepUpdating
+	}
+}
+
+// addTrialStatus shows the failing answer that keeps traffic from a new task.
+func addTrialStatus(v *state.View, st *ServiceStatus) {
+	if st.Step != state.StepUpdating {
+		return
+	}
+	for _, e := range state.Sites.Below(v, st.Stack+"/") {
+		trial := &e.Value
+		at := slices.IndexFunc(st.Tasks, func(t TaskStatus) bool { return t.ID == trial.Task && t.Report.Ready() })
+		if trial.IsTrial && trial.Grade == state.SiteFailing && at >= 0 {
+			why := plan.Reasonf(converge.ReasonStarting, "gets no traffic yet: %s", answers.Describe(trial, st.Stack).Message)
+			st.Tasks[at].Report.Health = state.HealthStarting
+			st.Tasks[at].Report.Reason = why
+			st.Reason = cmp.Or(st.Reason, why.Restate("task %d %s", st.Tasks[at].Slot, why.Message))
+		}
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
+	"github.com/gitopsd/gitopsd/reconcile/internal/subnets"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -103,6 +104,8 @@ type StackStatus struct {
 	DeniedAsDeployed bool `json:"deniedAsDeployed,omitempty"`
 	// Updates lists the changes of services that may explain why the stack is not ready.
 	Updates []Update `json:"updates,omitempty"`
+	// Unapplied lists the settings that its networks lack, because tasks are attached.
+	Unapplied []manifest.Change `json:"unapplied,omitempty"`
 }
 
 // ServiceStatus is the current status of a service.
@@ -212,6 +215,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	st.addServices(v, s, rel)
 	st.addHealth(v, s, rel)
 	st.addSync(v, s, &src.Value)
+	st.addNetworks(v, s)
 	st.addReasons(v, s, rel)
 	if st.Ready = st.Sync == Synced && st.Health == Healthy; !st.Ready {
 		st.Updates = findUpdates(v, s, rel)
@@ -233,6 +237,8 @@ func (st *StackStatus) addServices(v *state.View, s *state.Stack, rel *state.Rel
 			one = leavingStatus(v, *s, name, "it was stopped for its successor")
 		}
 		addHoldStatus(v, &one)
+		addRepeatStatus(v, s, &one, rel.Services[name])
+		addTrialStatus(v, &one)
 		addUndoneStatus(v, &one)
 		if deployment.IsFailureHook(rel, name) && !deployment.HasRolloutFailed(s) {
 			one.Health, one.Step, one.Reason = Healthy, state.StepDone, state.Reason{} // the hook is not needed
@@ -274,6 +280,20 @@ func (st *StackStatus) addSync(v *state.View, s *state.Stack, src *state.Source)
 	differs := func(svc ServiceStatus) bool { return svc.Drifted > 0 || svc.IsUndoneEarlier }
 	if st.Sync == Synced && slices.ContainsFunc(st.Services, differs) {
 		st.Sync = OutOfSync
+	}
+}
+
+// addNetworks adds the networks that keep other settings than Git has.
+func (st *StackStatus) addNetworks(v *state.View, s *state.Stack) {
+	for _, c := range subnets.Find(v, s) {
+		if c.IsDue || s.Removing {
+			continue
+		}
+		st.Unapplied = append(st.Unapplied, c.Fields...)
+		st.Reasons = append(slices.Clip(st.Reasons), c.Explain())
+		if st.Sync == Synced {
+			st.Sync = OutOfSync
+		}
 	}
 }
 

@@ -1,0 +1,103 @@
+package reconcile
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file keeps a service from a new digest of its tag until the jobs that it awaits have run with it.
+
+// JobsBefore maps each service that gets one of the digests only after its jobs to those that will run again.
+func JobsBefore(v *state.View, stack string, refs []ImageRef, now time.Time) map[string][]string {
+	return images.JobsBefore(v, stack, refs, now)
+}
+
+// advanceRefreshes starts those jobs, or the services that have waited for them. It reports whether it did, which leaves
+// the services to the next plan.
+func (s *stackRun) advanceRefreshes() bool {
+	if s.dry != nil || deployment.PolicyDenial(&s.next).ID != "" {
+		return false
+	}
+	item := images.Advance(s.v, &s.next, s.now.Log)
+	switch {
+	case len(item) == 0:
+		return false
+	case len(s.next.Refreshes) == len(s.entry.Value.Refreshes):
+		s.plan.Items = append(s.plan.Items, item)
+	default:
+		s.relocations = item
+	}
+	return true
+}
+
+// withRefreshes adds the services that wait for their jobs to the results of the rollouts.
+func (s *stackRun) withRefreshes(r serviceResults) serviceResults {
+	if r.stalled != nil || r.denied || r.isTied {
+		return r
+	}
+	isStopped := func(name string) bool { return deployment.IsStopped(s.v, s.name, name) }
+	incoming := images.Incoming(s.v, &s.next)
+	for _, refresh := range incoming {
+		switch w := images.WaitOf(s.v, s.name, refresh.Service, incoming); {
+		case isStopped(refresh.Service):
+		case w.Failure.ID != "":
+			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: w.Failure}}
+		default:
+			r.pending = r.pending || len(w.Jobs) > 0
+		}
+	}
+	return r
+}
+
+// holdForPulledImages adapts the moves of an update with pull_policy: always. Its first task is only prepared, which
+// shows where the tag points, and is then discarded. No other is created until the jobs have run with that digest.
+func (s *serviceRun) holdForPulledImages(
+	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move,
+) []rollout.Move {
+	if s.dry != nil || svc.Stable == svc.Target {
+		return moves
+	}
+	digests := s.pinnedDigests(svc.Target, target)
+	pulled := images.Pulled(s.v, &s.next, svc, func(container string) string { return digests[container] })
+	isUnresolved := slices.ContainsFunc(pulled, func(r state.Refresh) bool { return r.Digest == "" })
+	awaitsJobs := len(pulled) > 0 && !isUnresolved &&
+		len(images.WaitOf(s.v, s.name, s.service, append(pulled, images.Incoming(s.v, &s.next)...)).Jobs) > 0
+	var out []rollout.Move
+	isProbing := map[int]bool{}
+	for _, slot := range slots {
+		for i := range slot.Tasks {
+			t := &slot.Tasks[i]
+			if t.Why.ID != images.ReasonResolving || t.Desired != state.DesiredReady || t.Spec != svc.Target || slot.Extra {
+				continue
+			}
+			isProbing[slot.Number] = true
+			if !isUnresolved {
+				why := plan.Reasonf(images.ReasonResolving, "it has resolved the image")
+				out = append(out, rollout.Move{Verb: rollout.Stop, Slot: slot.Number, Task: t.ID, Why: why})
+			}
+		}
+	}
+	for _, m := range moves {
+		switch {
+		case isProbing[m.Slot]:
+			continue
+		case m.Verb != rollout.Make || m.Held != nil:
+		case isUnresolved:
+			m.Ready = true
+			m.Why = plan.Reasonf(images.ReasonResolving, "resolves the image for the jobs that the service awaits")
+		case awaitsJobs && m.Why.ID == rollout.ReasonMissing && s.mayRunStable(svc, target, m.Slot):
+			m.Held = &state.Kept{Spec: svc.Stable, Revision: svc.StableRevision}
+		case awaitsJobs:
+			continue
+		}
+		out = append(out, m)
+	}
+	return out
+}
