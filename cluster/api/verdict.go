@@ -66,6 +66,8 @@ const (
 	// ReasonRoutePending either disappears or turns into a problem, so `sync --wait` waits for it.
 	ReasonRoutePending  = verdict.ReasonRoutePending
 	ReasonRestoreFailed = "volume.restore-failed"
+	// RuleUnused is the notice of files that no stack uses.
+	RuleUnused = "layout-skipped"
 	// RuleVariableUnset is the problem of a variable without a value.
 	RuleVariableUnset = verdict.RuleVariableUnset
 )

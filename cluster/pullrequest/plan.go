@@ -198,17 +198,19 @@ func stepsByStack(plan api.Preview) map[string][]reconcile.Step {
 var revisionFlag = regexp.MustCompile(" --revision [0-9a-f]+`")
 
 // publicPlan limits a plan to the stacks that a pull request affects, so that a stack that is broken in the base does
-// not fail every check. It also omits what is the same in the base: data that is left behind, unset variables, and the
-// default restrictions of services that exist.
+// not fail every check. It also omits what is the same in the base: data that is left behind, unset variables, unused
+// files, and the default restrictions of services that exist.
 func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 	isOther := func(stack string) bool { return stack != "" && !slices.Contains(stacks, stack) }
 	isOtherProblem := func(p manifest.Problem) bool { return isOther(p.Stack) }
 	plan.Steps = slices.DeleteFunc(plan.Steps, func(s reconcile.Step) bool { return isOther(s.Stack) })
 	plan.Problems = slices.DeleteFunc(plan.Problems, func(p manifest.Problem) bool {
 		isSame := func(b manifest.Problem) bool { b.Line = p.Line; return b == p }
-		isStanding := p.Rule == api.RuleVariableUnset && p.Severity != manifest.Error && slices.ContainsFunc(base.Problems, isSame)
+		isSaidOnce := p.Rule == api.RuleVariableUnset || p.Rule == api.RuleUnused
+		isStanding := isSaidOnce && p.Severity != manifest.Error && slices.ContainsFunc(base.Problems, isSame)
 		return isOther(p.Stack) || isStanding
 	})
+	plan.Known = slices.DeleteFunc(plan.Known, func(p manifest.Problem) bool { return p.Rule == api.RuleUnused })
 	plan.Findings = slices.DeleteFunc(plan.Findings, isOtherProblem)
 	plan.Data = slices.DeleteFunc(plan.Data, func(d api.DataNote) bool {
 		return isOther(d.Stack) || !d.StartsEmpty() && slices.Contains(base.Data, d)

@@ -37,6 +37,7 @@ type directory struct {
 	name, alias string
 
 	otherFiles   []string // further files of the default format
+	deployables  []deployable
 	foreignDirs  []string // hidden and vendored subdirectories
 	isRepository bool
 	misnamed     misnamedFile // only if it has no stack
@@ -74,6 +75,7 @@ func (w *walker) walk(dir string) error {
 	}
 	w.dirs[dir] = d
 	w.addCandidates(d, "")
+	w.deployables = append(w.deployables, d.deployables...)
 	for _, name := range d.foreignDirs {
 		w.walkForeign(name, name)
 	}
@@ -143,6 +145,7 @@ func (w *walker) readDirectory(dir string) (*directory, error) {
 		}
 		w.tree.ResetReadLimit() // the limit is for the files of one stack
 	}
+	d.deployables = findDeployables(w.tree, dir, entries, d.files)
 	d.hasNames = needsNames
 	if needsNames && len(d.files) > 0 {
 		w.readNames(d)

@@ -54,6 +54,7 @@ type Loader struct {
 	problems       []manifest.Problem // those that concern no single stack
 	hasBadSettings bool               // gitops.yaml has an error, so nothing renders
 	candidates     []Candidate        // the files of the default format that discovery saw
+	deployables    []deployable       // those of other formats
 
 	sets     map[string][]manifest.VariableSet // stored variables by [manifest.VariableScope.Owner]
 	deployed func() []manifest.DeployedStack

@@ -17,14 +17,15 @@ type Rendering struct {
 	Problems []manifest.Problem
 	Survey   *StackSurvey // nil unless this is a survey
 
-	storeReads   []manifest.StoreRead
-	encrypted    []string // the SOPS files that it uses
-	buildable    []manifest.Buildable
-	isIncomplete bool                 // see [manifest.Bundle.Incomplete]
-	isDeclared   bool                 // see Plan
-	listing      settings.Listing     // see Plan
-	conditions   []func(*Loader) bool // on the cluster's values, under which it can be reused
-	sharing      []func(*Loader) bool // those of the conditions that concern the Secrets of other stacks
+	storeReads    []manifest.StoreRead
+	encrypted     []string // the SOPS files that it uses
+	read, mounted []string // see [checkout.Tree.UsedPaths]
+	buildable     []manifest.Buildable
+	isIncomplete  bool                 // see [manifest.Bundle.Incomplete]
+	isDeclared    bool                 // see Plan
+	listing       settings.Listing     // see Plan
+	conditions    []func(*Loader) bool // on the cluster's values, under which it can be reused
+	sharing       []func(*Loader) bool // those of the conditions that concern the Secrets of other stacks
 }
 
 func (r *Rendering) addCondition(holds func(*Loader) bool) {
@@ -60,6 +61,7 @@ func (l *Loader) read(ctx context.Context, p Plan, tree *Tree) (*Rendering, *Inp
 		return nil, nil, fmt.Errorf("render the stacks: %w", err)
 	}
 	r.finish(in)
+	r.read, r.mounted = tree.UsedPaths()
 	return r, in, nil
 }
 

@@ -44,7 +44,7 @@ func (l *Loader) UnusedFiles(plans []Plan, rendered []*Rendering) []Candidate {
 // sourceProblems returns the problems that concern no single stack.
 func (l *Loader) sourceProblems(plans []Plan, rendered []*Rendering) []manifest.Problem {
 	unused := l.unusedNotices(l.UnusedFiles(plans, rendered))
-	return slices.Concat(l.problems, unused, ignoredNotice(l.ignoredByDiscovery()))
+	return slices.Concat(l.problems, unused, l.unlistedNotices(plans, rendered), ignoredNotice(l.ignoredByDiscovery()))
 }
 
 // unusedNotices reports unused files, but only the first of each foreign directory.

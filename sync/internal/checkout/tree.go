@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -89,6 +90,11 @@ func (t *Tree) Fork() *Tree {
 
 // ResetReadLimit stops counting earlier reads toward [MaxStackRead].
 func (t *Tree) ResetReadLimit() { t.bytesRead = 0 }
+
+// UsedPaths returns the paths that were read or probed, and those whose whole content is used. Both are sorted.
+func (t *Tree) UsedPaths() (read, mounted []string) {
+	return slices.Sorted(maps.Keys(t.accessed)), slices.Sorted(maps.Keys(t.contents))
+}
 
 // AccessedHashes returns the object hash of each path that was read or probed. It is empty for an absent path.
 // The tree must be that of a commit.
