@@ -45,7 +45,7 @@ var composeKeys = map[string]string{
 	"placement.maxPerNode": "deploy.placement.max_replicas_per_node",
 
 	"routes": "x-gitops.route", "probe": "x-gitops.probe", "readiness": "x-gitops.readiness", "allow": "x-gitops.allow",
-	"canary": "x-gitops.rollout.canary", "blueGreen": "x-gitops.rollout.blueGreen", "drain": "x-gitops.drain",
+	"canary": "x-gitops.rollout.canary.steps", "blueGreen": "x-gitops.rollout.blueGreen", "drain": "x-gitops.drain",
 	"rolloutDeadline": "x-gitops.rollout.deadline", "disruption": "x-gitops.disruption", "jobLimit": "x-gitops.job",
 	"exclusive": "x-gitops.exclusive", "disconnect": "x-gitops.disconnect", "stateful": "x-gitops.stateful",
 	"partition": "x-gitops.stateful.partition", "autoscale": "x-gitops.autoscale", "sleep": "x-gitops.scaleToZero",
@@ -56,12 +56,16 @@ var composeKeys = map[string]string{
 
 var (
 	containerField = regexp.MustCompile(`^containers\[([^\]]+)\]\.?`)
+	canaryKeys     = strings.NewReplacer("].weight", "].setWeight", "].replicas", "].setReplicas", "].promote", "].pause")
 	leadingFields  = regexp.MustCompile(`^(\w+)(\.\w+)?`)
 )
 
 // ComposeKey returns the key in a Compose file for the path of a service's field, such as healthcheck.test[3] for
 // containers[web].health.test[3]. The key of a service that is joined to it starts with services.NAME.
 func ComposeKey(service, path string) string {
+	if strings.HasPrefix(path, "canary[") {
+		path = canaryKeys.Replace(path)
+	}
 	prefix := ""
 	if m := containerField.FindStringSubmatch(path); m != nil {
 		if path = path[len(m[0]):]; m[1] != service || path == "" {

@@ -36,7 +36,7 @@ func Markdown(w io.Writer, p api.Preview) {
 // fitting cuts a comment after a whole line, closes what is open there, and says that there is more.
 func fitting(comment string) string { return Truncate(comment, maxComment) }
 
-// Escape returns untrusted text as one line of Markdown without markup, HTML or mentions.
+// Escape returns untrusted text as one line of Markdown without links, HTML or mentions. Backticks mark code.
 func Escape(text string) string { return md(text) }
 
 // Code is like [Escape], but formats the text as code.
@@ -198,7 +198,11 @@ func markdownProblems(w io.Writer, title string, ps []manifest.Problem) {
 				at += fmt.Sprintf(":%d", p.Line)
 			}
 		}
-		fmt.Fprintf(w, "| %s | %s | %s | %s |\n", md(string(p.Severity)), code(p.Rule), code(at), md(p.Message))
+		at = code(at)
+		if p.File != "" && p.Service != "" { // an exemption needs both names
+			at += "<br>" + code(p.Stack+"/"+p.Service)
+		}
+		fmt.Fprintf(w, "| %s | %s | %s | %s |\n", md(string(p.Severity)), code(p.Rule), at, md(p.Message))
 	}
 	if n := len(ps) - maxSteps; n > 0 {
 		fmt.Fprintf(w, "\nAnd %d more.\n", n)
@@ -214,7 +218,23 @@ func short(s string, limit int) string {
 
 // md writes text so that Markdown and HTML find nothing of theirs in it. Every letter with a meaning becomes a character reference, which
 // both only turn back when they show it. An invisible space breaks mentions, which forges look for in what is shown, too.
-func md(s string) string { return strings.ReplaceAll(escape(s, maxProse), "&#64;", "&#64;\u200b") }
+// Only text between backticks is formatted, as code.
+func md(s string) string {
+	var b strings.Builder
+	parts := strings.Split(short(CleanLine(s), maxProse), "`")
+	for i, part := range parts {
+		text := escape(part, len(part))
+		switch isQuoted := i%2 == 1; {
+		case isQuoted && i < len(parts)-1:
+			b.WriteString("<code>" + text + "</code>")
+			continue
+		case isQuoted: // it is not closed
+			b.WriteString("&#96;")
+		}
+		b.WriteString(strings.ReplaceAll(text, "&#64;", "&#64;\u200b"))
+	}
+	return b.String()
+}
 
 // code writes text as code that stands in a table: HTML's code, since Markdown's own can't hold every letter. Forges link nothing in it.
 func code(s string) string {

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -62,12 +63,12 @@ func TestMarkdownFitsIntoAComment(t *testing.T) {
 	}
 }
 
-// FuzzMarkdown: nothing that a file or a commit says gets a meaning in a comment.
+// FuzzMarkdown: nothing that a file or a commit says gets a meaning in a comment, except as code.
 func FuzzMarkdown(f *testing.F) {
 	f.Add("</code><script>alert(1)</script>")
 	f.Add("[x](javascript:alert(1)) ![i](http://h/i.png) @all | `a` \n# b")
 	f.Fuzz(func(t *testing.T, s string) {
-		out := md(s)
+		out := regexp.MustCompile("<code>([^<]*)</code>").ReplaceAllString(md(s), " $1 ")
 		if i := strings.IndexAny(out, "<>[]()|`*_\\\n\"'@!~$"); i >= 0 {
 			t.Fatalf("md(%q) = %q lets %q pass", s, out, out[i])
 		}

@@ -256,14 +256,20 @@ func fieldsOf(p api.Preview, s reconcile.Step) (out []manifest.Change) {
 		if s.Service != "" && slices.Contains(p.Compose, s.Stack) {
 			f.Old, f.New = ComposeValue(f.Path, f.Old), ComposeValue(f.Path, f.New)
 			f.Path = api.ComposeKey(s.Service, f.Path)
+		} else if strings.HasPrefix(f.Path, "canary") { // other formats have the same keys
+			f.Old, f.New = ComposeValue(f.Path, f.Old), ComposeValue(f.Path, f.New)
+			f.Path = strings.TrimPrefix(api.ComposeKey(s.Service, f.Path), "x-gitops.rollout.")
 		}
 		out = append(out, f)
 	}
 	return out
 }
 
-// ComposeValue returns the JSON value of a field, with ports in Compose's short syntax.
+// ComposeValue returns the JSON value of a field, with ports in Compose's short syntax, and canary steps as written.
 func ComposeValue(path, value string) string {
+	if steps, isCanary := canaryValue(path, value); isCanary {
+		return steps
+	}
 	var ports []manifest.Port
 	isList, isOne := path == "ports", strings.HasPrefix(path, "ports[") && strings.HasSuffix(path, "]")
 	if isList && json.Unmarshal([]byte(value), &ports) != nil || isOne && json.Unmarshal([]byte("["+value+"]"), &ports) != nil {
