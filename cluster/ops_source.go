@@ -44,7 +44,7 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 			pacer.Resume(name)
 			pacer.Expect(name)
 		}
-		rev, err := n.syncSource(ctx, name, op.Force)
+		rev, err := n.syncSource(ctx, name, op)
 		if err != nil {
 			failed = append(failed, err)
 		} else if st, ok := n.View().Stacks.Get(op.Stack); op.Stack == "" || (ok && st.Value.Source == name) {
@@ -63,25 +63,25 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 	return res, errors.Join(failed...)
 }
 
-// syncSource syncs one source, starting over if its settings change meanwhile. With offline, it
+// syncSource syncs one source, starting over if its settings change meanwhile. With op.Force, it
 // renders the accepted revision again without contacting the repository.
-func (n *Node) syncSource(ctx context.Context, name string, offline bool) (rev manifest.Revision, err error) {
+func (n *Node) syncSource(ctx context.Context, name string, op api.Operation) (rev manifest.Revision, err error) {
 	for range control.MaxAttempts {
-		if rev, err = n.syncOnce(ctx, name, offline); !errors.Is(err, control.ErrConflict) {
+		if rev, err = n.syncOnce(ctx, name, op); !errors.Is(err, control.ErrConflict) {
 			return rev, err
 		}
 	}
 	return rev, api.Conflictf("source %s: conflict with concurrent updates; try again", name)
 }
 
-func (n *Node) syncOnce(ctx context.Context, name string, offline bool) (manifest.Revision, error) {
+func (n *Node) syncOnce(ctx context.Context, name string, op api.Operation) (manifest.Revision, error) {
 	v := n.View()
 	e, ok := v.Sources.Get(name)
 	if !ok { // removed concurrently
 		return manifest.Revision{}, api.NotFoundf("source", name, control.Keys(v.Sources))
 	}
 	rev, err := e.Value.Accepted, error(nil)
-	if !offline || rev.Commit == "" {
+	if !op.Force || rev.Commit == "" {
 		rev, err = n.reviewer.ResolveTip(ctx, e.Value)
 	}
 	if err == nil {
@@ -92,6 +92,11 @@ func (n *Node) syncOnce(ctx context.Context, name string, offline bool) (manifes
 	}
 	if isUnavailable(err) || errors.Is(err, control.ErrConflict) {
 		return rev, err
+	}
+	if op.Reason == api.RetriedSync && admission.IsOutage(&e.Value, err) {
+		outage := api.Invalidf("source %s: %v", name, err)
+		outage.Reason = api.ReasonSourceUnreachable
+		return rev, outage
 	}
 	if err != nil {
 		cause := err

@@ -114,9 +114,15 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	}
 	st.NoQuorum, st.Conditions = q.lost, clusterConditions(v, r.backend, q, r.caller)
 	others := slices.DeleteFunc(sourcesOf(v), func(s SourceStatus) bool { return r.caller.ownsSource(s.Name) })
+	notices := slices.Clip(noticesOf(v, r.backend))
+	if isOneStack && len(st.Stacks) == 1 {
+		for _, why := range reconcile.CrowdedServices(v, st.Stacks[0].Name) {
+			notices = append(notices, Notice{Stack: st.Stacks[0].Name, Service: why.Cause.Service, Reason: why, Severity: SeverityInfo})
+		}
+	}
 	st.Concerns = r.caller.audience(isOneStack).Select(Concerns(Evidence{
 		Now: r.now(), Stacks: st.Stacks, Sources: append(r.caller.visibleSources(v), others...), Nodes: nodesOf(v), Conditions: st.Conditions,
-		Notices: noticesOf(v, r.backend), Network: reconcile.NetworkNotices(v),
+		Notices: notices, Network: reconcile.NetworkNotices(v),
 	}), st.Stacks)
 	st.Verdicts = verdict.Verdicts(v, st.Stacks, st.Concerns)
 	if !isOneStack {

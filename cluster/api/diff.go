@@ -5,9 +5,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// ListDifferences compares Git with what runs, for the stacks that are not Synced.
+// ListDifferences compares Git with what runs.
 var ListDifferences = newEndpoint[StackQuery, []Difference]("GET /v1/diff", RoleViewer, stackScope,
-	"Compare Git with what runs in the stacks that are not Synced")
+	"Compare Git with what runs")
 
 // Kinds of [state.Drift] that only the API reports.
 const (
@@ -25,5 +25,5 @@ type Difference struct {
 	Git     manifest.Revision `json:"git,omitzero"`
 	Running manifest.Revision `json:"running,omitzero"`
 	Tasks   []string          `json:"tasks,omitempty"` // that run the other version
-	Reason  state.Reason      `json:"reason,omitzero"` // why the stack is not Synced
+	Reason  state.Reason      `json:"reason,omitzero"` // why it differs
 }

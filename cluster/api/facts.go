@@ -198,6 +198,7 @@ func historyOf(v *state.View, c Caller, stack string) (StackHistory, error) {
 	}
 	s := e.Value
 	h := StackHistory{Stack: stack, Pinned: s.Pinned, Outcomes: outcomesOf(s)}
+	h.Labels = labelsOf(v, stack, h.Outcomes)
 	if s.Stable != nil {
 		h.Stable = s.Stable.Revision
 	}

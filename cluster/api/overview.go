@@ -85,6 +85,7 @@ type StackSummary struct {
 	Reasons      []state.Reason   `json:"reasons,omitempty"`
 	ReadyTasks   int              `json:"readyTasks"` // jobs are not counted
 	DesiredTasks int              `json:"desiredTasks"`
+	Label        string           `json:"label,omitempty"` // see [LabelOf]
 }
 
 func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
@@ -97,7 +98,7 @@ func overviewOf(_ context.Context, r Reader, _ struct{}) (Overview, error) {
 	for i, s := range status.Stacks {
 		row := StackSummary{
 			Name: s.Name, Source: s.Source, Sync: s.Sync, Health: s.Health, Outcome: s.Outcome, Reasons: s.Reasons,
-			Node: s.Node,
+			Node: s.Node, Label: LabelOf(&s),
 		}
 		for _, svc := range s.Services {
 			if !verdict.IsJob(&svc) {

@@ -9,6 +9,13 @@ import (
 // RelayedWebhook is the reason of an [OpSync] with which a node passes a webhook to the leader. It only triggers a poll.
 const RelayedWebhook = "relayed webhook"
 
+// RetriedSync is the reason of an [OpSync] whose caller tries again after [ReasonSourceUnreachable]. The source then
+// does not count as failing before its polls say so.
+const RetriedSync = "retried by the caller"
+
+// ReasonSourceUnreachable is the reason of such a sync's error, if a Git server that has worked does not answer.
+const ReasonSourceUnreachable = "source.fetch"
+
 // ListPolls returns the time of each source's next poll, by its name.
 var ListPolls = newEndpoint[struct{}, map[string]time.Time]("GET /v1/polls", RoleViewer, stackScope,
 	"List when each source is polled next")

@@ -49,6 +49,8 @@ type StackDetail struct {
 	RollbackTargets []string `json:"rollbackTargets,omitempty"`
 	// CanResume is set if a user suspended the stack. A suspension in Git ends only there.
 	CanResume bool `json:"canResume,omitempty"`
+	// Label is the result of [LabelOf].
+	Label string `json:"label,omitempty"`
 }
 
 // ServiceDetail describes a service's volumes and rollout.
@@ -103,6 +105,7 @@ func stackDetailOf(_ context.Context, r Reader, q StackQuery) (StackDetail, erro
 		WantedCommit: stack.Wanted.Revision.Commit,
 		Concerns:     st.Concerns,
 		Causes:       Causes(st.Concerns),
+		Label:        LabelOf(&status),
 		CanResume:    stack.Suspended != nil,
 	}
 	for _, o := range stack.History {

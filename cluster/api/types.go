@@ -587,4 +587,6 @@ type StackHistory struct {
 	Held *Progress `json:"held,omitempty"`
 	// Outcomes are of the revisions that it was told to be. That of one that is still being rolled out has the reason why it is not ready yet.
 	Outcomes []state.Outcome `json:"outcomes"`
+	// Labels has what people read instead of an outcome, if anything, at the same index.
+	Labels []string `json:"labels,omitempty"`
 }

@@ -19,8 +19,8 @@ func (c *cli) diffCmd() *cobra.Command {
 		Use:   "diff [STACK]",
 		Short: "Compare Git with what runs",
 		Long: `Compare Git with what runs, field by field and file by file. This shows a version that was rolled
-back, is being rolled out or is held, and drift: changes that were made on a node. To preview a
-revision before pushing it, use plan.
+back, is being rolled out or is held, a stopped service, a network that keeps its old subnet, and
+drift: changes that were made on a node. To preview a revision before pushing it, use plan.
 
 Exit codes: 0 no difference, 1 differences found, 2 error.`,
 		Example:           "  gitopsctl diff shop",
@@ -111,7 +111,7 @@ func (c *cli) unobserved(ctx context.Context, stack string) string {
 
 func (c *cli) writeDifferences(all []api.Difference) {
 	for i, d := range all {
-		if i == 0 || all[i-1].Stack != d.Stack {
+		if i == 0 || all[i-1].Stack != d.Stack || all[i-1].Reason != d.Reason {
 			cause, next := api.SplitReason(d.Reason)
 			c.textReport().Headline(bold, cleanLine(d.Stack),
 				reason(state.Reason{ID: d.Reason.ID, Message: "differs from " + cmp.Or(report.Commit(d.Git), "Git")}))

@@ -141,7 +141,7 @@ func (c *cli) writeExemption(ctx context.Context, rule string) {
 		}
 	}
 	if len(subjects) == 0 {
-		subjects = []string{cleanLine(rule) + "\n      stack: STACK\n      service: SERVICE"}
+		subjects = []string{cleanLine(rule) + "\n      stack: STACK # no deployed commit has this finding, so take both names from the plan\n      service: SERVICE"}
 	}
 	file := "/etc/gitopsd/policy/" + policy.ExemptionsFile
 	activation := "If the agent has --policy, use that directory: it applies within seconds. Otherwise run:\n\n" +

@@ -66,13 +66,15 @@ func (c *cli) historyTable(h api.StackHistory) *table {
 	if p := h.Held; p != nil && c.output != "name" { // the names are for rollback
 		t.add(p.Revision.Commit, text(revision(p.Revision)), word(string(p.End)), text(""), text(""), text(reason(p.Reason)), text(""), text(""))
 	}
-	for _, o := range h.Outcomes {
+	for i, o := range h.Outcomes {
 		took := ""
 		if !o.Ended.IsZero() {
 			took = o.Ended.Sub(o.Started).Round(time.Second / 10).String()
 		}
 		kind := word(string(o.Kind))
-		if o.Kind == "" {
+		if i < len(h.Labels) && h.Labels[i] != "" {
+			kind = word(h.Labels[i])
+		} else if o.Kind == "" {
 			kind.text = activity(o)
 		}
 		t.add(o.Revision.Commit, text(revision(o.Revision)), kind, text(c.when(o.Started)), text(took), text(outcomeReason(o)),

@@ -104,10 +104,12 @@ func styleOf(word string) style {
 		string(state.PhaseComplete), api.NodeAlive:
 		return good
 	case string(reconcile.Blocked), string(reconcile.Failed), string(reconcile.Degraded), string(state.Stalled), api.SourceFailing,
-		string(state.PhaseFailed), string(state.HealthUnhealthy), string(reconcile.Missing), string(manifest.Error), api.NodeGone:
+		string(state.PhaseFailed), string(state.HealthUnhealthy), string(reconcile.Missing), string(manifest.Error), api.NodeGone,
+		api.LabelCanaryFailing:
 		return bad
 	case string(reconcile.OutOfSync), string(reconcile.Progressing), string(reconcile.Suspended), string(state.RolledBack),
-		string(state.Aborted), api.SourceWaiting, string(manifest.Warn), string(state.HealthStarting), string(state.HealthUnready), api.NodeHeld, api.NodeSilent:
+		string(state.Aborted), api.SourceWaiting, string(manifest.Warn), string(state.HealthStarting), string(state.HealthUnready), api.NodeHeld, api.NodeSilent,
+		api.LabelPartlyRolledBack, api.LabelAwaitingPromotion:
 		return warn
 	}
 	return plain

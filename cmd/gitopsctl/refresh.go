@@ -11,6 +11,8 @@ func (c *cli) refreshCmd() *cobra.Command {
 		"Resolve image tags again and roll out new digests",
 		`Resolve the image tags of a stack or service again, and roll out the services whose tag now points
 to another digest. Otherwise a service keeps its digest until image: changes in Git or its
-pull_policy requests a pull. With pull_policy: never, no registry is contacted.`,
+pull_policy requests a pull. With pull_policy: never, no registry is contacted.
+
+The jobs that such a service awaits run first, if their digest differs from that of their last run.`,
 		"  gitopsctl refresh shop/web\n  gitopsctl refresh shop && gitopsctl rollout status shop --watch")
 }

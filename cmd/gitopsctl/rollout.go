@@ -220,7 +220,7 @@ func rolloutRowOf(v api.Verdict, stack reconcile.StackStatus, s reconcile.Servic
 	case s.Step == state.StepRollback || v.Reason.ID == reconcile.ReasonRollingBack:
 		row.state = "rolling back"
 	default:
-		row.state = string(cmp.Or(s.Step, state.StepMonitoring))
+		row.state = cmp.Or(api.LabelOfStep(row.why), string(s.Step), string(state.StepMonitoring))
 	}
 	return row
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,7 +27,8 @@ func (c *cli) statusCmd() *cobra.Command {
 CRITICAL, ERROR, then WARNING. Notes follow the tables. Messages wrap at 100 columns, or at COLUMNS.
 
 SYNC compares the stack with Git. HEALTH describes its tasks. OUTCOME is the result of its last
-rollout. After a rollback, REVISION shows the running revision, followed by the failed one.
+rollout. After a rollback, REVISION shows the running revision, followed by the failed one. After
+a partial one, it shows that of each changed service.
 
 Exit codes: 0 no problem, or only lesser warnings such as a failed backup; 1 something is down or
 unknown (the quorum, a node, a service or a route), a stack is Blocked, Failed or Stalled, (without
@@ -241,8 +243,16 @@ func activity(o state.Outcome) string {
 	return "rolling out"
 }
 
-// runs names the revision of an outcome that runs now.
-func runs(o state.Outcome) string {
+func outcomeCell(s *reconcile.StackStatus) cell {
+	return word(cmp.Or(api.LabelOf(s), string(s.Outcome.Kind)))
+}
+
+// runs names the revisions that a stack runs now.
+func runs(s *reconcile.StackStatus) string {
+	if versions := api.VersionsOf(s); versions != "" {
+		return versions
+	}
+	o := &s.Outcome
 	if o.To.Commit != "" && o.Trigger.Kind != "" { // no commit has failed
 		return revision(o.To)
 	}
@@ -278,8 +288,8 @@ func stackTableWith(c *cli, stacks []reconcile.StackStatus, hasNodes bool) *tabl
 			reason = s.Reasons[0].ID
 		}
 		cells := []cell{
-			text(s.Name), word(string(s.Sync)), word(string(s.Health)), word(string(s.Outcome.Kind)),
-			text(fmt.Sprintf("%d/%d", ready, desired)), text(runs(s.Outcome)), text(c.when(since)), text(s.Source), text(reason),
+			text(s.Name), word(string(s.Sync)), word(string(s.Health)), outcomeCell(&s),
+			text(fmt.Sprintf("%d/%d", ready, desired)), text(runs(&s)), text(c.when(since)), text(s.Source), text(reason),
 		}
 		if hasNodes {
 			cells = slices.Insert(cells, 1, text(s.Node))
@@ -305,12 +315,12 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 		health.text += " (suspended: new commits are not deployed)"
 	}
 	field("Health", health)
-	out := word(string(s.Outcome.Kind))
+	out := outcomeCell(&s)
 	if s.Outcome.Kind == "" && s.Outcome.Revision.Commit != "" {
-		out.text = activity(s.Outcome)
+		out.text = cmp.Or(api.LabelOf(&s), activity(s.Outcome))
 	}
 	field("Outcome", out)
-	field("Revision", text(runs(s.Outcome)))
+	field("Revision", text(runs(&s)))
 	if s.Revision.Commit != "" && s.Revision != s.Outcome.Revision {
 		field("In Git", text(revision(s.Revision)))
 	}

@@ -46,6 +46,7 @@ accept connections. A terminal shows live progress for each service, including i
 several stacks, the highest exit code applies. If the commit changes a stack, the earlier failures
 of other stacks are shown but do not count. A rollout of an earlier commit that is still under way
 counts, unless you name another stack. A superseded commit gets the outcome of its successor.
+An unreachable Git server is tried again until the timeout.
 
 Exit codes without --wait: 0 fetched and evaluated, 2 error.
 
@@ -80,7 +81,7 @@ func (c *cli) sync(ctx context.Context, o syncOptions) error {
 	defer cancel()
 	err := c.syncAll(limited, o)
 	if o.wait && limited.Err() != nil && ctx.Err() == nil {
-		if errors.Is(err, errSyncUnanswered) {
+		if errors.Is(err, errSyncUnanswered) || errors.Is(err, errSourceUnreachable) {
 			return exitCode{exitTimeout, err}
 		}
 		c.unfinished(ctx, o.target)
@@ -152,17 +153,16 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 	for i, s := range sources {
 		var res api.Result
 		err := c.patient(ctx, func() (err error) {
-			op := api.Operation{Kind: api.OpSync, ID: api.NewRequestID(), Actor: c.actor(), Source: s, Stack: stack}
-			if res, err = c.daemon().Operate(ctx, op); api.KindOf(err) == api.NotFound && stack != "" && from[stack] != "" { // it was removed a moment ago
-				op.ID, op.Source, op.Stack = api.NewRequestID(), from[stack], ""
-				res, err = c.daemon().Operate(ctx, op)
+			res, err = c.fetch(ctx, s, stack, o.wait)
+			if api.KindOf(err) == api.NotFound && stack != "" && from[stack] != "" { // it was removed a moment ago
+				res, err = c.fetch(ctx, from[stack], "", o.wait)
 			}
 			return err
 		})
 		if stack != "" && api.KindOf(err) == api.NotFound && len(st.Only) == 0 {
 			return c.unknown(ctx, o)
 		}
-		if err != nil && o.wait && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		if err != nil && o.wait && errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(err, errSourceUnreachable) {
 			err = errSyncUnanswered
 		}
 		if err != nil {
@@ -190,7 +190,7 @@ func (c *cli) syncOwnSources(ctx context.Context, st api.Status, o syncOptions) 
 	var index uint64
 	for _, source := range slices.DeleteFunc(sourceNames(st), api.IsPreviewSource) {
 		err := c.patient(ctx, func() error {
-			res, err := c.daemon().Operate(ctx, api.Operation{Kind: api.OpSync, ID: api.NewRequestID(), Actor: c.actor(), Source: source})
+			res, err := c.fetch(ctx, source, "", o.wait)
 			index = max(index, res.Index)
 			return err
 		})
@@ -317,7 +317,8 @@ func earlierFailures(st api.Status, synced api.Result, began time.Time) (stacks 
 	for _, s := range st.Stacks {
 		verdict := st.VerdictOf(s.Name)
 		isUntouched := s.Source == synced.Source && s.Outcome.Revision != synced.Revision
-		hasFailedBefore := failed(s.Outcome) && s.Outcome.Ended.Before(began)
+		hasFailedAgain := s.Outcome.IsRetry && verdict.End == api.EndRolledBack && !began.IsZero()
+		hasFailedBefore := failed(s.Outcome) && s.Outcome.Ended.Before(began) || hasFailedAgain
 		wasDown := verdict.Failure != nil && !verdict.Failure.Since.IsZero() && verdict.Failure.Since.Before(began)
 		wasDenied := s.DeniedAsDeployed && !began.IsZero()
 		if isUntouched && (wasDenied || !began.IsZero() && isOnlyOff(s, synced.Revision) || (hasFailedBefore || wasDown) && !verdict.IsHeld()) {
@@ -342,9 +343,12 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier, unto
 	}
 	t := &table{columns: []string{"STACK", "TARGET", "OUTCOME", "TASKS"}}
 	for _, p := range ends {
-		outcome := word(string(p.End))
-		if p.To.Commit != "" && p.Change == "" {
+		outcome := word(p.Describe())
+		if p.To.Commit != "" && p.Change == "" && p.Label == "" {
 			outcome.text += " to " + revision(p.To)
+		}
+		if p.LeftOut != "" {
+			outcome.text += " without " + p.LeftOut
 		}
 		t.add(p.Stack, text(p.Stack), text(revision(p.Revision)), outcome, text(fmt.Sprintf("%d/%d", p.Ready, p.Desired)))
 	}
@@ -490,7 +494,7 @@ func held(st api.Status, source string) []api.Progress {
 // progressOf tells how far a stack is.
 func progressOf(p api.Progress) string {
 	if p.End != "" {
-		return string(p.End)
+		return p.Describe()
 	}
 	if p.Reason.ID == reconcile.ReasonPruned {
 		return fmt.Sprintf("removing, %s ready", plural(p.Ready, "task"))

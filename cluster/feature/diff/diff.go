@@ -1,10 +1,12 @@
 // Package diff compares Git with what runs. It covers versions that were rolled back, are being rolled out or are
-// held. Changes that were made on a node are drift, which each node reports.
+// held, stopped services, and networks that keep old settings.
+// Changes that were made on a node are drift, which each node reports.
 package diff
 
 import (
 	"context"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -56,9 +58,57 @@ type plan struct {
 // compareStack returns nothing only if the stack runs what Git asks for.
 func (c *comparison) compareStack(ctx context.Context, name string) (out []api.Difference) {
 	status, ok := reconcile.StatusOf(c.v, name)
-	if !ok || status.Sync == reconcile.Synced {
+	if !ok {
 		return nil
 	}
+	if len(status.Unapplied) > 0 {
+		d := difference(name, "", manifest.Revision{}, asDrift(status.Unapplied))
+		d.Git = status.Revision
+		d.Reason = status.Reasons[slices.IndexFunc(status.Reasons, func(why state.Reason) bool { return why.ID == "network-kept" })]
+		out = append(out, d)
+	}
+	if status.Sync != reconcile.Synced {
+		out = append(out, c.compareVersions(ctx, &status)...)
+	}
+	return append(out, c.findStopped(&status)...)
+}
+
+// findStopped returns the services that an operator keeps from running.
+func (c *comparison) findStopped(status *reconcile.StackStatus) (out []api.Difference) {
+	add := func(service, cause string, drift state.Drift) {
+		drift.Kind = api.DriftField
+		d := difference(status.Name, service, manifest.Revision{}, []state.Drift{drift})
+		d.Git = status.Revision
+		d.Compose = api.RunsCompose(c.v, status.Name)
+		d.Reason = state.Reason{ID: api.ReasonStopped, Message: cause}.Advise("run `gitopsctl start %s`", d.Task)
+		out = append(out, d)
+	}
+	hold, isHeld := state.Holds.Get(c.v, state.HoldName(status.Name, "user"))
+	for _, svc := range status.Services {
+		if svc.Asleep { // the next request would start it
+			svc.Desired = 1
+		}
+		replicas := state.Drift{Path: "replicas", Have: "0", Want: strconv.Itoa(svc.Desired)}
+		isFinished := svc.Completed >= svc.Desired
+		switch {
+		case !isHeld || !hold.Value.Covers(svc.Name) || svc.Reason.ID == reconcile.ReasonPruned:
+		case svc.Schedule != nil && !svc.Schedule.Suspend:
+			add(svc.Name, hold.Value.Reason.Message, state.Drift{Path: "schedule", Have: "stopped", Want: "active"})
+		case !isFinished:
+			add(svc.Name, hold.Value.Reason.Message, replicas)
+		}
+		for _, joined := range svc.Joined {
+			if e, _ := converge.JoinedRequests.Get(c.v, state.ServiceKey(status.Name, joined)); e.Value.Stopped && !isFinished {
+				add(joined, e.Value.Why, replicas)
+			}
+		}
+	}
+	return out
+}
+
+// compareVersions compares a stack that is not Synced with Git.
+func (c *comparison) compareVersions(ctx context.Context, status *reconcile.StackStatus) (out []api.Difference) {
+	name := status.Name
 	stack := &c.v.Stacks.Ref(name).Value
 	src, _ := c.v.Sources.Get(stack.Source)
 	git, why := src.Value.Seen, state.Reason{}

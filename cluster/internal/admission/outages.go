@@ -27,13 +27,18 @@ type outages struct {
 	failed map[string]outage
 }
 
-// tolerate records the result of a poll, and reports whether it is a failure that nobody needs to know of yet. A source
-// that has never worked is more likely to have a wrong URL.
+// IsOutage reports whether a fetch has failed for a cause that may end by itself. A source that has never worked is more
+// likely to have a wrong URL.
+func IsOutage(source *state.Source, err error) bool {
+	var cause interface{ IsTransient() bool }
+	return errors.As(err, &cause) && cause.IsTransient() && source.Seen.Commit != ""
+}
+
+// tolerate records the result of a poll, and reports whether it is a failure that nobody needs to know of yet.
 func (o *outages) tolerate(source *state.Source, err error) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	var cause interface{ IsTransient() bool }
-	if !errors.As(err, &cause) || !cause.IsTransient() {
+	if !IsOutage(source, err) {
 		delete(o.failed, source.Name)
 		return false
 	}
@@ -46,6 +51,5 @@ func (o *outages) tolerate(source *state.Source, err error) bool {
 	}
 	current.polls++
 	o.failed[source.Name] = current
-	isBrief := current.polls <= toleratedPolls || time.Since(current.since) < toleratedOutage
-	return isBrief && source.Seen.Commit != ""
+	return current.polls <= toleratedPolls || time.Since(current.since) < toleratedOutage
 }

@@ -192,6 +192,11 @@ func (f *facts) endWithOutcome(p *Progress) {
 	}
 	p.endWith(*o)
 	p.StillNew = state.ListSome(f.status.StillNew)
+	p.Label = LabelOf(f.status)
+	p.Versions = VersionsOf(f.status)
+	if p.End == EndDeployed {
+		p.LeftOut = describeLeftOut(f.status)
+	}
 	hasFailed := p.End == EndRolledBack || p.End == EndStalled && !o.Reason.Is(state.ClassWaiting)
 	if failed, found := findFailure(f.status, o.Reason.Cause.Service); found && hasFailed {
 		p.Update = failed.String()
@@ -217,6 +222,7 @@ func (f *facts) countRollout(p *Progress) {
 		p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
 		if begun && svc.Reason.Is(state.ClassStep) { // otherwise an older revision's rollout is waiting, and this one ends it
 			p.End, p.Reason = EndBlocked, svc.Reason
+			p.Label = LabelOf(f.status)
 		}
 	}
 }

@@ -51,11 +51,21 @@ type Progress struct {
 	Update string `json:"update,omitempty"`
 	Commit string `json:"commit,omitempty"`
 	Now    string `json:"now,omitempty"`
+	// Label is what people read instead of End, if that would mislead them.
+	Label string `json:"label,omitempty"`
+	// Versions lists the commit of each changed service after a partial rollback.
+	Versions string `json:"versions,omitempty"`
+	// LeftOut lists what a deployed stack does not run as Git has it.
+	LeftOut string `json:"leftOut,omitempty"`
 }
+
+// Describe returns the ending for people.
+func (p Progress) Describe() string { return cmp.Or(p.Label, string(p.End)) }
 
 // endWith copies the result of a deployment.
 func (p *Progress) endWith(o state.Outcome) {
 	p.End = Ending(o.Kind)
+	p.Label = LabelOfOutcome(o)
 	p.Change = o.Trigger.String()
 	if o.Reason.ID != "" {
 		p.Reason = o.Reason
@@ -95,7 +105,7 @@ var endings = map[Ending]struct {
 
 // Explained returns the cause of an ending and the next step. It has a title and a severity if it needs attention.
 func (p Progress) Explained() Concern {
-	c := Concern{Subject: p.Stack, Stack: p.Stack, Reason: p.Reason.ID, Hint: describeStillNew(p.Stack, p.StillNew)}
+	c := Concern{Subject: p.Stack, Stack: p.Stack, Reason: p.Reason.ID, Hint: describeStillNew(p.Stack, p.StillNew, p.Versions)}
 	c.Update, c.Commit, c.Now = p.Update, p.Commit, p.Now
 	c.quote("", p.Reason)
 	c = c.Described()
@@ -121,6 +131,10 @@ func (p Progress) headline() (Severity, string) {
 		ending = endings[EndPinned]
 	case !needsAttention:
 		return "", ""
+	case p.Label == LabelPartlyRolledBack:
+		ending.headline = headlinePartlyRolledBack
+	case p.Label == LabelCanaryFailing:
+		return SeverityError, subject + " has a failing canary"
 	case p.Reason.Is(state.ClassStep):
 		return SeverityWarning, subject + " is waiting for promotion"
 	}
@@ -130,9 +144,12 @@ func (p Progress) headline() (Severity, string) {
 	return ending.severity, subject + " " + ending.headline
 }
 
-func describeStillNew(stack, services string) string {
+func describeStillNew(stack, services, versions string) string {
 	if services == "" {
 		return ""
+	}
+	if versions != "" {
+		services += " (" + versions + ")"
 	}
 	return "still on the new version: " + services + "; `gitopsctl rollback " + stack + "` returns the whole stack"
 }

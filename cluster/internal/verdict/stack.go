@@ -35,6 +35,7 @@ var reasonRules = []struct {
 	{"stall", (*stackReport).isStall, (*stackReport).addStall},
 	{"rollback", (*stackReport).isRollback, (*stackReport).addRollback},
 	{"earlier rollback", (*stackReport).isUndoneEarlier, (*stackReport).addEarlierRollback},
+	{"unapplied network settings", hasID(reasonNetworkKept), (*stackReport).addDifference},
 	{"anything else", (*stackReport).isUnstated, (*stackReport).addNote},
 }
 
@@ -147,6 +148,8 @@ func (r *stackReport) add(kind ConcernKind, severity Severity, title string, why
 
 func (r *stackReport) addNote(why state.Reason) { r.add(ConcernDeployment, SeverityInfo, "", why) }
 
+func (r *stackReport) addDifference(why state.Reason) { r.add(ConcernDrift, SeverityWarning, "", why) }
+
 func (r *stackReport) addError(why state.Reason) {
 	headline := "is not deployed"
 	if r.isRejected() {
@@ -180,7 +183,10 @@ func (r *stackReport) addRollback(why state.Reason) {
 		return
 	}
 	c := r.add(ConcernRollback, SeverityWarning, r.Name+" "+endings[EndRolledBack].headline, why)
-	c.Hint = describeStillNew(r.Name, state.ListSome(r.StillNew))
+	c.Hint = describeStillNew(r.Name, state.ListSome(r.StillNew), VersionsOf(r.StackStatus))
+	if LabelOf(r.StackStatus) == LabelPartlyRolledBack {
+		c.Title = r.Name + " " + headlinePartlyRolledBack
+	}
 	if r.Outcome.Kind == "" {
 		c.Title = r.Name + " is being rolled back"
 	}

@@ -314,6 +314,8 @@ func UndoNotes(
 		case len(gaps) > 0:
 			notes = append(notes, fmt.Sprintf("No checkpoint can undo all changes of %s: %s.", key, state.ListSome(gaps)))
 		case len(targets[key]) == 0:
+		case specs[key].Replicas > 1 && !slices.ContainsFunc(targets[key], func(t CheckpointTarget) bool { return !t.IsIndirect }):
+			// Its other replicas keep writing to the database, so taking that back is no advice to give in advance.
 		case len(manual) > 0:
 			notes = append(notes, fmt.Sprintf("If %s fails, its data may need `gitopsctl rollback %s --with-data`: %s.",
 				key, stack, state.ListSome(manual)))

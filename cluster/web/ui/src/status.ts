@@ -5,8 +5,8 @@ export const tones = ["bad", "warn", "busy", "neutral", "good"] as const;
 export type Tone = (typeof tones)[number];
 
 const statusesByTone: Record<Tone, string> = {
-  bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk",
-  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved doubted",
+  bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk partlyrolledback canaryfailing",
+  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved doubted awaitingpromotion",
   busy: "progressing updating monitoring starting pulling pending running joining replace update connecting open",
   neutral: "",
   good: "healthy synced deployed following alive complete success create recovered heal live saved inuse valid connected enforce working",
@@ -14,7 +14,7 @@ const statusesByTone: Record<Tone, string> = {
 const toneByStatus = new Map(tones.flatMap((tone) => statusesByTone[tone].split(" ").map((word) => [word, tone])));
 
 export function toneOf(status: string): Tone {
-  return toneByStatus.get(status.toLowerCase()) ?? "neutral";
+  return toneByStatus.get(status.toLowerCase().replaceAll(" ", "")) ?? "neutral";
 }
 
 export function taskStatus({ report }: Task) {

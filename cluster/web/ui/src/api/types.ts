@@ -53,6 +53,7 @@ export interface StackState {
   sync: string;
   health: string;
   outcome: Outcome;
+  label?: string;
   reasons?: Reason[];
 }
 
@@ -516,7 +517,7 @@ export interface Responses {
   whoami: Identity;
   overview: Overview;
   stack: Stack;
-  history: { outcomes: Outcome[] };
+  history: { outcomes: Outcome[]; labels?: string[] };
   commits: Commit[];
   drift: TaskDrift[];
   diff: Difference[];

@@ -15,13 +15,13 @@ export function History({ stack: { name: stack, outcome, rollbackTargets } }: { 
   return (
     <Card title="Deployments">
       <Loaded query={history}>
-        {({ outcomes }) => (
+        {({ outcomes, labels }) => (
           <Table
             rows={outcomes}
             rowKey={(o) => o.started}
             empty={<Empty icon="jobs" title="No deployments yet" />}
             columns={{
-              Outcome: (o) => <Badge status={o.kind ?? "Progressing"} />,
+              Outcome: (o) => <Badge status={labels?.[outcomes.indexOf(o)] || o.kind || "Progressing"} />,
               Commit: (o) => (
                 <>
                   <CommitID revision={o.revision} /> <strong>{commitOf(o)?.subject}</strong>

@@ -55,10 +55,10 @@ function Stacks() {
           Health: (s) => <Badge status={s.health} />,
           Sync: (s) => <Badge status={s.sync} />,
           Tasks: (s) => (s.desiredTasks > 0 ? <Meter value={s.readyTasks} total={s.desiredTasks} /> : <Dash />),
-          "Last deployment": ({ outcome }) =>
+          "Last deployment": ({ outcome, label }) =>
             outcome.revision.commit ? (
               <>
-                <CommitID revision={outcome.revision} /> {humanize(outcome.kind ?? "Started")}{" "}
+                <CommitID revision={outcome.revision} /> {humanize(label ?? outcome.kind ?? "Started")}{" "}
                 <Time at={outcome.ended ?? outcome.started} />
               </>
             ) : (

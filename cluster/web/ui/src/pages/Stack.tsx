@@ -160,7 +160,7 @@ function Header({ stack }: Props) {
       {outcome.revision.commit && (
         <>
           {" "}
-          · <CommitID revision={outcome.revision} /> {humanize(outcome.kind ?? "Started")}{" "}
+          · <CommitID revision={outcome.revision} /> {humanize(stack.label ?? outcome.kind ?? "Started")}{" "}
           <Time at={outcome.ended ?? outcome.started} />
         </>
       )}
