@@ -232,17 +232,17 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 		case p.End == api.EndRolledBack || p.End == api.EndAborted:
 			if i == 0 {
 				p.StillNew, p.Update, p.Now = result.StillNew, result.Update, result.Now
+				p.Versions = result.Versions
 			}
-			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, s.Name+": rolled back "+change, o.Reason)
+			label := strings.ToLower(cmp.Or(p.Label, "rolled back"))
+			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, s.Name+": "+label+" "+change, o.Reason)
 			n.Message = detailsOf(p.Explained())
 			n.Task = o.Reason.Task(s.Name)
 		case p.End == api.EndDeployed && !completesRollback:
 			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, s.Name+": deployed "+change, o.Reason)
 			n.Message = summarizeDeployment(v, deployed, o)
-			if i == 0 && result.Failure != nil {
-				n.Severity = api.NotifySeverityWarning
-				n.Title += ", but it does not work"
-				n.Message = result.Failure.Title
+			if i == 0 {
+				n.addShortcomings(result)
 			}
 		}
 		if o.WorkingRelease() != "" {
@@ -261,6 +261,18 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 		}
 	}
 	return list
+}
+
+// addShortcomings adds to the notification of a deployment what does not work, and what it has left out.
+func (n *notification) addShortcomings(result api.Verdict) {
+	if result.Failure != nil {
+		n.Severity = api.NotifySeverityWarning
+		n.Title += ", but it does not work"
+		n.Message = result.Failure.Title
+	}
+	if result.LeftOut != "" {
+		n.Message += "\nLeft out: " + result.LeftOut + "."
+	}
 }
 
 func summarizeDeployment(v *state.View, before, after api.Deployment) string {

@@ -1,6 +1,7 @@
 package pullrequest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,9 +77,6 @@ func resultOf(p api.Progress) result {
 		out.check, out.why, out.isFinal = forge.Success, "", true
 	case api.EndRolledBack:
 		out.check, out.label = forge.Failure, "Rolled back"
-		if p.StillNew != "" {
-			out.label = "Partly rolled back"
-		}
 	case api.EndSuspended, api.EndPinned:
 	default:
 		switch traits := state.TraitsOf(p.Reason.ID); {
@@ -93,6 +91,7 @@ func resultOf(p api.Progress) result {
 			out.check = forge.Failure
 		}
 	}
+	out.label = cmp.Or(p.Label, out.label)
 	return out
 }
 
@@ -112,7 +111,7 @@ func currentResult(v *state.View, verdict api.Verdict) result {
 		out.why += "; " + keep
 	}
 	if verdict.StillNew != "" {
-		out.why += ". Still on the new version: " + verdict.StillNew
+		out.why += ". Still on the new version: " + verdict.StillNew + " (" + verdict.Versions + ")"
 	}
 	return out
 }
@@ -280,7 +279,7 @@ func (r *reviewer) stackResult(ctx context.Context, v *state.View, p *pull, stac
 		if !isDeployed || err != nil {
 			return out, err
 		}
-		out.why = keptServices(v, o.Release, stack)
+		out.why = withLeftOut(keptServices(v, o.Release, stack), verdict, i == 0)
 		isWatched := i == 0 && r.leader.Now().Log.Before(o.Ended.Add(reconcile.AnswerWatch))
 		if isWatched { // its first requests may still fail
 			out = unlessDown(verdict, out)
@@ -299,6 +298,13 @@ func (r *reviewer) stackResult(ctx context.Context, v *state.View, p *pull, stac
 	}
 	src, _ := v.Sources.Get(r.source)
 	return r.unlessSuperseded(ctx, v, p, src.Value.Accepted.Commit, out)
+}
+
+func withLeftOut(why string, verdict api.Verdict, isLatest bool) string {
+	if !isLatest || verdict.LeftOut == "" {
+		return why
+	}
+	return strings.TrimSpace(why + " Left out: " + verdict.LeftOut + ".")
 }
 
 // unlessDown turns a result into a failure while clients cannot reach its stack.

@@ -81,7 +81,7 @@ var stepRules = []struct {
 			f.rollback().command(), f.Checkpoint.UTC().Format(time.RFC3339))
 	}},
 	{"crashed after its deployment", func(f failure) bool { return f.Phase == reconcile.UpdateCrashed }, func(f failure) string {
-		return "run " + f.rollback().command() + ", or push a fix"
+		return "if it keeps crashing, run " + f.rollback().command() + ", or push a fix"
 	}},
 }
 

@@ -19,7 +19,9 @@ func TestNextStepAfterAFailedUpdate(t *testing.T) {
 		want    string // the start of the advice
 		step    StepKind
 	}{
-		"late crash": {state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed}, "run `gitopsctl rollback shop`,", StepRollback},
+		"late crash": {
+			state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed}, "if it keeps crashing, run `gitopsctl rollback shop`,", StepRollback,
+		},
 		"late crash with data, before later commits": {
 			state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed, Checkpoint: taken, Back: "0123456789"},
 			"run `gitopsctl rollback shop 01234567 --with-data`, which sets aside the writes since 2001-09-09", StepRollbackData,

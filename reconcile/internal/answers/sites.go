@@ -73,7 +73,7 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
 }
 
 // ownerOf returns the stack that goes back first for a site: its own, or that of a proxy which is being deployed, if the
-// proxy has no task or the site's own task still answers.
+// proxy has no task or the site's own task still answers. An automatic retry has failed before, and so comes first.
 func (c *siteCheck) ownerOf(site *state.Site) string {
 	proxy := lookup.Stack(c.View, lookup.StackName(site.Proxy))
 	isBroken := site.Grade == state.SiteFailing && site.Good != "" && !site.IsUnrelated
@@ -81,7 +81,10 @@ func (c *siteCheck) ownerOf(site *state.Site) string {
 	if !isBroken || !deployment.IsOpen(proxy) {
 		return site.Stack
 	}
-	if site.Answer == state.AnswerNoTask || slices.ContainsFunc(c.SitesOf(site.Stack), answersDirectly) {
+	own := lookup.Stack(c.View, site.Stack)
+	latest, _ := deployment.Latest(own)
+	isRetried := latest.IsRetry && deployment.IsOpen(own) && (own.Settled.IsZero() || !c.hasGoneBack(own))
+	if site.Answer == state.AnswerNoTask || !isRetried && slices.ContainsFunc(c.SitesOf(site.Stack), answersDirectly) {
 		return proxy.Name
 	}
 	return site.Stack
