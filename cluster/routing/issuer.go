@@ -3,6 +3,8 @@ package routing
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"maps"
@@ -124,6 +126,18 @@ func (r *request) dueAt(s *certificateStatus, now time.Time) time.Time {
 	return time.Time{}
 }
 
+// isBeforeCA reports whether a time precedes the internal CA. The clock is then behind, and clients would see a
+// certificate from that time as expired.
+func isBeforeCA(v *state.View, now time.Time) bool {
+	e, _ := roots.Get(v, singleton)
+	block, _ := pem.Decode([]byte(e.Value))
+	if block == nil {
+		return false
+	}
+	root, err := x509.ParseCertificate(block.Bytes)
+	return err == nil && now.Before(root.NotBefore)
+}
+
 // issuer maintains the proxies' secrets during one term. Its loop owns the fields.
 type issuer struct {
 	*router
@@ -185,6 +199,7 @@ func (is *issuer) reconcile(ctx context.Context, v *state.View) (sleep time.Dura
 		status, _ := certificates.Get(v, host)
 		switch due := req.dueAt(&status.Value, now); {
 		case is.ordering[host]:
+		case status.Value.Source == req.source && req.mode == manifest.TLSInternal && isBeforeCA(v, now):
 		case due.After(now):
 			sleep = min(sleep, due.Sub(now))
 		case req.mode != modeACME:

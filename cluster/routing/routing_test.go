@@ -107,6 +107,14 @@ func TestCertificateFromTheFutureIsReplaced(t *testing.T) {
 	}
 }
 
+func TestCertificateOutlastsAClockThatIsBehind(t *testing.T) {
+	w := newWorld(t, withRoutes(manifest.Route{Host: "a.test"}))
+	valid := w.settle("").Certificates["a.test"]
+	if w.now = w.now.Add(-120 * day); w.settle("").Certificates["a.test"] != valid {
+		t.Error("a valid certificate was replaced by one that has expired")
+	}
+}
+
 func TestInternalCertificateLifecycle(t *testing.T) {
 	w := newWorld(t, withRoutes(manifest.Route{Host: "a.test"}, manifest.Route{Internal: true, Path: "/x"}))
 	first := w.settle("").Certificates["a.test"]
