@@ -66,6 +66,28 @@ func warningsOf(b *manifest.Bundle) string {
 	return strings.Join(out, "; ")
 }
 
+func TestMovedStackIsAdvisedToKeepItsSecondName(t *testing.T) {
+	load := func(pi, vps string) *manifest.Bundle {
+		o := listedTree(t, "nodes: {nas: {stacks: [nas/*]}, pi: {stacks: ["+pi+"]}, vps: {stacks: [vps/*, "+vps+"]}}",
+			"nas/media", plainFile, "vps/media", plainFile)
+		o.Values.Deployed = func() []manifest.DeployedStack {
+			return []manifest.DeployedStack{
+				{Name: "media", Dir: "nas/media", Node: "nas"}, {Name: "pi-media", Dir: "pi/media", Node: "pi", Project: "media"},
+			}
+		}
+		return rendertest.Load(t, o)
+	}
+	const advised = "{path: vps/media, name: pi-media}"
+	for _, stale := range []string{"{path: pi/media, name: pi-media}", ""} {
+		if got := rendertest.Problems(load(stale, "")); !strings.Contains(got, advised) {
+			t.Errorf("with the item %q:\n%s", stale, got)
+		}
+	}
+	if got := describeListing(load("", advised)); got != "media@nas pi-media@vps" {
+		t.Errorf("after the advice: %s", got)
+	}
+}
+
 func TestListing(t *testing.T) {
 	two := []string{"hosts/nas/dns", plainFile, "hosts/vps/dns", plainFile}
 	const both = "nodes:\n  nas: {stacks: [hosts/nas/*]}\n  vps: {stacks: [hosts/vps/*]}\n"

@@ -30,7 +30,7 @@ func (l *Loader) failNewcomers(all []*Rendering) []*Rendering {
 		}
 		_, hasBadPath := findPathError(same)
 		if holder := l.findHolder(same); !hasBadPath && holder != nil && holder != r {
-			out[i] = l.asNewcomer(r, holder, isTaken)
+			out[i] = l.asNewcomer(r, holder, l.findVanished(r.Found.Name, byName), isTaken)
 		}
 	}
 	return out
@@ -57,9 +57,30 @@ func (l *Loader) findHolder(same []*Rendering) *Rendering {
 	return nil
 }
 
-func (l *Loader) asNewcomer(r, holder *Rendering, isTaken map[string]bool) *Rendering {
+// findVanished returns the only deployed stack that has a second name for a project and has lost its directory, or nil.
+func (l *Loader) findVanished(project string, byName map[string][]*Rendering) (found *manifest.DeployedStack) {
+	for _, d := range l.deployed() {
+		_, hasBadPath := findPathError(byName[d.Name])
+		hasVanished := hasBadPath || len(byName[d.Name]) == 0
+		if d.Project != project || !hasVanished {
+			continue
+		}
+		if found != nil {
+			return nil
+		}
+		found = &d
+	}
+	return found
+}
+
+func (l *Loader) asNewcomer(r, holder *Rendering, vanished *manifest.DeployedStack, isTaken map[string]bool) *Rendering {
 	name := SecondName(r.Found.Name, r.listing.Node, isTaken)
 	problem := l.repeatedName(r, holder, name)
+	if vanished != nil { // under a new name, it would leave its data behind
+		problem = l.repeatedName(r, holder, vanished.Name)
+		problem.Message += ", in place of the item for " + l.relativeToBase(vanished.Dir) +
+			"; choose a new name only if it has not moved from there"
+	}
 	problem.Stack = name
 	out := &Rendering{listing: r.listing, Problems: []manifest.Problem{problem}}
 	out.Found = r.Found
