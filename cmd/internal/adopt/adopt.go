@@ -168,6 +168,7 @@ func (a *Adoption) Run(ctx context.Context) error {
 	}
 	if err == nil {
 		j.Time = time.Now()
+		j.RecordsStart = true
 		err = a.writeJournal(j, unfinishedSuffix)
 	}
 	if err != nil {

@@ -26,6 +26,9 @@ const recoveryTime = time.Minute
 func (a *Adoption) cutOver(ctx context.Context, j *journal) error {
 	err := a.stopAndCopy(ctx, j)
 	if err == nil {
+		err = a.confirmLeader(ctx, j)
+	}
+	if err == nil {
 		a.disableRestarts(ctx, j)
 		j.Started = time.Now()
 		err = a.writeJournal(j, unfinishedSuffix)
@@ -71,9 +74,21 @@ func (a *Adoption) stopProjects(ctx context.Context) error {
 	return group.Wait()
 }
 
+func (a *Adoption) holdForCutover(ctx context.Context, j *journal, stacks []string) error {
+	return a.hold(ctx, stacks, "moving from Docker; if adopt was killed, run `gitopsctl adopt "+j.Stacks[0]+" --undo`")
+}
+
+// confirmLeader repeats a hold to see whether the leader still responds. A start that gets no response may have been
+// accepted, so Docker can return without a leader only until the first one is requested.
+func (a *Adoption) confirmLeader(ctx context.Context, j *journal) error {
+	if err := a.holdForCutover(ctx, j, j.Stacks[:1]); err != nil {
+		return fmt.Errorf("%w\nIf a container provides this machine's link to the servers, run that VPN on the host", err)
+	}
+	return nil
+}
+
 func (a *Adoption) stopAndCopy(ctx context.Context, j *journal) error {
-	reason := "moving from Docker; if adopt was killed, run `gitopsctl adopt " + j.Stacks[0] + " --undo`"
-	if err := a.hold(ctx, j.Stacks, reason); err != nil {
+	if err := a.holdForCutover(ctx, j, j.Stacks); err != nil {
 		return err
 	}
 	if err := a.stopProjects(ctx); err != nil {

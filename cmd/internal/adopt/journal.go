@@ -37,6 +37,8 @@ type journal struct {
 	// From Started until Returned, the stacks have the newest data. Earlier versions stored neither.
 	Started  time.Time `json:"started,omitzero"`
 	Returned bool      `json:"returned,omitempty"`
+	// RecordsStart proves that no start was requested while Started is zero.
+	RecordsStart bool `json:"recordsStart,omitempty"`
 
 	outcome string // labels the copies that an undo leaves behind
 }
