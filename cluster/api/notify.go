@@ -35,6 +35,8 @@ const (
 	NotifyDiscord = "discord"
 	NotifyNtfy    = "ntfy"
 	NotifySMTP    = "smtp"
+	// NotifyHeartbeat gets no messages. The leader requests its URL every minute.
+	NotifyHeartbeat = "heartbeat"
 )
 
 // NotifySeverity is info, warning or error.
@@ -114,10 +116,12 @@ func validateNotifyAdd(op Operation, s NotifySpec) error {
 }
 
 func (s NotifySpec) settingsProblem() string {
-	types := []string{NotifyWebhook, NotifySlack, NotifyDiscord, NotifyNtfy, NotifySMTP}
+	types := []string{NotifyWebhook, NotifySlack, NotifyDiscord, NotifyNtfy, NotifySMTP, NotifyHeartbeat}
 	switch {
 	case !slices.Contains(types, s.Type):
 		return fmt.Sprintf("unknown type %q; use one of %s", clip(s.Type, 40), strings.Join(types, ", "))
+	case s.Type == NotifyHeartbeat && (len(s.Stacks) > 0 || s.Logs || s.Secret != ""):
+		return "a heartbeat carries no message; omit --stack, --logs and --secret-file"
 	case s.Severity != "" && s.Severity.Rank() < 0:
 		return fmt.Sprintf("unknown severity %q; use info, warning or error", clip(string(s.Severity), 40))
 	case s.GroupWindow < 0 || s.GroupWindow > maxNotifyWindow:

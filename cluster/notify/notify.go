@@ -65,7 +65,10 @@ func NewWithDetails(host feature.Host, clusterName string, details Details) feat
 		return listDestinations(host.View()), nil
 	}
 	return feature.Feature{
-		Controllers: []control.Controller{control.OnLeader("notifications", n.run)},
+		Controllers: []control.Controller{
+			control.OnLeader("notifications", n.run),
+			control.OnLeader("heartbeats", n.beat),
+		},
 		Operations: []feature.Operation{
 			feature.On(api.NotifyAdd, n.add),
 			feature.On(api.NotifyRemove, n.remove),
@@ -88,6 +91,10 @@ func (n notifier) run(ctx context.Context, leader control.Leader) error {
 	return d.run(ctx)
 }
 
+func (n notifier) beat(ctx context.Context, leader control.Leader) error {
+	return runHeartbeats(ctx, leader, func(ctx context.Context, to destination) error { return n.send(ctx, to, nil) })
+}
+
 func (n notifier) send(ctx context.Context, to destination, batch []notification) error {
 	spec := api.NotifySpec{NotifySettings: to.NotifySettings}
 	if err := n.host.Secrets.OpenJSON(secretPrefix+to.Name, &spec.NotifyCredentials); err != nil {
@@ -104,6 +111,9 @@ func (n notifier) add(ctx context.Context, r feature.Request, spec api.NotifySpe
 	}
 	if spec.Logs && v.Format < state.MachinesFormat { // an older node would not mask them
 		return api.Result{}, api.Conflictf("destination %s: --logs needs gitopsd 0.8.0 on every node", spec.Name)
+	}
+	if spec.Type == api.NotifyHeartbeat && max(v.Format, v.Readable("")) < heartbeatFormat {
+		return api.Result{}, api.Conflictf("destination %s: a heartbeat needs every node to be upgraded first", spec.Name)
 	}
 	sealed, err := n.host.Secrets.SealJSON(secretPrefix+spec.Name, spec.NotifyCredentials)
 	if err != nil {

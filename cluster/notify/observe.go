@@ -77,6 +77,7 @@ func observe(v *state.View, e api.Evidence) observation {
 		o["node/"+node.ID] = signal{}
 	}
 	all := slices.DeleteFunc(concerns, func(c api.Concern) bool { return api.IsPreviewSource(c.Source) })
+	all = o.withoutDepartures(all, e)
 	if hasNodeJustReturned(v, e.Now) {
 		all = slices.DeleteFunc(all, o.deferStart)
 	}
@@ -96,6 +97,7 @@ func observe(v *state.View, e api.Evidence) observation {
 		}
 	}
 	o.addEvents(v)
+	o.addStandstills(v)
 	return o
 }
 

@@ -49,11 +49,14 @@ func deliver(ctx context.Context, to api.NotifySpec, m message) error {
 	if to.Type == api.NotifySMTP {
 		return sendMail(ctx, u, newTLSConfig(to.CA), to, m)
 	}
+	if to.Type == api.NotifyHeartbeat {
+		return request(ctx, http.MethodGet, u.String(), newTLSConfig(to.CA), http.Header{"User-Agent": {"gitopsd"}}, nil)
+	}
 	if to.Type == api.NotifyDiscord {
 		completeDiscordURL(u)
 	}
 	header, body := encode(to, m)
-	return post(ctx, u.String(), newTLSConfig(to.CA), header, body)
+	return request(ctx, http.MethodPost, u.String(), newTLSConfig(to.CA), header, body)
 }
 
 var discordHost = regexp.MustCompile(`(^|\.)discord(app)?\.com$`)
@@ -74,7 +77,7 @@ func completeDiscordURL(u *url.URL) {
 func PostSigned(ctx context.Context, to api.NotifyCredentials, body []byte) error {
 	header := newHeader()
 	sign(header, to.Secret, body)
-	return post(ctx, string(to.URL), newTLSConfig(to.CA), header, body)
+	return request(ctx, http.MethodPost, string(to.URL), newTLSConfig(to.CA), header, body)
 }
 
 func newTLSConfig(ca string) *tls.Config {
@@ -93,8 +96,8 @@ func withoutURL(err error) error {
 	return err
 }
 
-func post(ctx context.Context, address string, config *tls.Config, header http.Header, body []byte) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
+func request(ctx context.Context, method, address string, config *tls.Config, header http.Header, body []byte) error {
+	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
 		return withoutURL(err)
 	}

@@ -76,6 +76,9 @@ func (n notification) sanitized() notification {
 }
 
 func (d destination) accepts(n notification) bool {
+	if d.Type == api.NotifyHeartbeat {
+		return false
+	}
 	matches := func(pattern string) bool {
 		ok, _ := path.Match(pattern, n.Stack) // validated by the API
 		return ok && n.Stack != ""

@@ -47,6 +47,10 @@ func (w *Worker) watchPeers(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
+		var silent []string
+		if hasGossip {
+			silent = gossip.Silent()
+		}
 		if canProbe && (len(failures) > 0 || time.Since(probed) >= probeInterval) {
 			probed = time.Now()
 			failed, err := balancer.ProbePeers(ctx)
@@ -56,13 +60,12 @@ func (w *Worker) watchPeers(ctx context.Context) {
 			if err != nil {
 				w.log.Warn("failed to apply the path MTU to the overlay", "err", err)
 			}
+			// The overlay is not at fault for a silent peer, and the report would arrive only after its return.
+			failed = slices.DeleteFunc(failed, func(id string) bool { return slices.Contains(silent, id) })
 			unreachable := failures.record(w.cfg.Log.View(), failed, probed)
 			w.reach.unreachable.Store(&unreachable)
 		}
-		avoid := w.UnreachablePeers()
-		if hasGossip {
-			avoid = append(avoid, gossip.Silent()...)
-		}
+		avoid := append(w.UnreachablePeers(), silent...)
 		if slices.Sort(avoid); !slices.Equal(avoid, avoided) {
 			avoided = avoid
 			w.post(ctx, func() { w.reach.avoid = avoid })

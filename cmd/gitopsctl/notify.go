@@ -33,6 +33,9 @@ func (c *cli) notifyAddCmd() *cobra.Command {
 		Long: `Add or replace a notification destination. Without URL, it is read from standard input, which
 keeps it out of the shell history. The URL and the secret are stored encrypted.
 
+A heartbeat gets no messages. The leader requests its URL every minute, so that a monitor such as
+Healthchecks or Uptime Kuma can report that the cluster has fallen silent.
+
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl notify add chat --type slack --severity warning < url.txt\n" +
 			"  gitopsctl notify add hook https://example.org/hook --secret-file key --stack 'shop-*'",
@@ -55,7 +58,8 @@ Exit codes: 0 success, 2 error.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&spec.Type, "type", api.NotifyWebhook, "`type` of the destination: webhook, slack, discord, ntfy or smtp")
+	f.StringVar(&spec.Type, "type", api.NotifyWebhook,
+		"`type` of the destination: webhook, slack, discord, ntfy, smtp or heartbeat")
 	f.StringArrayVar(&spec.Stacks, "stack", nil, "report only stacks that match this `pattern` (repeatable)")
 	f.StringVar((*string)(&spec.Severity), "severity", "info", "lowest `severity` to send: info, warning or error")
 	f.DurationVar((*time.Duration)(&spec.GroupWindow), "group-window", 5*time.Minute,

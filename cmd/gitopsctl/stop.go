@@ -54,6 +54,10 @@ func (c *cli) stop(ctx context.Context, op api.Operation) error {
 // awaitStopped waits until the tasks of a stack or service, or the containers of a joined service, have exited.
 func (c *cli) awaitStopped(ctx context.Context, stack, service string) error {
 	st, _ := c.daemon().Status(ctx, stack) // a new stack has none; await.Stopped reports other errors
+	if len(st.Stacks) > 0 && st.Stacks[0].AbsentNode != "" {
+		c.note("node %s is unreachable; the stop is recorded, and takes effect when it returns. Ctrl-C ends only this wait",
+			st.Stacks[0].AbsentNode)
+	}
 	host, joined := resolveJoined(st.Stacks, stack+"/"+service)
 	if joined == "" {
 		return await.Stopped(ctx, c.daemon(), stack, service)

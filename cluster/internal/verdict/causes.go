@@ -36,6 +36,11 @@ func (c Concern) MayLackDependency() bool {
 // takesTasksDown reports whether a concern is about a node that runs nothing, as far as the cluster knows.
 func (c Concern) takesTasksDown() bool { return c.Kind == ConcernNode && c.is(state.ClassNodeDown) }
 
+// isUnreachableNode reports whether a concern is about a node that is either off or cut off.
+func (c Concern) isUnreachableNode() bool {
+	return c.Kind == ConcernNode && (c.Reason == reconcile.ReasonGone || c.Reason == reconcile.ReasonHeld)
+}
+
 // canCause reports whether other concerns can follow from this one.
 func (c Concern) canCause() bool {
 	isOfStack := c.Kind == ConcernService || c.Kind == ConcernDeployment
@@ -45,10 +50,12 @@ func (c Concern) canCause() bool {
 // traceCauses records what each concern directly follows from.
 func traceCauses(all []Concern, statuses map[string]*reconcile.StackStatus) {
 	var lostNodes []string
+	isCutOff := map[string]bool{}
 	ofStack := map[string][]*Concern{} // those that can be causes
 	for i := range all {
 		if c := &all[i]; c.takesTasksDown() {
 			lostNodes = append(lostNodes, c.Node)
+			isCutOff[c.Node] = c.isUnreachableNode()
 		} else if c.canCause() {
 			ofStack[c.Stack] = append(ofStack[c.Stack], c)
 		}
@@ -60,6 +67,9 @@ func traceCauses(all []Concern, statuses map[string]*reconcile.StackStatus) {
 		}
 		if node := lostNodeOf(c, s, lostNodes); node != "" && c.Kind != ConcernFeature {
 			c.follows = "node " + node
+			if isCutOff[node] && c.Title == c.Subject+" is down" { // it may still serve there
+				c.Title = c.Subject + " is unreachable"
+			}
 		} else {
 			c.follows = dependencyOf(c, s, ofStack)
 		}
@@ -200,6 +210,9 @@ func Causes(all []Concern) []Concern {
 				advice = "the status of each stack has more options, such as `gitopsctl status " + stack + "`"
 			}
 			c.Next = joinAdvice(c.Next, advice)
+			if c.isUnreachableNode() {
+				c.Now = "its services are unreachable; if only its link is down, they may still serve"
+			}
 		}
 	}
 	sortConcerns(out)

@@ -1,0 +1,69 @@
+package notify
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+const (
+	heartbeatInterval = time.Minute
+	// heartbeatFormat is the first log format with heartbeats. An older leader would post its messages to their URLs.
+	heartbeatFormat = 12
+	// maxMissedBeats is how many calls in a row may fail before that is a concern.
+	maxMissedBeats = 2
+)
+
+// runHeartbeats calls the heartbeat URLs for as long as this node is the leader. It writes to the log only when one
+// begins or ceases to fail.
+func runHeartbeats(ctx context.Context, s control.State, call func(context.Context, destination) error) error {
+	tick := time.NewTicker(heartbeatInterval)
+	defer tick.Stop()
+	missed := map[string]int{}
+	for {
+		var items []state.Item
+		for name, err := range callHeartbeats(ctx, s.View(), call) {
+			last, _ := deliveries.Get(s.View(), name)
+			missed[name]++
+			if err == nil {
+				delete(missed, name)
+			}
+			switch isReported := last.Value.Error != ""; {
+			case err == nil && isReported:
+				items = append(items, state.Item{deliveries.Set(name, delivery{})})
+			case err != nil && !isReported && missed[name] > maxMissedBeats:
+				items = append(items, state.Item{deliveries.Set(name, delivery{Error: truncate(err.Error(), maxText)})})
+			}
+		}
+		_ = control.ProposeAll(ctx, s, actor, items) // the next round repeats them
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+	}
+}
+
+// callHeartbeats calls all of them at once, and returns their results by name.
+func callHeartbeats(ctx context.Context, v *state.View, call func(context.Context, destination) error) map[string]error {
+	var calls sync.WaitGroup
+	var mu sync.Mutex
+	results := map[string]error{}
+	for name, e := range destinations.All(v) {
+		if e.Value.Type != api.NotifyHeartbeat {
+			continue
+		}
+		calls.Go(func() {
+			err := call(ctx, e.Value)
+			mu.Lock()
+			defer mu.Unlock()
+			results[name] = err
+		})
+	}
+	calls.Wait()
+	return results
+}
