@@ -155,7 +155,7 @@ func (r *Roots) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) (Peer,
 	}
 	if p.Cluster != r.cluster {
 		return Peer{}, Refuse(CodeOtherCluster,
-			"node %s belongs to cluster %s, not cluster %s; check the address, or reset it and join it with a token",
+			"node %s belongs to cluster %s, not cluster %s; check the address, or follow the steps of `gitopsd teardown`",
 			p.Node, p.Cluster, r.cluster)
 	}
 	opts := x509.VerifyOptions{

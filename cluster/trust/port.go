@@ -331,7 +331,7 @@ func (p *Port) checkRevoked(c *conn) error {
 	case c.peer == nil:
 	case p.nodes[c.peer.Node] || p.serials[c.peer.Serial]:
 		return Refuse(CodeRevoked,
-			"node %s or its certificate %s was removed from cluster %s; reset the machine and join it with a token",
+			"node %s or its certificate %s was removed from cluster %s; `gitopsd teardown` prints how to join it with a token",
 			c.peer.Node, c.peer.Serial, c.peer.Cluster)
 	case !p.identity.roots.Trust(c.peer.Root):
 		return Refuse(CodeOtherCluster, "root %s of the certificate of node %s is no longer trusted; "+

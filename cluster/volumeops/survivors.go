@@ -36,6 +36,11 @@ func (j *job) findSurvivors(ctx context.Context, repo *restic.Repository, s api.
 		var found treeAge
 		if p != nil && p.isForeign {
 			found = p.findAge(ctx)
+		} else if p != nil && j.succeedsLostNode() {
+			found = p.findAge(ctx)
+			if found.hasFiles && j.op.Existing != api.KeepExisting {
+				doubt = "volume " + vol.Name + " still has files on this machine, which may be newer than the snapshot"
+			}
 		}
 		if !found.hasFiles {
 			vacant = append(vacant, vol.Name)
@@ -60,6 +65,14 @@ func (j *job) findSurvivors(ctx context.Context, repo *restic.Repository, s api.
 		kept = append(kept, vacant...)
 	}
 	return kept, ctx.Err()
+}
+
+// succeedsLostNode reports whether this node has the name of the lost one. It may then be the same machine, which has
+// joined again with its volumes.
+func (j *job) succeedsLostNode() bool {
+	v := j.View()
+	lost := v.NodeName(j.op.Lost[0].Node)
+	return lost == v.NodeName(j.ID) || lost == v.NodeName(j.ID)+state.PredecessorSuffix
 }
 
 // locateForRecovery also finds the host paths into which a dump is loaded. It returns nil for a device or a plugin's volume.

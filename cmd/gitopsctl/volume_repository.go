@@ -123,7 +123,22 @@ func (c *cli) addRepository(ctx context.Context, spec api.RepositorySpec) error 
 		c.note("warning: this replaces a repository that has snapshots; %s lacks the last one of %s. If its disk is "+
 			"not mounted, mount it and run this command again", spec.URL, state.ListSome(services))
 	}
-	return c.operate(ctx, api.AddRepository.With(api.Operation{}, spec))
+	err = c.operate(ctx, api.AddRepository.With(api.Operation{}, spec))
+	if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Reason == "node.restricted" {
+		return c.finishOnRestrictedWorker(ctx, spec, err)
+	}
+	return err
+}
+
+// finishOnRestrictedWorker succeeds if a server has already saved a local repository, which then only had to be created.
+func (c *cli) finishOnRestrictedWorker(ctx context.Context, spec api.RepositorySpec, refusal error) error {
+	all, err := api.ListRepositories.Call(ctx, c.daemon(), struct{}{})
+	isSaved := slices.ContainsFunc(all, func(r api.Repository) bool { return r.Name == spec.Name && r.URL == spec.URL })
+	if err != nil || !isSaved || !strings.HasPrefix(spec.URL, "/") {
+		return refusal
+	}
+	return c.printResult(api.Result{Message: "repository " + spec.Name + " is ready on this restricted worker; " +
+		"backups use the password and the settings that were saved on a server"})
 }
 
 func (c *cli) repositoryListCmd() *cobra.Command {

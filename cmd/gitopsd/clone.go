@@ -59,9 +59,9 @@ func (d *daemon) refuseClone(ctx context.Context) error {
 	}
 	d.reportClone(ctx, port, own)
 	return errors.Join(fmt.Errorf("this machine at %s is a clone of node %s, which was running at %s; "+
-		"to join it as a new node, run `gitopsd teardown` and move %s away; "+
+		"to join it as a new node, %s; "+
 		"to use it instead, shut the other one down for good and delete %s",
-		own, stored.Value.Name, original, d.opts.dataDir, file), err)
+		own, stored.Value.Name, original, leaveAdvice, file), err)
 }
 
 // localAddressToward returns the IP address from which this machine reaches another. It sends nothing.

@@ -105,11 +105,18 @@ func teardownCmd(o *options) *cobra.Command {
 		Long: `Stop all tasks gracefully, then remove this agent's containers, images (including imported ones),
 networks and firewall rules.
 
-Stop the agent first. Volumes and cluster state stay in the data directory.`,
+Stop the agent first. Volumes and cluster state stay in the data directory. The command ends with
+the steps for leaving or changing the cluster, which keep the volumes.`,
 		Example: "  sudo systemctl stop gitopsd && sudo gitopsd teardown",
 		Args:    cobra.NoArgs,
 		PreRunE: o.prepare,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return teardown(cmd.Context(), o) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			err := teardown(cmd.Context(), o)
+			if err == nil && fileExists(o.dataDir) {
+				o.printLeaveSteps(cmd.ErrOrStderr())
+			}
+			return err
+		},
 	}
 }
 

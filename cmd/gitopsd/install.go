@@ -35,6 +35,7 @@ type installOptions struct {
 
 	// Whether --source and --ui are on the command line. An upgrade, whose output may be logged, prints no sign-in link.
 	hasSource, hasUI bool
+	hasToken         bool // the same for --token
 }
 
 // pathFlags name files. They are saved as absolute paths, because the service runs in /.
@@ -64,6 +65,7 @@ If gitopsd was installed from a deb or rpm package, the package's files are used
 			"  sudo gitopsd install --join 192.0.2.10 --token TOKEN",
 		Args: func(cmd *cobra.Command, args []string) error { // runs before the saved settings are applied
 			in.hasSource, in.hasUI = o.source.URL != "", o.ui.address.Listen != ""
+			in.hasToken = o.joinToken != ""
 			return cobra.NoArgs(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -121,6 +123,9 @@ func (in installOptions) check(ctx context.Context, o *options, out io.Writer) e
 	}
 	if o.join != "" && o.joinToken != "" && fileExists(filepath.Join(o.dataDir, "node-id")) {
 		return o.errOwnCluster()
+	}
+	if err := o.checkTokenApplies(); err != nil && in.hasToken {
+		fmt.Fprintln(out, "WARNING:", err)
 	}
 	if _, err := o.logger(); err != nil {
 		return err

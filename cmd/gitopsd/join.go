@@ -131,7 +131,7 @@ func (o *options) member(ctx context.Context, at addresses, self state.Node, net
 		p := m.Identity.Peer()
 		if token, err := trust.ParseToken(o.joinToken); err == nil && !m.Identity.Roots().Trust(token.Root) {
 			log.Warn("ignoring the join token: this node is already a member, and the token is for another cluster or CA",
-				"cluster", p.Cluster, "node", p.Node)
+				"cluster", p.Cluster, "node", p.Node, "to_change_clusters", leaveAdvice)
 		}
 		return m, p.Node, nil
 	case o.join == "":
@@ -151,7 +151,7 @@ func (o *options) member(ctx context.Context, at addresses, self state.Node, net
 
 func (o *options) errOwnCluster() error {
 	return fmt.Errorf("--join: %s already holds a cluster that this node created; start without --join to keep it, "+
-		"or stop gitopsd, run `gitopsd teardown` and move the directory away to join as a new node", o.dataDir)
+		"or, to join as a new node, %s", o.dataDir, leaveAdvice)
 }
 
 // server is the address of --join.

@@ -37,14 +37,15 @@ func restoreCmd(o *options) *cobra.Command {
 		Long: `Restore sources, stacks, approvals, history and secrets from a file written by gitopsctl backup.
 With --password-file, FILE is the URL of a backup repository that has the cluster state.
 
-The data directory must be empty. A backup contains no volume data: a task with a local volume
-waits until you run gitopsctl volume restore --all --node-lost.
-
 By default this creates a new cluster with its own ID and keys, which cannot interfere with the old
 one. The old nodes are not members, and access tokens and contexts must be created again.
 
 Use --same-cluster if all servers are lost but other nodes survive. They reconnect automatically.
-` + restorePause,
+` + restorePause + `
+
+The data directory must be empty, or have left its cluster by the steps that teardown prints.
+A backup contains no volume data: a task whose volume was on a lost machine waits until you run
+gitopsctl volume restore --all --node-lost.`,
 		Example: "  sudo gitopsd restore cluster.backup --identity backup-key.txt",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -132,25 +133,29 @@ func restore(o *options, open func() (*os.File, error), keyFile string, same boo
 			return fmt.Errorf("restore: %w: empty %s and try again", err, o.dataDir)
 		}
 	}
-	tellRestored(out, said, same)
+	o.tellRestored(out, said, same)
 	return nil
 }
 
-// empty says why a directory can't be restored into. What a file system has of itself does not count.
+// empty says why a directory can't be restored into. What a file system has of itself does not count, nor does
+// what a machine keeps when it leaves a cluster.
 func empty(dir string) error {
 	list, err := os.ReadDir(dir)
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
-	list = slices.DeleteFunc(list, func(e os.DirEntry) bool { return e.Name() == "lost+found" })
+	hasLeft := slices.ContainsFunc(list, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), formerPrefix) })
+	list = slices.DeleteFunc(list, func(e os.DirEntry) bool {
+		return e.Name() == "lost+found" || hasLeft && !slices.Contains(membershipFiles, e.Name())
+	})
 	if len(list) > 0 {
-		return fmt.Errorf("restore: %s is not empty (it contains %s); use another --data-dir, or stop gitopsd, "+
-			"run `gitopsd teardown` and move the directory away", dir, list[0].Name())
+		return fmt.Errorf("restore: %s is not empty (it contains %s); use another --data-dir, or %s",
+			dir, list[0].Name(), leaveAdvice)
 	}
 	return nil
 }
 
-func tellRestored(out io.Writer, s cluster.Restored, same bool) {
+func (o *options) tellRestored(out io.Writer, s cluster.Restored, same bool) {
 	fmt.Fprintf(out, "Restored the backup taken by %s of cluster %s at %s: %d stacks, %d sources, %d secrets.\n",
 		s.Backup.Node, s.Backup.Cluster, s.Backup.Made.UTC().Format(time.RFC3339), s.Stacks, s.Sources, s.Secrets)
 	nodes := strings.Join(s.Nodes, ", ")
@@ -164,7 +169,16 @@ func tellRestored(out io.Writer, s cluster.Restored, same bool) {
 		fmt.Fprintln(out, "  Join tokens and access tokens were not restored; create new ones.")
 		fmt.Fprintln(out, "  Jobs that ran after the backup will run again.")
 	}
-	if s.Data > 0 {
+	hasOthers := len(s.Nodes) > 1
+	if hasOthers && !same {
+		fmt.Fprintf(out, "WARNING: if one of those machines is intact, do not start the agent: it would stay outside, with\n"+
+			"  data that is newer than any backup. Make sure that no former server runs, run this in a root shell,\n"+
+			"    %s\n  and repeat the restore with --same-cluster. Continue only if all of them are lost.\n", o.leaveCommand())
+	}
+	if s.Data > 0 && hasOthers && same {
+		fmt.Fprintln(out, "  Intact machines keep their volumes. Wait until gitopsctl node ls shows each of them as alive.\n"+
+			"  Then confirm the lost ones, and restore their volumes: gitopsctl volume restore --all --node-lost")
+	} else if s.Data > 0 {
 		fmt.Fprintf(out, "  Volumes whose data is not in the backup: %d. Their tasks wait.\n"+
 			"  To restore them once the agent runs: gitopsctl volume restore --all --node-lost\n"+
 			"  To start one empty instead: gitopsctl volume forget\n", s.Data)

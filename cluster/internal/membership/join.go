@@ -35,7 +35,7 @@ func (rg Registrar) Member(_ context.Context, p trust.Peer) (trust.Role, error) 
 	e, ok := v.Nodes.Get(p.Node)
 	if !ok {
 		return "", trust.Refuse(trust.CodeRevoked,
-			"node %s is no longer a cluster member; reset the machine and join it with a new token", p.Node)
+			"node %s is no longer a cluster member; to join it with a new token, %s", p.Node, resetAdvice)
 	}
 	roots, err := Roots(v)
 	if err != nil {
@@ -107,7 +107,7 @@ func (rg Registrar) PlanJoin(v *state.View, c trust.Candidate) (trust.Admission,
 	if record.UsedBy != "" {
 		if _, still := v.Nodes.Get(record.UsedBy); !still {
 			return no, nil, trust.Refuse(trust.CodeRevoked,
-				"node %s was removed from the cluster; reset the machine and join it with a new token", record.UsedBy)
+				"node %s was removed from the cluster; to join it with a new token, %s", record.UsedBy, resetAdvice)
 		}
 		return trust.Admission{Node: record.UsedBy, Role: record.Role}, nil, nil
 	}
@@ -186,8 +186,8 @@ func (rg Registrar) newNode(v *state.View, c trust.Candidate, role state.Role) (
 	}
 	if _, was := v.Removed.Get(c.Node); was { // its certificates remain revoked
 		return state.Node{}, trust.Refuse(trust.CodeRevoked,
-			"this machine has the key of node %s, which was removed from the cluster; move its data directory away "+
-				"and join again with the same token", c.Node)
+			"this machine has the key of node %s, which was removed from the cluster; %s, "+
+				"and join again with the same token", c.Node, resetAdvice)
 	}
 	if why := advertiseProblem(f.Node.Port, rg.cfg.Record.Port); why != "" {
 		return state.Node{}, trust.Refuse(trust.CodeRequest, "%s", why)

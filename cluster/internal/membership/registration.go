@@ -31,7 +31,10 @@ func (m *Manager) CaughtUp() <-chan struct{} { return m.caughtUp }
 func (m *Manager) MarkCaughtUp() { m.caughtUpOnce.Do(func() { close(m.caughtUp) }) }
 
 const removedMessage = "this node was removed from the cluster and its containers are unmanaged; " +
-	"run `gitopsd teardown` to remove them"
+	"run `gitopsd teardown` to remove them; it prints how to continue with the volumes"
+
+// resetAdvice prepares a machine for a new membership.
+const resetAdvice = "follow the steps that `gitopsd teardown` prints, which keep the volumes"
 
 // Eviction returns why the cluster no longer accepts this node, or "".
 func (m *Manager) Eviction() string {
@@ -156,7 +159,7 @@ func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
 			case m.Port() != nil:
 				m.cfg.Logger.Error("node joined, but no server can reach it; "+
 					"open the cluster ports in the firewall, or if the address is wrong, run `gitopsctl node rm` "+
-					"on another node, reset this machine and join it with --advertise", "others_reach_it_at",
+					"on another node, follow the steps of `gitopsd teardown`, and join with --advertise", "others_reach_it_at",
 					m.cfg.Record.Port)
 			}
 		}
@@ -188,7 +191,7 @@ func (m *Manager) checkEviction(ctx context.Context) string {
 		case trust.CodeOtherCluster:
 			why = "the cluster's CA was replaced while this node was offline; " +
 				"run `gitopsctl node rm` on another node, " +
-				"then reset this machine and join it with a token"
+				"then " + resetAdvice
 		default:
 			continue
 		}
