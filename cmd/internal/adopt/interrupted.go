@@ -14,8 +14,6 @@ import (
 
 func isDeployed(s reconcile.StackStatus) bool { return s.Outcome.Kind == state.Deployed }
 
-func mayHaveStarted(s reconcile.StackStatus) bool { return isDeployed(s) || checkStopped(s) != nil }
-
 // finishInterrupted records each killed adoption as finished if all its stacks were deployed. The caller holds the lock.
 func (a *Adoption) finishInterrupted(ctx context.Context) error {
 	unfinished, err := a.findJournals(unfinishedSuffix)
@@ -42,12 +40,6 @@ func (a *Adoption) markFinished(j *journal) error {
 // undoInterrupted copies the data of started stacks back. If Docker has run since, or the journal does not tell,
 // Docker keeps its own data, and the user is asked first.
 func (a *Adoption) undoInterrupted(ctx context.Context, j *journal, confirm func(string) error) error {
-	if j.RecordsStart && j.Started.IsZero() {
-		// An operator may have started a stack by hand.
-		if started, err := a.filterStacks(ctx, j.Stacks, mayHaveStarted); err == nil && len(started) == 0 {
-			return a.undo(context.WithoutCancel(ctx), j, false)
-		}
-	}
 	writers, err := j.Stacks, error(nil)
 	switch {
 	case j.Returned:
@@ -74,5 +66,17 @@ func (a *Adoption) undoInterrupted(ctx context.Context, j *journal, confirm func
 	if err != nil {
 		return err
 	}
-	return a.undo(context.WithoutCancel(ctx), j, true)
+	return a.undo(context.WithoutCancel(ctx), j, a.mayRun(ctx, j))
+}
+
+// mayRun reports whether a stack may run or be about to, so that only the leader can stop it. That is not so if adopt has
+// requested no start, and this node has seen none from an operator.
+func (a *Adoption) mayRun(ctx context.Context, j *journal) bool {
+	if !j.RecordsStart || !j.Started.IsZero() {
+		return true
+	}
+	started, err := a.filterStacks(ctx, j.Stacks, func(s reconcile.StackStatus) bool {
+		return s.Health != reconcile.Suspended || checkStopped(s) != nil
+	})
+	return err != nil || len(started) > 0
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
@@ -169,8 +170,13 @@ func explain(s reconcile.StackStatus) string {
 func (a *Adoption) awaitAccepted(ctx context.Context, m *move) (status reconcile.StackStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
+	const acceptTime = 10 * time.Second // a worker sees a new stack later than the approval of its commit
+	began := time.Now()
 	err = await.Stack(ctx, a.Client, m.stack, func(s reconcile.StackStatus) (string, error) {
 		status = s
+		if s.Name == "" && time.Since(began) < acceptTime {
+			return "it has not been accepted", nil
+		}
 		if s.Name == "" || s.Sync == reconcile.Blocked || s.Sync == reconcile.Failed {
 			return "", fmt.Errorf("stack %s cannot be deployed: %s", m.stack, explain(s))
 		}
