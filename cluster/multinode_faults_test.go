@@ -391,7 +391,7 @@ func TestJoinWithTheKeyOfARemovedNode(t *testing.T) {
 		a.do(api.Operation{Kind: api.OpNodeRemove, Node: "b"})
 		token := a.word(state.RoleWorker)
 		_, err := b.present(a, token, nil)
-		refused(t, "the key of a removed node", err, trust.CodeRevoked, "data directory")
+		refused(t, "the key of a removed node", err, trust.CodeRevoked, "gitopsd teardown")
 		if _, err := w.machine("b").present(a, token, nil); err != nil {
 			t.Errorf("with another key: %v", err)
 		}
