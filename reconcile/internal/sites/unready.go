@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -70,7 +71,8 @@ func (r *round) discardsEarly(t *target, s *state.Site, w *watch) bool {
 		return false
 	case s.IsTrial, w.isExtra && (w.attempt == "" || s.ServedBy != w.attempt):
 		return true
-	case w.answer != state.AnswerIdle && lookup.Service(r.v, t.service).WaivedCheck == "":
+	}
+	if own := endpoints.Find(r.v, endpoints.Observer{}, t.service); own.WaivedCheck == "" && !isOff(own) {
 		w.answer = state.AnswerNoTask
 	}
 	return false
