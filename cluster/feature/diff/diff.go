@@ -32,7 +32,8 @@ const planTimeout = 30 * time.Second
 func New(host feature.Host) feature.Feature {
 	list := func(ctx context.Context, r api.Reader, q api.StackQuery) ([]api.Difference, error) {
 		stacks, err := r.Stacks(q.Stack)
-		c := comparison{v: host.View(), open: host.Blobs.Open, planner: host.Planner, plans: map[string]plan{}}
+		v, _ := host.Worker.OwnView(host.View())
+		c := comparison{v: v, open: host.Blobs.Open, planner: host.Planner, plans: map[string]plan{}}
 		out := []api.Difference{}
 		for _, name := range stacks {
 			out = append(out, c.compareStack(ctx, name)...)
@@ -83,19 +84,23 @@ func (c *comparison) findStopped(status *reconcile.StackStatus) (out []api.Diffe
 		d.Reason = state.Reason{ID: api.ReasonStopped, Message: cause}.Advise("run `gitopsctl start %s`", d.Task)
 		out = append(out, d)
 	}
-	hold, isHeld := state.Holds.Get(c.v, state.HoldName(status.Name, "user"))
 	for _, svc := range status.Services {
+		hold, isStopped := c.v.LocalHold(status.Name, svc.Name)
+		if logged, isHeld := state.Holds.Get(c.v, state.HoldName(status.Name, "user")); isHeld && logged.Value.Covers(svc.Name) {
+			hold = logged.Value
+			isStopped = true
+		}
 		if svc.Asleep { // the next request would start it
 			svc.Desired = 1
 		}
 		replicas := state.Drift{Path: "replicas", Have: "0", Want: strconv.Itoa(svc.Desired)}
 		isFinished := svc.Completed >= svc.Desired
 		switch {
-		case !isHeld || !hold.Value.Covers(svc.Name) || svc.Reason.ID == reconcile.ReasonPruned:
+		case !isStopped || svc.Reason.ID == reconcile.ReasonPruned:
 		case svc.Schedule != nil && !svc.Schedule.Suspend:
-			add(svc.Name, hold.Value.Reason.Message, state.Drift{Path: "schedule", Have: "stopped", Want: "active"})
+			add(svc.Name, hold.Reason.Message, state.Drift{Path: "schedule", Have: "stopped", Want: "active"})
 		case !isFinished:
-			add(svc.Name, hold.Value.Reason.Message, replicas)
+			add(svc.Name, hold.Reason.Message, replicas)
 		}
 		for _, joined := range svc.Joined {
 			if e, _ := converge.JoinedRequests.Get(c.v, state.ServiceKey(status.Name, joined)); e.Value.Stopped && !isFinished {
