@@ -199,7 +199,7 @@ func MayHandOver(v *state.View, stack *state.Stack, updated *manifest.Service, t
 	return link{old, to}.needsStop(v) || slices.ContainsFunc(Holdings(old.Spec), isTaken)
 }
 
-// WouldShareData is the filter for two tasks that one plan creates, and that are therefore not in the view yet.
+// WouldShareData is the filter for two tasks of which a plan creates one or both, so that they are not in the view yet.
 func WouldShareData(a, b []data.Mount, isSameNode bool) bool {
 	_, isShared := data.SharedMount(a, b, isSameNode)
 	return isShared

@@ -65,7 +65,7 @@ func MayHaveChangedMounts(v *state.View, stack *state.Stack, declarations *manif
 		}
 		isEarlierRun := t.Report.HasFinished() && t.Made.Before(stableSince(stack))
 		written := data.Stored(v, data.StackOfTask(v, &t.Task), v.ServiceSpec(t.Spec), t.Report.Volumes)
-		_, isShared := data.SharedMount(written, mounted, true)
+		isShared := change.WouldShareData(written, mounted, true)
 		if isShared && !isEarlierRun && hasAnyNewImage(v, t.Task, change.StableSpec(v, stack, t.Service)) {
 			return true
 		}
