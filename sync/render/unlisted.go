@@ -143,7 +143,7 @@ func (l *Loader) unlistedNotice(d deployable) manifest.Problem {
 		what, location = "file", d.file
 		entry = fmt.Sprintf("name: %s, %s, files: [%s]", name, entry, file)
 	}
-	message := fmt.Sprintf("this %s %s is not deployed; add `- {%s}` under stacks: in %s, list it under exclude:, "+
-		"or run `gitopsctl init`", l.readers[d.format].Format().Title, what, entry, settings.FileName)
+	message := fmt.Sprintf("this %s is not deployed; add `- {%s}` under stacks: in %s, list it under exclude:, "+
+		"or run `gitopsctl init`", what, entry, settings.FileName)
 	return manifest.Problem{Severity: manifest.Notice, Rule: "layout-skipped", File: location, Message: message}
 }
