@@ -72,3 +72,10 @@ func TestWorkerOnAServersImageDelaysNoRollback(t *testing.T) {
 	r := newCheckedShop(t, workingShop+"\n worker on-ex80:1")
 	r.deploy(workingShop+" env.ANSWER=500\n worker on-ex80:1 env.A=1", "shop RolledBack")
 }
+
+func TestStatusShowsTheAnswerOfAWithheldTask(t *testing.T) {
+	r := newCheckedShop(t, workingShop)
+	r.deploy(strings.Replace(workingShop, "on-80:1", "on-80:2", 1)+" env.ANSWER=503", "shop open")
+	r.expectText(r.do("status", ""), "task 1 gets no traffic yet: ")
+	r.expectText(r.do("status", ""), "answers 503")
+}
