@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -52,7 +53,8 @@ func (s *serviceRun) authorizeSuccessors(
 		}
 		t := slot.Tasks[last]
 		isPrepared := t.Current && t.Desired == state.DesiredReady && t.Report.Phase == state.PhaseCreated
-		if !isPrepared || t.IsAuthorized || isWritten(t.ID) || !s.mayAuthorize(t.Node, target) {
+		neverStarts := t.Why.ID == images.ReasonResolving
+		if !isPrepared || neverStarts || t.IsAuthorized || isWritten(t.ID) || !s.mayAuthorize(t.Node, target) {
 			continue
 		}
 		isHandover := t.TakesOver || len(s.outgoingTasks()) > 0 && len(s.blockingTasks(t.Task, svc, target)) > 0
