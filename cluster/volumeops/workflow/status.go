@@ -127,6 +127,7 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 			notices = append(notices, api.Notice{Stack: stack, Service: service, Reason: why})
 		}
 		notices = append(notices, e.Value.absentNotice(v, stack, service, policy.Repository)...)
+		notices = append(notices, c.exposureNotices(m)...)
 		notices = append(notices, c.contentNotices(m, now.Wall)...)
 		notices = append(notices, e.Value.doubts(stack, service)...)
 		notices = append(notices, e.Value.incompleteNotices(c, m)...)
