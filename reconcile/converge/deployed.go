@@ -2,6 +2,7 @@ package converge
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -42,6 +43,7 @@ func (g *Gates) Set(v *state.View, assigned []Assignment, report reportFunc, now
 			a.Gate = p.gateOfDeployed(a)
 		}
 	}
+	p.keepOutages()
 	g.since = p.since
 	return p.wake
 }
@@ -49,7 +51,7 @@ func (g *Gates) Set(v *state.View, assigned []Assignment, report reportFunc, now
 // mayStartEarly reports whether a task has a deployed version, and loses nothing by exiting without its dependencies.
 func mayStartEarly(v *state.View, a *Assignment) bool {
 	alwaysRestarts := a.Spec.Restart.Condition != manifest.RestartNever && a.Spec.Restart.MaxAttempts == 0
-	return alwaysRestarts && !a.Spec.Job() && !IsOneOff(&a.Task) && isDeployed(v, &a.Task)
+	return a.Desired == state.DesiredRun && alwaysRestarts && !a.Spec.Job() && !IsOneOff(&a.Task) && isDeployed(v, &a.Task)
 }
 
 // gatePass is one call of [Gates.Set].
@@ -81,6 +83,16 @@ func (p *gatePass) gateOfDeployed(a *Assignment) (gate state.Reason) {
 		}
 	}
 	return gate
+}
+
+// keepOutages remembers the conditions that are still unmet while no task has them, as during a dependent's backup.
+func (p *gatePass) keepOutages() {
+	ongoing := maps.Clone(p.before)
+	maps.DeleteFunc(ongoing, func(c condition, _ time.Time) bool {
+		isHeld := len(lookup.Holds(p.v, c.stack, c.Service)) > 0
+		return isHeld || !p.isStarting(c, "") || waitsFor(p.v, c.stack, c.Dependency, "", p.report).ID == ""
+	})
+	maps.Copy(p.since, ongoing)
 }
 
 // conditionsOf lists what a deployed version needs of other services.

@@ -13,6 +13,7 @@ import (
 type pair struct {
 	web, db manifest.Service
 	stable  string
+	desired state.Desired
 	report  state.Report
 	hold    state.Hold
 }
@@ -21,6 +22,7 @@ const dbDeadline = time.Minute
 
 func newPair() *pair {
 	p := &pair{stable: "web", report: state.Report{Phase: state.PhaseRunning, Health: state.HealthStarting}}
+	p.desired = state.DesiredRun
 	p.web = manifest.Service{Name: "web", Replicas: 1, Containers: []manifest.Container{{Name: "web"}}}
 	p.web.DependsOn = []manifest.Dependency{{Service: "db", Condition: manifest.Healthy}}
 	p.web.Restart.Condition = manifest.RestartAny
@@ -44,7 +46,8 @@ func (p *pair) waits(t *testing.T, gates *converge.Gates, after time.Duration) b
 	if _, err := s.Try(time.Unix(1, 0), []state.Item{item}); err != nil {
 		t.Fatal(err)
 	}
-	assigned := []converge.Assignment{{Task: state.Task{ID: "shop/web.1.1", Stack: "shop", Service: "web", Spec: "web"}, Spec: p.web}}
+	task := state.Task{ID: "shop/web.1.1", Stack: "shop", Service: "web", Spec: "web", Desired: p.desired}
+	assigned := []converge.Assignment{{Task: task, Spec: p.web}}
 	gates.Set(s.View(), assigned, func(state.Task) state.Report { return p.report }, time.Unix(100, 0).Add(after))
 	return assigned[0].Gate.ID != ""
 }
@@ -88,6 +91,12 @@ func TestADependencyGetsOneDeadlineForEachOutage(t *testing.T) {
 	p.report.Attempt++
 	if p.waits(t, gates, dbDeadline) || p.waits(t, gates, dbDeadline+time.Second) {
 		t.Error("a restart of the dependency has extended the wait")
+	}
+	p.desired = state.DesiredStop
+	p.waits(t, gates, dbDeadline+time.Second)
+	p.desired = state.DesiredRun
+	if p.waits(t, gates, dbDeadline+time.Second) {
+		t.Error("a stop and a start of the dependent have extended the wait")
 	}
 	p.report.Health = state.HealthHealthy
 	p.waits(t, gates, 2*dbDeadline)
