@@ -174,7 +174,8 @@ func (w *Worker) recordResult(a converge.Action, spec *manifest.Service, m *task
 	t.Count++
 	t.At = time.Now()
 	m.Trouble = &t
-	if t.Reason.ID == ReasonDataMissing && t.Count > maxDataBackoff {
+	awaitsData := t.Reason.ID == ReasonDataMissing || t.Reason.ID == ReasonVolume && !t.Fault
+	if awaitsData && t.Count > maxDataBackoff {
 		t.Count = maxDataBackoff
 		return
 	}
