@@ -100,8 +100,9 @@ type Manager struct {
 	gossipStarted chan struct{}
 	caughtUp      chan struct{}
 	caughtUpOnce  sync.Once
-	eviction      atomic.Pointer[string] // why the cluster rejects this node, if it does
-	renewals      sync.WaitGroup         // certificate requests in flight
+	eviction      atomic.Pointer[string]    // why the cluster rejects this node, if it does
+	leaderlessAt  atomic.Pointer[time.Time] // when it last knew of no leader
+	renewals      sync.WaitGroup            // certificate requests in flight
 	port          atomic.Pointer[trust.Port]
 	gossip        atomic.Pointer[gossip.Gossip]
 

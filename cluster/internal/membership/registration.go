@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -97,6 +98,10 @@ func (m *Manager) RecordUpdate(v *state.View) state.Item {
 	if peers := m.cfg.UnreachablePeers(); len(peers) > 0 && v.Format >= state.ReachabilityFormat {
 		record.Unreachable = peers
 	}
+	if m.wasCutOff() { // that explains a new failure
+		isNew := func(id string) bool { return !slices.Contains(e.Value.Unreachable, id) }
+		record.Unreachable = append([]string(nil), slices.DeleteFunc(record.Unreachable, isNew)...)
+	}
 	if ok && reflect.DeepEqual(&e.Value, state.ForFormat(&record, v.Format)) {
 		return nil
 	}
@@ -106,6 +111,15 @@ func (m *Manager) RecordUpdate(v *state.View) state.Item {
 		item = append(item, state.Set(state.EventKey(now.Log, i), event))
 	}
 	return item
+}
+
+// overlayRecovery is how long the overlay may take to work again after the link to the leader does.
+const overlayRecovery = 12 * time.Second
+
+// wasCutOff reports whether this node has just been without a leader.
+func (m *Manager) wasCutOff() bool {
+	at := m.leaderlessAt.Load()
+	return at != nil && time.Since(*at) < overlayRecovery
 }
 
 // RunRegistration is the controller that keeps this node's record up to date. Its first write acts
@@ -213,6 +227,7 @@ func (m *Manager) proposeNodeRecord(ctx context.Context, v *state.View, last *st
 		return nil // the leader is about to seal them
 	}
 	if _, _, ok := m.cfg.Store.Leader(); !ok {
+		m.leaderlessAt.Store(new(time.Now()))
 		return m.announceAddress(ctx, v, self, last)
 	}
 	failed := m.rotateOverlayKeyIfDue(ctx, v) // a failure does not block the rest of the record
