@@ -65,3 +65,13 @@ func TestSubnetThatWasLeftUnappliedRestartsNothing(t *testing.T) {
 	r.expectText(r.do("status", ""), networkIsOld)
 	r.expectText(r.tasksOf("other")[0].ID, "other.1.1")
 }
+
+func TestSubnetWithTheAddressOfANodeStopsNothing(t *testing.T) {
+	r := newReleaseWorld(t, "shop"+withSubnet)
+	id := r.tasksOf("web")[0].Node
+	e, _ := r.view().Nodes.Get(id)
+	e.Value.Addr = "172.28.5.9"
+	r.put(state.Set(id, e.Value))
+	r.expectText(r.deploy(newSubnet+withSubnet, ""), "overlaps the address of")
+	r.expectText(r.tasksOf("web")[0].ID, "web.1.1")
+}

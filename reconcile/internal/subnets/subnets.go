@@ -39,7 +39,7 @@ type Change struct {
 
 	stack    string
 	others   []string // the other stacks with tasks on it
-	overlaps string   // a network that has some of the declared addresses
+	overlaps string   // what has some of the declared addresses
 }
 
 // layout has the settings that cannot change while tasks are attached.
@@ -113,13 +113,17 @@ func inspect(v *state.View, s *state.Stack, want manifest.Network, have state.Ne
 	return c
 }
 
-// findOverlap returns another network on a node that has addresses of a declared subnet, or "".
+// findOverlap names what has addresses of a declared subnet on a node. It returns "" if they are free.
 func findOverlap(v *state.View, want manifest.Network, node string) string {
 	subnet, _ := netip.ParsePrefix(want.Subnet) // an invalid prefix overlaps nothing
 	for name, e := range v.Networks.All() {
 		if other, _ := netip.ParsePrefix(e.Value.Subnets[node]); name != want.Name && other.Overlaps(subnet) {
-			return name
+			return "network " + name
 		}
+	}
+	e, _ := v.Nodes.Get(node)
+	if addr, _ := netip.ParseAddr(e.Value.Addr); want.Macvlan == nil && subnet.Contains(addr) {
+		return "the address of " + v.NodeName(node)
 	}
 	return ""
 }
@@ -149,7 +153,7 @@ func (c Change) Explain() state.Reason {
 		return plan.Reasonf(ReasonRecreated, "network %s is recreated with its new settings", c.Name)
 	}
 	if c.overlaps != "" {
-		return plan.Reasonf(ReasonKept, "network %s keeps its old settings, because the new subnet overlaps network %s",
+		return plan.Reasonf(ReasonKept, "network %s keeps its old settings, because the new subnet overlaps %s",
 			c.Name, c.overlaps).Advise("choose another subnet under ipam.config")
 	}
 	stacks := append([]string{c.stack}, c.others...)
