@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
@@ -26,7 +27,8 @@ func (s *serviceRun) inheritDigests(from *state.Service, to string) state.Item {
 		}
 		digest := images.CurrentDigest(s.v, s.name, next.Name, c)
 		switch {
-		case images.FollowsTag(c) && manifest.EffectOf(old, next) == manifest.Replace:
+		case images.FollowsTag(c) && manifest.EffectOf(old, next) == manifest.Replace,
+			digest == "" && dropsDigest(old.Container(c.Name), c):
 			digest = ""
 			for _, k := range []string{key, to + "/" + c.Name} {
 				// Drop a digest from an earlier deployment of this spec. A newer one is the digest
@@ -48,6 +50,11 @@ func (s *serviceRun) inheritDigests(from *state.Service, to string) state.Item {
 		s.digests[key] = digest
 	}
 	return item
+}
+
+// dropsDigest reports whether a container that named a digest follows a tag again. old may be nil.
+func dropsDigest(old, next *manifest.Container) bool {
+	return old != nil && strings.Contains(old.Image, "@") && !strings.Contains(next.Image, "@")
 }
 
 // pinnedDigests returns the known digests of a spec's images, by container.

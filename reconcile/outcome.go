@@ -65,7 +65,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 		}
 		lacksNode := svc.Reason.ID == rollout.ReasonAway || (wasStalled && plan.IsUnschedulable(svc.Reason))
 		switch {
-		case s.isFailureHook(name):
+		case s.isFailureHook(name), s.isRepairedByRefresh(name, svc):
 		case s.isUndoneEarlier(name) && (turn == turnNever || svc.Bad == want && svc.Step == state.StepDone):
 		case turn == turnNever:
 			isHeldBack = true

@@ -37,6 +37,13 @@ func (s *stackRun) advanceRefreshes() bool {
 	return true
 }
 
+// isRepairedByRefresh reports whether a stalled service is about to get another digest. Its jobs decide the outcome.
+func (s *stackRun) isRepairedByRefresh(name string, svc *state.Service) bool {
+	isOwn := func(r state.Refresh) bool { return r.Service == name }
+	isDenied := deployment.PolicyDenial(&s.next).ID != ""
+	return svc.Step == state.StepPaused && !isDenied && slices.ContainsFunc(s.next.Refreshes, isOwn)
+}
+
 // withRefreshes adds the services that wait for their jobs to the results of the rollouts.
 func (s *stackRun) withRefreshes(r serviceResults) serviceResults {
 	if r.stalled != nil || r.denied || r.isTied {

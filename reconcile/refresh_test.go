@@ -222,3 +222,56 @@ func TestPullPolicyRunsAwaitedJobsFirst(t *testing.T) {
 		})
 	}
 }
+
+const shopWithWorker = migratingShop + "\n  worker ends:main after=migrate:completed"
+
+func TestWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) {
+	r := newMigratedShop(t, shopWithWorker)
+	r.refresh("", "v2")
+	r.expect("shop open")
+	r.end("migrate", "failed")
+	r.expect("shop Stalled")
+	r.refresh("web", "v3")
+	r.expect("shop open")
+	r.end("migrate", "complete")
+	r.expect("")
+	r.expectDigests("worker", "v3")
+}
+
+func TestRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) {
+	r := newMigratedShop(t, shopWithWorker)
+	r.refresh("", "crashes-worker")
+	r.expect("shop open")
+	r.end("migrate", "complete")
+	r.expect("shop Stalled")
+	r.refresh("", "v3")
+	r.expect("shop open")
+	r.end("migrate", "complete")
+	if steps := r.do("settle steps for=2m", ""); strings.Contains(steps, "Stalled") {
+		t.Errorf("the repair has stalled:\n%s", steps)
+	}
+	r.expect("")
+	r.expectDigests("worker", "v3")
+}
+
+func TestRemovingADigestResolvesTheTag(t *testing.T) {
+	const stack = "shop\n  web ends:main"
+	r := newReleaseWorld(t, stack)
+	r.refresh("", "crashes-web")
+	r.expect("shop Stalled")
+	r.deploy(stack+"@sha256:old", "")
+	r.do("tag ends:main fixed", "")
+	r.deploy(stack, "")
+	r.expectDigests("web", "fixed")
+}
+
+func TestRefreshNamesATagThatWasRolledBack(t *testing.T) {
+	r := newReleaseWorld(t, "shop\n  web web:1")
+	r.deploy("shop\n  web crash:2", "shop RolledBack")
+	r.expectText(r.refresh("", "v2"), "shop/web was rolled back from crash:2, which is not refreshed")
+}
+
+func TestRefreshSaysThatItSkipsCanarySteps(t *testing.T) {
+	r := newReleaseWorld(t, "shop\n  web ends:main replicas=3 canary=1,promote")
+	r.expectText(r.refresh("", "v2"), "WITHOUT its canary")
+}

@@ -174,6 +174,10 @@ func Advance(v *state.View, s *state.Stack, now time.Time) (item state.Item) {
 	drop(func(r state.Refresh) bool {
 		return isObsolete(v, s, Ref{Service: r.Service, Container: r.Container, Image: r.Image}, r.At)
 	})
+	s.Refreshes = slices.Clone(s.Refreshes)
+	for i, r := range s.Refreshes { // the jobs run only with the newest digest of a tag
+		s.Refreshes[i].Digest = newestFor(&manifest.Container{Image: r.Image}, s.Refreshes).Digest
+	}
 	incoming := Incoming(v, s)
 	var due, ready []string
 	for _, r := range incoming {

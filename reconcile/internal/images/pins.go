@@ -216,6 +216,9 @@ func applyRefresh(v *state.View, stack string, refs []Ref, now time.Time, delay 
 				tags = append(tags, ref.Image)
 			}
 		}
+		if slices.ContainsFunc(refs, func(ref Ref) bool { return ref.Service == name }) {
+			changed = append(changed, describeRolledBack(v, stack, &e.Value)...)
+		}
 		if len(jobs[name]) > 0 {
 			changed = append(changed, key+" first waits for a run of "+state.ListSome(jobs[name]))
 		}
@@ -252,6 +255,9 @@ func (p *pinning) describe(ref Ref, target string) string {
 		return key + " keeps its image, because its jobs can run first only once all nodes are upgraded"
 	case old == ref.Digest:
 		return fmt.Sprintf("%s: %s stays at %s", key, ref.Image, old)
+	case len(rollout.Steps(p.v.ServiceSpec(target))) > 0:
+		return fmt.Sprintf("%s: %s changes from %s to %s WITHOUT its canary or blue-green steps, which only a commit runs",
+			key, ref.Image, old, ref.Digest)
 	}
 	return fmt.Sprintf("%s: %s changes from %s to %s", key, ref.Image, old, ref.Digest)
 }
@@ -273,4 +279,17 @@ func RecordDigests(v *state.View, t *rollout.Task, learnt map[string]bool) state
 		item = append(item, state.Set(key, state.Image{Ref: ref, Digest: t.Report.Images[name]}))
 	}
 	return item
+}
+
+// describeRolledBack names the tags in Git that a refresh leaves out, because the service was rolled back from them.
+func describeRolledBack(v *state.View, stack string, svc *state.Service) (texts []string) {
+	for _, c := range v.ServiceSpec(svc.Bad).Containers {
+		running := v.ServiceSpec(svc.Target).Container(c.Name)
+		isOtherTag := running != nil && running.Image != c.Image && !strings.Contains(c.Image, "@") && !c.IsBuilt()
+		if isOtherTag && !FollowsTag(&c) && PinOf(v, stack, svc.Bad, c.Name) != "" {
+			texts = append(texts, fmt.Sprintf("%s/%s was rolled back from %s, which is not refreshed: commit a new tag, or add "+
+				"its new digest to image:", stack, c.Name, c.Image))
+		}
+	}
+	return texts
 }
