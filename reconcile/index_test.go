@@ -52,7 +52,10 @@ func TestIndexFollowsTheView(t *testing.T) {
 					e, _ := s.View().Specs.Get(old)
 					change = state.Delete[state.Spec](old, e.Version)
 				case 1: // it is found out what its image runs on
-					e, _ := s.View().Specs.Get(old)
+					e, exists := s.View().Specs.Get(old)
+					if !exists {
+						break
+					}
 					e.Value.Platforms = []string{rapid.SampledFrom([]string{"linux/amd64", "linux/arm64"}).Draw(rt, "platform")}
 					change = state.Set(old, e.Value)
 				}
