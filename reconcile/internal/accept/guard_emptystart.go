@@ -93,8 +93,8 @@ const ReasonUnknown = "data.unknown"
 // checkUnknownData holds each stack that mounts such data in the first revision after a rebuild. The lost cluster may
 // have deployed that revision, and its programs may have written there.
 func (a *acceptance) checkUnknownData() []hold {
-	const format = "the saved state is older than the data at %s, so that would start empty: " +
-		"if the lost cluster had data there, restore it after the approval"
+	const format = "the saved state is older than the data at %s, so that may start empty: " +
+		"if a lost machine had data there, restore it after the approval"
 	_, isFirst := state.Rebuilt.Get(a.v, a.in.Source)
 	return a.holdEach(ReasonUnknown, format, func(next *manifest.Stack, found *findings) {
 		isUnknown := func(why state.Reason) bool { return why.ID == ReasonUnknown }
