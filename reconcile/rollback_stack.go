@@ -176,7 +176,9 @@ func (s *stackRun) findBrokenChange(d change.Deployment, routes *answers.Result)
 	switch first := s.collectResults().rolledBack; {
 	case first == nil && routes.MustUndo:
 		why := answers.Describe(routes.Site, s.name)
-		why.Cause.Proxy = routes.Site.Proxy
+		if isOwnSite := routes.Site.Stack == s.name; isOwnSite {
+			why.Cause.Proxy = routes.Site.Proxy
+		}
 		return &why
 	case first != nil && len(deployment.StillNew(s.v, &s.next)) > 0:
 		return &first.Reason

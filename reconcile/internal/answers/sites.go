@@ -223,6 +223,7 @@ func (c *siteCheck) checkOther(site *state.Site) {
 			c.wait()
 			return
 		case c.hasGoneBack(other) || areTied(c.stack, other):
+		case c.stack.Outcome.IsRetry: // it has failed before, so it goes back whatever else has changed
 		case isOpen && deployment.HasBegun(c.View, other), hasStalled && isBystander:
 			rivals = append(rivals, other.Name)
 		}
