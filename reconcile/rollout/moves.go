@@ -140,7 +140,8 @@ func stoppingTask(tasks []Task) *Task {
 // down.
 func Full(tasks []Task) bool {
 	most, there := 2, 0
-	if !anyServing(tasks) {
+	mayServe := func(t *Task) bool { return isServing(t) || t.IsUnheard && t.Desired == state.DesiredRun }
+	if findTask(tasks, mayServe) == nil {
 		most++
 	}
 	for i := range tasks {
