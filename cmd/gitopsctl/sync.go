@@ -367,10 +367,17 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier, unto
 		if hasFailed && !slices.Contains(earlier, p.Stack) {
 			c.tellLastWords(ctx, p.Stack, p.Reason)
 		}
+		if _, isReported := down[p.Stack]; !isReported && hasUnreadyTasks(&p) {
+			c.noteWrapped(fmt.Sprintf("Warning: %[1]s is deployed, but only %[2]d of %[3]d tasks are ready; see `gitopsctl status %[1]s`",
+				p.Stack, p.Ready, p.Desired))
+		}
 	}
 	isEarlier := func(p api.Progress) bool { return slices.Contains(earlier, p.Stack) }
 	return exit(codeOfEnds(slices.DeleteFunc(slices.Clone(ends), isEarlier), down))
 }
+
+// hasUnreadyTasks reports whether a deployed stack may not serve yet, as just after `start`.
+func hasUnreadyTasks(p *api.Progress) bool { return p.End == api.EndDeployed && p.Ready < p.Desired }
 
 // codeOfEnds returns the highest exit code. A stack that has only followed another one's failure does not count.
 func codeOfEnds(ends []api.Progress, down map[string]api.Concern) (code int) {
