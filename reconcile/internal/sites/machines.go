@@ -3,6 +3,7 @@ package sites
 import (
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -62,9 +63,5 @@ func (m *machines) mayBeBehind(v *state.View, stack string, site *state.Site) bo
 			return true
 		}
 	}
-	return takesFrom(v, stack, site.Stack) || takesFrom(v, site.Stack, stack)
-}
-
-func takesFrom(v *state.View, taker, giver string) bool {
-	return slices.Contains(lookup.Ties(lookup.Stack(v, taker)).Takes, giver)
+	return discovery.TakesFrom(v, stack, site.Stack) || discovery.TakesFrom(v, site.Stack, stack)
 }

@@ -1,4 +1,4 @@
-package sites
+package discovery
 
 import (
 	"cmp"
@@ -128,9 +128,9 @@ func TestDiscovery(t *testing.T) {
 			files := func(manifest.Mount) map[string]string { return labels{c.file: c.text} }
 			var got []string
 			for _, s := range (source{newMember("edge/proxy", proxy, files), newMember("blog/web", web, files)}).targets()[1:] {
-				got = append(got, fmt.Sprintf("%s at %s %d/%d", s.shownURL(), cmp.Or(s.proxy, s.service), s.Port, s.TLSPort))
-				if s.service != "blog/web" {
-					t.Errorf("%s belongs to %s", s.url, s.service)
+				got = append(got, fmt.Sprintf("%s at %s %d/%d", s.ShownURL(), cmp.Or(s.Proxy, s.Service), s.Port, s.TLSPort))
+				if s.Service != "blog/web" {
+					t.Errorf("%s belongs to %s", s.URL, s.Service)
 				}
 			}
 			if got := strings.Join(got, "; "); got != c.want {
@@ -186,8 +186,8 @@ func TestUpstreamsThatALoginWouldHide(t *testing.T) {
 			}
 			s := source{service("edge/proxy", "traefik", "front"), service("blog/web", "", "front"), service("blog/apart", "", "back")}
 			site := s.targets()[0]
-			if site.unknown.looksLikeService != isUnknown || site.isCutOff != (upstream == "apart") {
-				t.Errorf("%s with %s: unknown %v, cut off %v", file, upstream, site.unknown, site.isCutOff)
+			if site.Unknown.LooksLikeService != isUnknown || site.IsCutOff != (upstream == "apart") {
+				t.Errorf("%s with %s: unknown %v, cut off %v", file, upstream, site.Unknown, site.IsCutOff)
 			}
 		}
 	}

@@ -1,4 +1,4 @@
-package sites
+package discovery
 
 import (
 	"maps"
@@ -11,23 +11,26 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// catalog has the targets of a cluster. It reads each spec once.
-type catalog struct {
+// Catalog has the targets of a cluster. It reads each spec once.
+type Catalog struct {
 	index   uint64
 	specs   []deployed
 	members map[deployed]*member
 	sight   change.Sight
 	nodes   map[string][]string // by service
-	sites   map[string]*target  // by ID
-	trials  map[string]*target
+	sites   map[string]*Target  // by ID
+	trials  map[string]*Target
 }
 
 // deployed is a service with the hashes of its target and of its spec in the stack's stable release. machine is
 // the one for which the applied release lists it.
 type deployed struct{ source, key, spec, stable, machine string }
 
-// targets returns all that is checked in a view, by ID.
-func (c *catalog) targets(v *state.View, files change.MountedFiles) map[string]*target {
+// NodesOf returns the nodes on which a service runs or last ran, as of the last call of Targets.
+func (c *Catalog) NodesOf(key string) []string { return c.nodes[key] }
+
+// Targets returns all that is checked in a view, by ID.
+func (c *Catalog) Targets(v *state.View, files change.MountedFiles) map[string]*Target {
 	hasChanged := func(table string) bool {
 		keys, isComplete := v.Since(c.index, table)
 		return len(keys) > 0 || !isComplete || c.index == 0
@@ -44,7 +47,7 @@ func (c *catalog) targets(v *state.View, files change.MountedFiles) map[string]*
 	return all
 }
 
-func (c *catalog) update(v *state.View, files change.MountedFiles) {
+func (c *Catalog) update(v *state.View, files change.MountedFiles) {
 	var staying, leaving, withheld []deployed
 	located := map[string][]string{}
 	for name, stack := range v.Stacks.All() {
@@ -77,7 +80,7 @@ func (c *catalog) update(v *state.View, files change.MountedFiles) {
 		c.nodes = located
 		c.discover(v, files)
 	}
-	c.trials = map[string]*target{}
+	c.trials = map[string]*Target{}
 	for _, d := range withheld {
 		c.addTrials(v, d, lookup.Service(v, d.key).Withheld)
 	}
@@ -89,7 +92,7 @@ func hasLostSuccessor(v *state.View, s *state.Stack) bool {
 	return change.IsKeeping(s) && slices.ContainsFunc(slices.Concat(s.Ties.Awaits, s.Ties.Follows), hasGoneBack)
 }
 
-func (c *catalog) discover(v *state.View, files change.MountedFiles) {
+func (c *Catalog) discover(v *state.View, files change.MountedFiles) {
 	known := c.members
 	c.members = map[deployed]*member{}
 	sources := map[string]source{}
@@ -112,48 +115,48 @@ func (c *catalog) discover(v *state.View, files change.MountedFiles) {
 		c.members[d] = m
 		sources[d.source] = append(sources[d.source], m)
 	}
-	c.sites = map[string]*target{}
+	c.sites = map[string]*Target{}
 	for _, name := range state.Keys(sources) {
 		c.identify(v, name, sources[name].targets())
 	}
 }
 
-func (c *catalog) addTrials(v *state.View, d deployed, withheld []int) {
-	var proxied, upstreams []target
+func (c *Catalog) addTrials(v *state.View, d deployed, withheld []int) {
+	var proxied, upstreams []Target
 	for _, id := range state.Keys(c.sites) {
-		if t := c.sites[id]; (t.kind == kindProxied && t.proxy == d.key || t.isNamedHost() && t.receiver() == d.key) && !t.isHidden {
+		if t := c.sites[id]; (t.Kind == KindProxied && t.Proxy == d.key || t.IsNamedHost() && t.Receiver() == d.key) && !t.IsHidden {
 			proxied = append(proxied, *t)
-		} else if t.upstreamOf != "" && t.service == d.key && len(upstreams) < maxPerService {
+		} else if t.UpstreamOf != "" && t.Service == d.key && len(upstreams) < MaxPerService {
 			upstreams = append(upstreams, *t)
 		}
 	}
-	proxied = proxied[:min(len(proxied), maxPerService)]
+	proxied = proxied[:min(len(proxied), MaxPerService)]
 	for task, e := range v.TasksOf(d.key) {
 		if !slices.Contains(withheld, e.Value.Gen) {
 			continue
 		}
-		for _, t := range slices.Concat(ownTargets(d.key, v.ServiceSpec(e.Value.Spec)), proxied, upstreams) {
+		for _, t := range slices.Concat(OwnTargets(d.key, v.ServiceSpec(e.Value.Spec)), proxied, upstreams) {
 			t.Task = task
-			t.isOfProxy = t.kind == kindEntrance && t.Host == "" && slices.ContainsFunc(proxied, func(p target) bool { return p.isNamedHost() })
-			c.trials[trialID(idAmong(c.sites, &t, d.source), task)] = &t
+			t.IsOfProxy = t.Kind == KindEntrance && t.Host == "" && slices.ContainsFunc(proxied, func(p Target) bool { return p.IsNamedHost() })
+			c.trials[TrialID(IDAmong(c.sites, &t, d.source), task)] = &t
 		}
 	}
 }
 
 // clientTargets has a target for each route on which clients get errors.
-func clientTargets(v *state.View) map[string]*target {
-	all := map[string]*target{}
+func clientTargets(v *state.View) map[string]*Target {
+	all := map[string]*Target{}
 	for id, node := range v.Nodes.All() {
 		if !IsTrusted(&node.Value) {
 			continue
 		}
 		for name, e := range state.RouteFaults.OnNode(id).All(v) {
-			t := &target{kind: kindClients, url: "route " + e.Value.URL, fault: e}
-			t.service = state.ServiceKey(lookup.StackName(name), e.Value.Service)
-			svc := v.Services.Ref(t.service)
+			t := &Target{Kind: KindClients, URL: "route " + e.Value.URL, Fault: e}
+			t.Service = state.ServiceKey(lookup.StackName(name), e.Value.Service)
+			svc := v.Services.Ref(t.Service)
 			isMeant := svc != nil && !svc.Value.Removing && !v.ServiceSpec(svc.Value.Target).IgnoresAnswers
-			if other := all[t.id(t.service)]; isMeant && (other == nil || e.At.After(other.fault.At)) {
-				all[t.id(t.service)] = t
+			if other := all[t.id(t.Service)]; isMeant && (other == nil || e.At.After(other.Fault.At)) {
+				all[t.id(t.Service)] = t
 			}
 		}
 	}

@@ -1,9 +1,8 @@
-// Package sites finds the web sites of a source, decides when they are requested, and grades their answers.
+// Package discovery finds the web sites of a source, each with the request that checks it.
 //
-// target.go, discover.go, nearest.go and the readers of proxies say what is requested. Every request goes to a task of the site's
-// own source. [Checker] keeps the records of [state.Sites], and package answers decides what follows from them. A host
-// name that was misread does no harm: it never works, and so never counts.
-package sites
+// It reads routes, published ports, declared checks, and the labels and files of proxies. Every request goes to a task of
+// the site's own source. A host name that was misread does no harm: it never works, and so never counts.
+package discovery
 
 import (
 	"cmp"
@@ -19,70 +18,57 @@ import (
 
 // The limits of what is requested.
 const (
-	maxPerService = 32
+	MaxPerService = 32
 	maxPerSource  = 1000
 )
 
-// Request is one GET request to a task.
-type Request struct {
-	Task string `json:"task"`
-	// Host is localhost if it is empty. The node replaces {$NAME} with that variable of the task.
-	Host string `json:"host,omitempty"`
-	Path string `json:"path"`
-	// At least one of the task's ports is set. With both, TLS is tried first.
-	Port    uint16 `json:"port,omitempty"`
-	TLSPort uint16 `json:"tlsPort,omitempty"`
-	H2C     bool   `json:"h2c,omitempty"`
-	// Scheme is the one that clients use, if a route or a proxy forwards their requests.
-	Scheme string `json:"scheme,omitempty"`
-	// StopsAtRedirect is set if a redirect is the expected answer, or names paths that a proxy rewrites.
-	StopsAtRedirect bool   `json:"stopsAtRedirect,omitempty"`
-	Text            string `json:"text,omitempty"`
-}
+// Kind says how a site was found, and so who answers its request.
+type Kind string
 
-type kind string
-
+// The kinds of sites. They are part of stored IDs.
 const (
-	kindEntrance kind = "entrance" // a route or a published port, whose socket package answers checks
-	kindProxied  kind = "proxied"  // a host of the user's own proxy
-	kindBehind   kind = "behind"   // the same host at the task, because a login in front may hide its errors
-	kindDeclared kind = "declared"
-	kindClients  kind = "clients" // the errors that the ingress has counted; nothing is requested
+	KindEntrance Kind = "entrance" // a route or a published port, whose socket package answers checks
+	KindProxied  Kind = "proxied"  // a host of the user's own proxy
+	KindBehind   Kind = "behind"   // the same host at the task, because a login in front may hide its errors
+	KindDeclared Kind = "declared"
+	KindClients  Kind = "clients" // the errors that the ingress has counted; nothing is requested
 )
 
-// target is one site.
-type target struct {
+// Target is one site.
+type Target struct {
 	Request
-	kind         kind
-	url          string
+	Kind         Kind
+	URL          string
 	link         string // see [state.Site.Link]
 	isSecret     bool   // the URL has the value of a secret variable
-	service      string // the key of the site's service
-	proxy        string // the key of the service that gets the request, if that is another one
-	status       int    // as declared
-	isDisabled   bool   // its labels tell the proxy not to serve it, which may be intended
-	isRestricted bool   // the proxy serves it only to some addresses
-	isOfProxy    bool   // it is a port of a proxy whose hosts are known, and these tell more
-	// exposedScheme is set if Traefik chooses the port, which only a running task shows.
-	exposedScheme string
-	isGuessed     bool // only the number of a less usual port suggests that it speaks HTTP
-	isCutOff      bool // the proxy is not on the network over which it calls the task
-	isHidden      bool // the open deployment lists the proxy and the service for different nodes
-	unknown       unknownUpstream
-	upstreamOf    string // the proxy whose file names it; its failure counts in a trial, or if the proxy's answer may be a login
-	route         *manifest.Route
-	fault         state.Entry[state.RouteFault]
+	Service      string // the key of the site's service
+	Proxy        string // the key of the service that gets the request, if that is another one
+	Status       int    // as declared
+	IsDisabled   bool   // its labels tell the proxy not to serve it, which may be intended
+	IsRestricted bool   // the proxy serves it only to some addresses
+	IsOfProxy    bool   // it is a port of a proxy whose hosts are known, and these tell more
+	// ExposedScheme is set if Traefik chooses the port, which only a running task shows.
+	ExposedScheme string
+	IsGuessed     bool // only the number of a less usual port suggests that it speaks HTTP
+	IsCutOff      bool // the proxy is not on the network over which it calls the task
+	IsHidden      bool // the open deployment lists the proxy and the service for different nodes
+	Unknown       Upstream
+	UpstreamOf    string // the proxy whose file names it; its failure counts in a trial, or if the proxy's answer may be a login
+	Route         *manifest.Route
+	Fault         state.Entry[state.RouteFault]
 }
 
-func (t *target) shownURL() string {
+// ShownURL returns the URL without its query or a secret value.
+func (t *Target) ShownURL() string {
 	if t.isSecret {
-		return "a site of " + t.service
+		return "a site of " + t.Service
 	}
-	url, _, _ := strings.Cut(t.url, "?")
+	url, _, _ := strings.Cut(t.URL, "?")
 	return url
 }
 
-func (t *target) setPort(port uint16, isTLS bool) {
+// SetPort sets the port for TLS or for plain HTTP.
+func (t *Target) SetPort(port uint16, isTLS bool) {
 	if isTLS {
 		t.TLSPort = port
 	} else {
@@ -90,34 +76,35 @@ func (t *target) setPort(port uint16, isTLS bool) {
 	}
 }
 
-func isChecked(spec *manifest.Service) bool {
+// IsChecked reports whether a service can have sites.
+func IsChecked(spec *manifest.Service) bool {
 	return len(spec.Containers) > 0 && !spec.IgnoresAnswers && !spec.Job() && spec.NetworkMode != "none"
 }
 
-// ownTargets lists the requests that a task of a spec must answer itself.
-func ownTargets(key string, spec *manifest.Service) []target {
-	if !isChecked(spec) {
+// OwnTargets lists the requests that a task of a spec must answer itself.
+func OwnTargets(key string, spec *manifest.Service) []Target {
+	if !IsChecked(spec) {
 		return nil
 	}
-	var all []target
+	var all []Target
 	for _, t := range declaredTargets(spec) {
 		if isOwnHost(t.Host, spec) {
-			t.url = fmt.Sprintf("%s:%d%s", key, max(t.Port, t.TLSPort), t.Path)
+			t.URL = fmt.Sprintf("%s:%d%s", key, max(t.Port, t.TLSPort), t.Path)
 			all = append(all, t)
 		}
 	}
 	all = append(all, routeTargets(spec)...)
 	for _, t := range slices.Concat(targetsBehindLabels(spec), portTargets(key, spec)) {
-		hasSamePort := func(o target) bool { return o.kind != kindDeclared && o.Port == t.Port && o.TLSPort == t.TLSPort }
+		hasSamePort := func(o Target) bool { return o.Kind != KindDeclared && o.Port == t.Port && o.TLSPort == t.TLSPort }
 		if !slices.ContainsFunc(all, hasSamePort) {
 			all = append(all, t)
 		}
 	}
-	all = slices.DeleteFunc(all, func(t target) bool { return t.kind != kindDeclared && slices.Contains(spec.IgnoredHosts, t.Host) })
+	all = slices.DeleteFunc(all, func(t Target) bool { return t.Kind != KindDeclared && slices.Contains(spec.IgnoredHosts, t.Host) })
 	for i := range all {
-		all[i].service = key
+		all[i].Service = key
 	}
-	return all[:min(len(all), maxPerService)]
+	return all[:min(len(all), MaxPerService)]
 }
 
 func isOwnHost(host string, spec *manifest.Service) bool {
@@ -125,13 +112,13 @@ func isOwnHost(host string, spec *manifest.Service) bool {
 }
 
 // routeTargets requests the task as the ingress would, so that no check counts as traffic or waits for a certificate.
-func routeTargets(spec *manifest.Service) (all []target) {
+func routeTargets(spec *manifest.Service) (all []Target) {
 	for i := range spec.Routes {
 		r := &spec.Routes[i]
 		if r.Internal || r.Redirect.To != "" || r.PathRegex != "" || len(r.Headers) > 0 {
 			continue
 		}
-		t := target{kind: kindEntrance, url: r.Host + r.Path, route: r}
+		t := Target{Kind: KindEntrance, URL: r.Host + r.Path, Route: r}
 		t.Request = Request{Host: strings.Replace(r.Host, "*", "www", 1), Path: cmp.Or(r.Path, "/"), H2C: r.H2C}
 		t.link = r.URL(spec.Name)
 		t.Scheme, _, _ = strings.Cut(t.link, ":")
@@ -139,7 +126,7 @@ func routeTargets(spec *manifest.Service) (all []target) {
 			t.Path = "/"
 			t.StopsAtRedirect = true
 		}
-		t.setPort(r.Port, r.HTTPS)
+		t.SetPort(r.Port, r.HTTPS)
 		all = append(all, t)
 	}
 	return all
@@ -185,21 +172,21 @@ var applicationPorts = map[uint16]string{
 	32400: "http",  // Plex
 }
 
-func portTargets(key string, spec *manifest.Service) (all []target) {
+func portTargets(key string, spec *manifest.Service) (all []Target) {
 	for _, p := range spec.Ports {
 		scheme := schemeOf(spec, p)
 		if p.Proto() != "tcp" || scheme != "http" && scheme != "https" {
 			continue
 		}
-		t := target{kind: kindEntrance, url: fmt.Sprint("port ", p.Published), Request: Request{Path: "/"}}
+		t := Target{Kind: KindEntrance, URL: fmt.Sprint("port ", p.Published), Request: Request{Path: "/"}}
 		if isOnAllAddresses := p.HostIP == "" && p.Mode == ""; p.Published == 0 || !isOnAllAddresses {
-			t.url = fmt.Sprintf("%s:%d", key, p.Target)
+			t.URL = fmt.Sprintf("%s:%d", key, p.Target)
 		}
 		if p.Published != 0 {
 			t.link = formatLink(scheme, hostOfPort(p), p.Published, "")
 		}
-		t.setPort(p.Target, scheme == "https")
-		t.isGuessed = applicationPorts[p.Target] != "" && spec.AppProtocols[strconv.Itoa(int(p.Target))] == ""
+		t.SetPort(p.Target, scheme == "https")
+		t.IsGuessed = applicationPorts[p.Target] != "" && spec.AppProtocols[strconv.Itoa(int(p.Target))] == ""
 		all = append(all, t)
 	}
 	return all
@@ -234,20 +221,20 @@ func schemeOf(spec *manifest.Service, p manifest.Port) string {
 
 func usualScheme(port uint16) string { return cmp.Or(webPorts[port], applicationPorts[port]) }
 
-func declaredTargets(spec *manifest.Service) (all []target) {
+func declaredTargets(spec *manifest.Service) (all []Target) {
 	for i, check := range spec.Checks {
 		a, isValid := parseAddress(check.URL)
 		if !isValid {
 			continue
 		}
-		t := target{kind: kindDeclared, status: check.Status}
-		_, t.url, _ = strings.Cut(check.URL, "://")
+		t := Target{Kind: KindDeclared, Status: check.Status}
+		_, t.URL, _ = strings.Cut(check.URL, "://")
 		if strings.Contains(a.host, ".") && !isOwnHost(a.host, spec) {
 			t.link, _, _ = strings.Cut(check.URL, "?")
 		}
 		t.isSecret = slices.Contains(spec.Sensitive, fmt.Sprintf("checks[%d].http", i))
 		t.Request = Request{Host: a.host, Path: cmp.Or(a.path, "/"), Text: check.Text, StopsAtRedirect: check.Status/100 == 3}
-		t.setPort(a.portOrDefault(), a.scheme == "https")
+		t.SetPort(a.portOrDefault(), a.scheme == "https")
 		all = append(all, t)
 	}
 	return all

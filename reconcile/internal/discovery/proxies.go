@@ -1,4 +1,4 @@
-package sites
+package discovery
 
 import (
 	"cmp"
@@ -35,9 +35,9 @@ type host struct {
 	isRestricted  bool // its rule admits only some client addresses
 }
 
-func (h *host) target(of kind) target {
-	return target{
-		kind: of, url: h.name() + strings.TrimSuffix(h.path, "/"), isSecret: h.isSecret,
+func (h *host) target(of Kind) Target {
+	return Target{
+		Kind: of, URL: h.name() + strings.TrimSuffix(h.path, "/"), isSecret: h.isSecret,
 		Request: Request{Host: h.name(), Path: cmp.Or(h.path, "/")},
 	}
 }
@@ -60,19 +60,19 @@ func (h *host) clientScheme() string {
 }
 
 // behind returns the request that the proxy would pass on.
-func (h *host) behind() target {
-	t := h.target(kindBehind)
+func (h *host) behind() Target {
+	t := h.target(KindBehind)
 	if h.usesImagePort {
-		t.exposedScheme = cmp.Or(h.upstream.scheme, "http")
+		t.ExposedScheme = cmp.Or(h.upstream.scheme, "http")
 	}
-	t.setPort(h.upstream.port, h.upstream.scheme == "https")
+	t.SetPort(h.upstream.port, h.upstream.scheme == "https")
 	t.Scheme = h.clientScheme()
 	t.H2C = h.upstream.scheme == "h2c"
 	t.StopsAtRedirect = t.Path != "/"
 	return t
 }
 
-func targetsBehindLabels(spec *manifest.Service) (all []target) {
+func targetsBehindLabels(spec *manifest.Service) (all []Target) {
 	for _, h := range labeledHosts(spec) {
 		if h.upstream.port != 0 || h.usesImagePort {
 			all = append(all, h.behind())
@@ -92,7 +92,7 @@ func labeledHosts(spec *manifest.Service) []host {
 	for i := range spec.Containers {
 		all = append(all, hostsInLabels(spec.Containers[i].Labels, spec.Sensitive)...)
 	}
-	return all[:min(len(all), maxPerService)]
+	return all[:min(len(all), MaxPerService)]
 }
 
 func hostsInLabels(written map[string]string, sensitive []string) (all []host) {
@@ -143,8 +143,8 @@ func traefikUpstream(labels map[string]string, service string) (a address, usesI
 	return a, service == ""
 }
 
-// lowestExposedPort returns the port that Traefik takes if no label names one, or 0.
-func lowestExposedPort(v *state.View, task *state.Task, r *state.Report) uint16 {
+// LowestExposedPort returns the port that Traefik takes if no label names one, or 0.
+func LowestExposedPort(v *state.View, task *state.Task, r *state.Report) uint16 {
 	spec := v.ServiceSpec(task.Spec)
 	declared, _ := state.ExposedPorts.Get(v, task.Spec+"/"+task.Stack+"/"+spec.Name)
 	var ports []uint16
@@ -187,7 +187,7 @@ func hostsInRule(rule string) (all []host) {
 		for _, name := range names {
 			a, isValid := parseAddress(name + prefix)
 			isListed := func(other host) bool { return other.address == a }
-			if isValid && isReachable && len(all) < maxPerService && !slices.ContainsFunc(all, isListed) {
+			if isValid && isReachable && len(all) < MaxPerService && !slices.ContainsFunc(all, isListed) {
 				h.address = a
 				all = append(all, h)
 			}
@@ -261,4 +261,12 @@ func submatch(pattern *regexp.Regexp, text string) string {
 		return m[1]
 	}
 	return ""
+}
+
+// LabeledHostNames returns the names of the hosts in the labels of a service.
+func LabeledHostNames(spec *manifest.Service) (names []string) {
+	for _, h := range labeledHosts(spec) {
+		names = append(names, h.host)
+	}
+	return names
 }

@@ -1,4 +1,4 @@
-package sites
+package discovery
 
 import (
 	"fmt"
@@ -11,8 +11,8 @@ import (
 
 // This file finds the URL at which a browser reaches a site. No check uses it.
 
-// shownLink returns the link of a site, unless it has a secret value, a variable or a wildcard.
-func (t *target) shownLink() string {
+// ShownLink returns the link of a site, unless it has a secret value, a variable or a wildcard.
+func (t *Target) ShownLink() string {
 	if t.isSecret || strings.ContainsAny(t.link, "$*~") {
 		return ""
 	}
@@ -38,8 +38,8 @@ func hostOfPort(p manifest.Port) string {
 }
 
 // linkTo returns the link of a host of this proxy. If both schemes may work it is HTTP, which a proxy can redirect.
-func (m *member) linkTo(h *host, t *target) string {
-	if !t.isNamedHost() {
+func (m *member) linkTo(h *host, t *Target) string {
+	if !t.IsNamedHost() {
 		return ""
 	}
 	plain, secure := m.publishedAs(t.Port), m.publishedAs(t.TLSPort)

@@ -1,4 +1,4 @@
-package sites
+package discovery
 
 import (
 	"slices"
@@ -42,7 +42,7 @@ func (s source) nearest(m *member, h *host) *member {
 			best = max(best, version.fitFor(m, h))
 		}
 		hasKnownEntryPoint := len(proxy.entryPoints) > 0 && len(h.entryPoints) > 0
-		return []int{best, count(overlap(proxy.nodes, m.nodes)), fit, count(hasKnownEntryPoint)}
+		return []int{best, count(Overlap(proxy.nodes, m.nodes)), fit, count(hasKnownEntryPoint)}
 	}
 	if len(s) == 0 {
 		return nil
@@ -54,7 +54,7 @@ func (s source) nearest(m *member, h *host) *member {
 // be in a file of the host, so the proxy on the service's node is not passed over for having none.
 func (m *member) fitFor(owner *member, h *host) int {
 	isListed := func(name string) bool { return m.entryPoints[name] != 0 }
-	isLocalAndUnknown := len(h.entryPoints) > 0 && len(m.entryPoints) == 0 && overlap(m.nodes, owner.nodes)
+	isLocalAndUnknown := len(h.entryPoints) > 0 && len(m.entryPoints) == 0 && Overlap(m.nodes, owner.nodes)
 	mayHaveEntryPoint := isLocalAndUnknown || slices.ContainsFunc(h.entryPoints, isListed)
 	return 2*count(change.SharesNetwork(m.spec, owner.spec)) + count(mayHaveEntryPoint)
 }

@@ -1,4 +1,4 @@
-package sites
+package discovery
 
 import (
 	"cmp"
@@ -54,7 +54,7 @@ func hostsInNginx(text string, files map[string]string, domain string) (all []ho
 			pass = cmp.Or(aliases[name], name) + ":" + port
 		}
 		upstream := upstreamAt(cmp.Or(aliases[pass], pass), isHTTP)
-		listeners := nginxListen.FindAllStringSubmatch(body, maxPerService)
+		listeners := nginxListen.FindAllStringSubmatch(body, MaxPerService)
 		if !strings.Contains(body, "listen") {
 			listeners = [][]string{{"", "80", ""}}
 		}

@@ -1,4 +1,4 @@
-package sites
+package discovery
 
 import (
 	"cmp"
@@ -18,7 +18,7 @@ import (
 type member struct {
 	key     string
 	spec    *manifest.Service
-	own     []target
+	own     []Target
 	labeled []host
 	proxyFiles
 
@@ -39,8 +39,8 @@ func (m *member) versions() []*member {
 
 func newMember(key string, spec *manifest.Service, files change.MountedFiles) *member {
 	m := &member{key: key, spec: spec}
-	if isChecked(spec) {
-		m.own = ownTargets(key, spec)
+	if IsChecked(spec) {
+		m.own = OwnTargets(key, spec)
 		m.labeled = labeledHosts(spec)
 		m.proxyFiles = readProxyFiles(spec, files)
 	}
@@ -50,26 +50,26 @@ func newMember(key string, spec *manifest.Service, files change.MountedFiles) *m
 // source has the services of one source.
 type source []*member
 
-// targets lists its sites. Several may have the same URL; see [catalog.identify].
-func (s source) targets() (all []target) {
+// targets lists its sites. Several may have the same URL; see [Catalog.identify].
+func (s source) targets() (all []Target) {
 	proxies := map[string]source{}
 	for _, m := range s {
 		for _, program := range []string{traefik, caddy} {
-			if isChecked(m.spec) && runsProxy(m.spec, program) {
+			if IsChecked(m.spec) && runsProxy(m.spec, program) {
 				proxies[program] = append(proxies[program], m)
 			}
 		}
 	}
 	for _, m := range s {
 		for _, t := range m.own {
-			if isUnread := t.exposedScheme != "" && len(proxies[traefik].readersOf(m)) == 0; !isUnread {
+			if isUnread := t.ExposedScheme != "" && len(proxies[traefik].readersOf(m)) == 0; !isUnread {
 				all = append(all, t)
 			}
 		}
 		for _, h := range slices.Concat(m.labeled, proxies[traefik].readersOf(m).hostsByDefault(m)) {
 			if proxy := proxies[h.program].readersOf(m).nearest(m, &h); proxy != nil {
 				t := proxy.through(&h, m)
-				t.isHidden = !change.MayShareMachine(proxy.spec, m.spec)
+				t.IsHidden = !change.MayShareMachine(proxy.spec, m.spec)
 				all = append(all, t)
 			}
 		}
@@ -80,7 +80,7 @@ func (s source) targets() (all []target) {
 	known := all
 	for _, m := range s {
 		for _, t := range declaredTargets(m.spec) {
-			if isChecked(m.spec) && !isOwnHost(t.Host, m.spec) {
+			if IsChecked(m.spec) && !isOwnHost(t.Host, m.spec) {
 				all = append(all, s.resolve(t, m, known))
 			}
 		}
@@ -91,62 +91,62 @@ func (s source) targets() (all []target) {
 // hostsByDefault returns the hosts that the first default rule of some proxies gives a service.
 func (s source) hostsByDefault(m *member) []host {
 	at := slices.IndexFunc(s, func(proxy *member) bool { return proxy.defaultRule != "" })
-	if at < 0 || !isChecked(m.spec) {
+	if at < 0 || !IsChecked(m.spec) {
 		return nil
 	}
 	return hostsByDefaultRule(m.key, m.spec, s[at].defaultRule)
 }
 
 // withoutIgnored removes the hosts that their service or their proxy exempts.
-func (s source) withoutIgnored(all []target) []target {
+func (s source) withoutIgnored(all []Target) []Target {
 	for _, m := range s {
 		for _, name := range m.spec.IgnoredHosts {
 			var urls []string
 			for _, t := range all {
-				if t.Host == name && (t.service == m.key || t.proxy == m.key) {
-					urls = append(urls, t.url)
+				if t.Host == name && (t.Service == m.key || t.Proxy == m.key) {
+					urls = append(urls, t.URL)
 				}
 			}
-			all = slices.DeleteFunc(all, func(t target) bool { return t.kind != kindDeclared && slices.Contains(urls, t.url) })
+			all = slices.DeleteFunc(all, func(t Target) bool { return t.Kind != KindDeclared && slices.Contains(urls, t.URL) })
 		}
 	}
 	return all
 }
 
-// markProxyPorts sets [target.isOfProxy].
-func markProxyPorts(all []target) {
+// markProxyPorts sets [Target.IsOfProxy].
+func markProxyPorts(all []Target) {
 	hasHosts := map[string]bool{}
 	for i := range all {
-		hasHosts[all[i].receiver()] = hasHosts[all[i].receiver()] || all[i].isNamedHost()
+		hasHosts[all[i].Receiver()] = hasHosts[all[i].Receiver()] || all[i].IsNamedHost()
 	}
 	for i := range all {
-		all[i].isOfProxy = all[i].kind == kindEntrance && all[i].Host == "" && hasHosts[all[i].service]
+		all[i].IsOfProxy = all[i].Kind == KindEntrance && all[i].Host == "" && hasHosts[all[i].Service]
 	}
 }
 
-// isNamedHost reports whether a target is a host of a proxy, other than localhost.
-func (t *target) isNamedHost() bool {
-	return t.kind == kindProxied && strings.ContainsAny(t.Host, ".{")
+// IsNamedHost reports whether a target is a host of a proxy, other than localhost.
+func (t *Target) IsNamedHost() bool {
+	return t.Kind == KindProxied && strings.ContainsAny(t.Host, ".{")
 }
 
 // through returns the site for a host of this proxy.
-func (m *member) through(h *host, owner *member) target {
+func (m *member) through(h *host, owner *member) Target {
 	t := m.requestFor(h, owner)
 	t.link = m.linkTo(h, &t)
 	return t
 }
 
-func (m *member) requestFor(h *host, owner *member) target {
-	t := h.target(kindProxied)
-	t.service = owner.key
-	t.isDisabled = h.lacksEnable && m.needsEnable
-	t.isRestricted = h.isRestricted
+func (m *member) requestFor(h *host, owner *member) Target {
+	t := h.target(KindProxied)
+	t.Service = owner.key
+	t.IsDisabled = h.lacksEnable && m.needsEnable
+	t.IsRestricted = h.isRestricted
 	if owner != m {
-		t.proxy = m.key
-		t.isCutOff = m.isCutOff(h, owner.spec)
+		t.Proxy = m.key
+		t.IsCutOff = m.isCutOff(h, owner.spec)
 	}
 	if h.port != 0 {
-		t.setPort(h.port, h.scheme == "https")
+		t.SetPort(h.port, h.scheme == "https")
 		return t
 	}
 	t.Port = cmp.Or(m.entryPoints["web"], m.entryPoints["http"], m.behindPort(80), 80)
@@ -186,9 +186,9 @@ func (m *member) behindPort(published uint16) uint16 {
 }
 
 // targetsInFiles lists the hosts in a proxy's files. Each belongs to its upstream, or else to the proxy.
-func (s source) targetsInFiles(proxy *member) (all []target) {
+func (s source) targetsInFiles(proxy *member) (all []Target) {
 	var ignored []string
-	var hidden []target
+	var hidden []Target
 	for _, h := range proxy.hosts[:min(len(proxy.hosts), maxPerSource)] {
 		named := s.named(h.upstream.host, proxy)
 		if named == nil && s.isArriving(h.upstream.host, proxy) {
@@ -196,21 +196,21 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 		}
 		owner := cmp.Or(named, proxy)
 		t := proxy.through(&h, owner)
-		t.unknown = s.findUnknown(h.upstream, proxy)
+		t.Unknown = s.findUnknown(h.upstream, proxy)
 		if !strings.ContainsAny(h.host, ".~") { // many services have a server called localhost
-			t.url = proxy.key + " as " + t.url
+			t.URL = proxy.key + " as " + t.URL
 		}
-		if !isChecked(owner.spec) {
-			ignored = append(ignored, t.url)
+		if !IsChecked(owner.spec) {
+			ignored = append(ignored, t.URL)
 		}
 		if owner != proxy && h.upstream.port != 0 && len(owner.labeled) == 0 && !secretMarker.MatchString(h.host) {
 			behind := h.behind()
-			behind.url = t.url
-			behind.service = owner.key
-			behind.upstreamOf = proxy.key
+			behind.URL = t.URL
+			behind.Service = owner.key
+			behind.UpstreamOf = proxy.key
 			hidden = append(hidden, behind)
 		}
-		at := slices.IndexFunc(all, func(o target) bool { return o.url == t.url })
+		at := slices.IndexFunc(all, func(o Target) bool { return o.URL == t.URL })
 		if at < 0 {
 			all = append(all, t)
 			continue
@@ -218,21 +218,21 @@ func (s source) targetsInFiles(proxy *member) (all []target) {
 		first := &all[at] // nginx often has one server for each scheme
 		first.Port = cmp.Or(first.Port, t.Port)
 		first.TLSPort = cmp.Or(first.TLSPort, t.TLSPort)
-		if first.proxy == "" {
-			first.service = t.service
-			first.proxy = t.proxy
-			first.isCutOff = t.isCutOff
-			first.unknown = cmp.Or(first.unknown, t.unknown)
+		if first.Proxy == "" {
+			first.Service = t.Service
+			first.Proxy = t.Proxy
+			first.IsCutOff = t.IsCutOff
+			first.Unknown = cmp.Or(first.Unknown, t.Unknown)
 		}
 	}
-	return slices.DeleteFunc(append(all, hidden...), func(t target) bool { return slices.Contains(ignored, t.url) })
+	return slices.DeleteFunc(append(all, hidden...), func(t Target) bool { return slices.Contains(ignored, t.URL) })
 }
 
 // named returns the service that a caller means by a name, or nil. Its own stack comes first, then its networks,
 // and then its node. One that is out of its sight does not count.
 func (s source) named(name string, caller *member) (found *member) {
 	closeness := func(m *member) int {
-		return 2*count(caller.sight.CanCall(m.spec, caller.spec)) + count(overlap(m.nodes, caller.nodes))
+		return 2*count(caller.sight.CanCall(m.spec, caller.spec)) + count(Overlap(m.nodes, caller.nodes))
 	}
 	for _, m := range s {
 		switch {
@@ -261,45 +261,45 @@ func (m *member) canSee(other *member) bool {
 
 // resolve finds the service that gets a declared request: the one with that name, the one that serves that host, the
 // one that publishes that port, or else the declaring one. No name is looked up outside the source.
-func (s source) resolve(t target, owner *member, known []target) target {
-	t.service = owner.key
-	var site *target
+func (s source) resolve(t Target, owner *member, known []Target) Target {
+	t.Service = owner.key
+	var site *Target
 	for i := range known {
 		k := &known[i]
-		isPrefix := k.Host == t.Host && k.kind != kindBehind && strings.HasPrefix(t.Host+t.Path, k.url)
-		if !isPrefix || k.route == nil && !s.isWithinSight(k.receiver(), owner) {
+		isPrefix := k.Host == t.Host && k.Kind != KindBehind && strings.HasPrefix(t.Host+t.Path, k.URL)
+		if !isPrefix || k.Route == nil && !s.isWithinSight(k.Receiver(), owner) {
 			continue
 		}
-		isOwnRepeat := site != nil && k.url == site.url && !s.isBeside(site.service, owner) && s.isBeside(k.service, owner)
-		if site == nil || len(k.url) > len(site.url) || isOwnRepeat {
+		isOwnRepeat := site != nil && k.URL == site.URL && !s.isBeside(site.Service, owner) && s.isBeside(k.Service, owner)
+		if site == nil || len(k.URL) > len(site.URL) || isOwnRepeat {
 			site = k
 		}
 	}
 	port := max(t.Port, t.TLSPort)
-	publisher := slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 && overlap(m.nodes, owner.nodes) })
+	publisher := slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 && Overlap(m.nodes, owner.nodes) })
 	if publisher < 0 {
 		publisher = slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 && owner.canSee(m) })
 	}
 	switch named := s.named(t.Host, owner); {
 	case site != nil:
-		t.proxy = cmp.Or(site.proxy, site.service)
+		t.Proxy = cmp.Or(site.Proxy, site.Service)
 		t.Port = site.Port
 		t.TLSPort = site.TLSPort
 		t.H2C = site.H2C
 		t.Scheme = site.Scheme
-		t.route = site.route
-		if t.route != nil && t.route.StripPrefix {
-			t.Path = cmp.Or(strings.TrimPrefix(t.Path, t.route.Path), "/")
+		t.Route = site.Route
+		if t.Route != nil && t.Route.StripPrefix {
+			t.Path = cmp.Or(strings.TrimPrefix(t.Path, t.Route.Path), "/")
 		}
 	case named != nil:
-		t.proxy = named.key
-		t.url = named.key + t.url[len(t.Host):]
+		t.Proxy = named.key
+		t.URL = named.key + t.URL[len(t.Host):]
 	case publisher >= 0:
-		t.proxy = s[publisher].key
-		t.setPort(s[publisher].behindPort(port), t.TLSPort != 0)
+		t.Proxy = s[publisher].key
+		t.SetPort(s[publisher].behindPort(port), t.TLSPort != 0)
 	}
-	if t.proxy == t.service {
-		t.proxy = ""
+	if t.Proxy == t.Service {
+		t.Proxy = ""
 	}
 	return t
 }
@@ -311,7 +311,7 @@ func (s source) isWithinSight(key string, viewer *member) bool {
 
 // isBeside reports whether a service runs on a node of another one.
 func (s source) isBeside(key string, other *member) bool {
-	return slices.ContainsFunc(s, func(m *member) bool { return m.key == key && overlap(m.nodes, other.nodes) })
+	return slices.ContainsFunc(s, func(m *member) bool { return m.key == key && Overlap(m.nodes, other.nodes) })
 }
 
 // sourceOf returns the services of a revision.
@@ -339,7 +339,7 @@ func sourceOf(b *manifest.Bundle, files change.MountedFiles) (s source) {
 func checkedBy(b *manifest.Bundle, files change.MountedFiles) map[string]bool {
 	checked := map[string]bool{}
 	for _, t := range sourceOf(b, files).targets() {
-		for _, key := range []string{t.service, t.proxy} {
+		for _, key := range []string{t.Service, t.Proxy} {
 			checked[key] = true
 			checked[lookup.StackName(key)] = true
 		}
@@ -368,11 +368,11 @@ func ClosedHosts(old, next *manifest.Service, b *manifest.Bundle, files change.M
 	all := s.targets()
 	isDisabled := map[string]bool{}
 	for _, t := range all {
-		isDisabled[t.service] = isDisabled[t.service] || t.isDisabled
+		isDisabled[t.Service] = isDisabled[t.Service] || t.IsDisabled
 	}
 	for _, t := range all {
-		isServed := closed[t.Host] && (t.kind == kindEntrance || !isDisabled[t.service])
-		if isServed && (t.route != nil || s.isWithinSight(t.receiver(), &member{spec: old})) {
+		isServed := closed[t.Host] && (t.Kind == KindEntrance || !isDisabled[t.Service])
+		if isServed && (t.Route != nil || s.isWithinSight(t.Receiver(), &member{spec: old})) {
 			delete(closed, t.Host)
 		}
 	}
@@ -399,7 +399,7 @@ func hiddenHosts(old, next *manifest.Service, b *manifest.Bundle) []string {
 	hidden := map[string]bool{}
 	add := func(owner *manifest.Service, wasRead func(host) bool) {
 		for _, h := range labeledHosts(owner) {
-			if isChecked(owner) && !h.isSecret && wasRead(h) && !isRead(h, owner) {
+			if IsChecked(owner) && !h.isSecret && wasRead(h) && !isRead(h, owner) {
 				hidden[h.host] = true
 			}
 		}
@@ -425,7 +425,7 @@ func Unchecked(b *manifest.Bundle, files change.MountedFiles, steps []plan.Step)
 			continue
 		}
 		spec := stack.Service(step.Service)
-		if spec == nil || !isChecked(spec) || slices.ContainsFunc(spec.Containers, hasOwnCheck) {
+		if spec == nil || !IsChecked(spec) || slices.ContainsFunc(spec.Containers, hasOwnCheck) {
 			continue
 		}
 		if hasSites == nil {

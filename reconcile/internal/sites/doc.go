@@ -1,0 +1,4 @@
+// Package sites decides when the sites that package discovery finds are requested, and grades their answers.
+//
+// [Checker] keeps the records of [state.Sites], and package answers decides what follows from them.
+package sites
