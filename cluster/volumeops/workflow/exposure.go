@@ -7,8 +7,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-const reasonExposed = "backup.repository-exposed"
-
 // exposureNotices warns if a service would give a restricted worker the repository that has the cluster's state.
 func (c *coverage) exposureNotices(m member) []api.Notice {
 	name := m.spec.Backup.Repository
@@ -21,7 +19,8 @@ func (c *coverage) exposureNotices(m member) []api.Notice {
 			message := fmt.Sprintf("the backup of %s/%s gives the restricted worker %s the password of repository %s",
 				m.stack.Name, part.Service, node.Value.Name, name)
 			return []api.Notice{{
-				Stack: m.stack.Name, Service: part.Service, Reason: state.Reason{ID: reasonExposed, Message: message},
+				Stack: m.stack.Name, Service: part.Service,
+				Reason: state.Reason{ID: "backup.repository-exposed", Message: message},
 				Action: "name a repository of that machine under `x-gitops: backup`, or set `backup: false`",
 			}}
 		}
