@@ -120,7 +120,7 @@ func MovedMounts(old, next *Service) iter.Seq2[string, string] {
 			for _, was := range old.Containers[i].Mounts {
 				isData := (was.Local() || was.Shared || was.Checkout) && !was.ReadOnly && was.Source != ""
 				at := slices.IndexFunc(mounts, func(m Mount) bool { return m.Kind == was.Kind && m.Source == was.Source })
-				isCovered := slices.ContainsFunc(mounts, func(m Mount) bool { return isWithin(was.Target, m.Target) })
+				isCovered := slices.ContainsFunc(mounts, func(m Mount) bool { return IsWithin(was.Target, m.Target) })
 				if isData && at >= 0 && !isCovered && !yield(was.Target, mounts[at].Target) {
 					return
 				}

@@ -118,7 +118,7 @@ func (c *Container) AllMounts() []Mount {
 func (c *Container) HostPathAt(target string) string {
 	var innermost Mount
 	for _, m := range c.Mounts {
-		if isWithin(target, m.Target) && len(m.Target) > len(innermost.Target) {
+		if IsWithin(target, m.Target) && len(m.Target) > len(innermost.Target) {
 			innermost = m
 		}
 	}
@@ -150,7 +150,7 @@ func (m Mount) Local() bool {
 			return false
 		}
 		for _, root := range []string{"/proc", "/sys", "/dev"} {
-			if isWithin(m.Source, root) {
+			if IsWithin(m.Source, root) {
 				return false
 			}
 		}
@@ -174,10 +174,15 @@ type ListingEntry struct {
 	Size   int64  `json:"size,omitzero"`
 }
 
-// isWithin reports whether the absolute path p is root or is below it.
-func isWithin(p, root string) bool {
-	p = path.Clean(p)
-	return p == root || strings.HasPrefix(p, strings.TrimSuffix(root, "/")+"/")
+// IsWithin reports whether a path is the clean directory dir, or is below it. All absolute paths are within "/", and all
+// relative ones within ".".
+func IsWithin(name, dir string) bool {
+	name = path.Clean(name)
+	if dir == "." {
+		return !path.IsAbs(name)
+	}
+	rest, hasPrefix := strings.CutPrefix(name, strings.TrimSuffix(dir, "/"))
+	return hasPrefix && (rest == "" || rest[0] == '/')
 }
 
 // isSocketPath reports whether a host path is named like a socket.
