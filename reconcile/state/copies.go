@@ -57,6 +57,8 @@ type Copy struct {
 	IsInterim bool `json:"interim,omitempty"`
 	// IsExclusive is set while only Task has used the data since, and its node watches for clients.
 	IsExclusive bool `json:"exclusive,omitempty"`
+	// HasUnloggedTables marks the copy of a running PostgreSQL whose restore would empty such tables.
+	HasUnloggedTables bool `json:"unlogged,omitempty" since:"12"`
 
 	// Wanted is the [Task.Restart] at which the leader wants a container's files back. The node then sets Returned to
 	// it, and Problem if it has failed.
@@ -112,6 +114,8 @@ type Undo struct {
 	WithDatabases bool `json:"withDatabases,omitempty" since:"11"`
 	// Deployment is the start of the stack's deployment if that has broken a site, although the task itself runs.
 	Deployment time.Time `json:"deployment,omitzero" since:"11"`
+	// HostFiles counts the new and changed files of host paths that were set aside.
+	HostFiles int `json:"hostFiles,omitempty" since:"12"`
 }
 
 // IsPending reports whether the request has no result yet.

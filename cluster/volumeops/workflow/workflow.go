@@ -143,6 +143,8 @@ type Snapshot struct {
 	Kept string `json:"kept,omitempty" since:"11"`
 	// Extracted is where [Operation.Extract] was written.
 	Extracted string `json:"extracted,omitempty" since:"11"`
+	// HostFiles counts the new and changed files of host paths that a restore has set aside.
+	HostFiles int `json:"hostFiles,omitempty" since:"12"`
 }
 
 // Operation is a backup, verification, restore or move.
