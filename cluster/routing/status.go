@@ -26,10 +26,7 @@ const (
 	ReasonExpiring    = "certificate.expiring"
 )
 
-const (
-	expiryWarning = 14 * 24 * time.Hour
-	maxNotices    = 3 // per stack, reason and severity
-)
+const maxNotices = 3 // per stack, reason and severity
 
 // describer builds the status of routes from one view.
 type describer struct {
@@ -246,7 +243,7 @@ func (d *describer) checkCertificate(info *api.RouteInfo) {
 	} else if c.NotAfter.IsZero() {
 		d.addProblem(info, api.SeverityInfo, api.ReasonRoutePending, "the certificate is not issued yet")
 	}
-	if !c.NotAfter.IsZero() && c.NotAfter.Sub(d.now) < min(expiryWarning, c.NotAfter.Sub(c.NotBefore)/6) {
+	if !c.NotAfter.IsZero() && state.IsCertificateExpiring(c.NotBefore, c.NotAfter, d.now) {
 		d.addProblem(info, severity, ReasonExpiring, "the certificate is not valid after %s",
 			c.NotAfter.UTC().Format(time.RFC3339))
 	}

@@ -5,6 +5,9 @@ import "time"
 // SitesFormat is the first log format in which the agent requests sites.
 const SitesFormat = 10
 
+// PollingFormat is the first log format with [Stack.Sites], and whose nodes report the certificates of sites.
+const PollingFormat = 12
+
 // Sites are written by the leader. A name starts with the site's stack and a slash.
 const Sites Records[Site] = "site"
 
@@ -27,7 +30,7 @@ type Site struct {
 	AddedBy string `json:"addedBy,omitempty"`
 
 	Answer SiteAnswer `json:"answer,omitempty"`
-	Asked  time.Time  `json:"asked,omitzero"` // when that request was sent
+	Asked  time.Time  `json:"asked,omitzero"` // when that request was sent; a poll with the same answer leaves it
 	Grade  SiteGrade  `json:"grade,omitempty"`
 	Detail string     `json:"detail,omitempty"` // replaces the description of the answer
 
@@ -63,6 +66,57 @@ type Site struct {
 	ServedBy string `json:"servedBy,omitempty" since:"12"`
 	// IsUnrelated is set if no open deployment has caused the failure: it is older, or a node is lost.
 	IsUnrelated bool `json:"unrelated,omitempty"`
+	// Attempts is a hash of the task attempts in the site's stack and proxy. A failure updates it only once IsDown is set.
+	Attempts string `json:"attempts,omitempty" since:"12"`
+	// DropsLocalhost is set if a port began to drop requests without a host name while nothing was being deployed.
+	DropsLocalhost bool            `json:"dropsLocalhost,omitempty" since:"12"`
+	Certificate    SiteCertificate `json:"certificate,omitzero" since:"12"`
+}
+
+// SiteCertificate describes the last certificate of a site. It is zero for a site without TLS.
+type SiteCertificate struct {
+	Status     CertificateStatus `json:"status"`
+	Expires    time.Time         `json:"expires,omitzero"`   // wall time; set only if that is near or past
+	IsAccepted bool              `json:"accepted,omitempty"` // a user has declared this status to be intended
+}
+
+// CertificateStatus compares a certificate with its host and the time. Its issuer is not verified.
+type CertificateStatus string
+
+// The statuses of a certificate.
+const (
+	CertificateValid        CertificateStatus = "valid"
+	CertificateExpiring     CertificateStatus = "expiring"
+	CertificateExpired      CertificateStatus = "expired"
+	CertificateMismatched   CertificateStatus = "mismatched" // an earlier one matched the host
+	CertificateNeverMatched CertificateStatus = "never-matched"
+)
+
+// IsCertificateExpiring reports whether less than both 14 days and a sixth of a certificate's lifetime are left.
+func IsCertificateExpiring(notBefore, notAfter, now time.Time) bool {
+	return notAfter.Sub(now) < min(14*24*time.Hour, notAfter.Sub(notBefore)/6)
+}
+
+// CertificateWarning returns what is wrong with the site's certificate, to follow its URL, or "".
+func (s Site) CertificateWarning() string {
+	switch c := s.Certificate; {
+	case c.IsAccepted, s.Answer == AnswerIdle:
+	case c.Status == CertificateMismatched:
+		return "has a certificate that no longer matches its host"
+	case c.Status == CertificateExpired:
+		return "has a certificate that expired at " + c.Expires.UTC().Format(time.RFC3339)
+	case c.Status == CertificateExpiring:
+		return "has a certificate that expires at " + c.Expires.UTC().Format(time.RFC3339)
+	}
+	return ""
+}
+
+// WorkingSites is the set of sites that worked when a deployment began: all with a [Site.Good] answer, except some.
+// Storing the exceptions keeps it empty for most deployments.
+type WorkingSites struct {
+	Except []string `json:"except,omitempty" since:"12"` // sorted IDs
+	// IsInherited is set once a deployment has stalled or rolls back. Its successors keep the set until one is Deployed.
+	IsInherited bool `json:"inherited,omitempty" since:"12"`
 }
 
 // NodeInLink is the placeholder in [Site.Link].

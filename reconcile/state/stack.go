@@ -133,6 +133,8 @@ type Stack struct {
 	Delay Reason `json:"delay,omitzero" since:"9"`
 	// Settled is the log time from which a deployment has only waited for the answers of [Sites].
 	Settled time.Time `json:"settled,omitzero" since:"10"`
+	// Sites are those by which the deployment is evaluated.
+	Sites WorkingSites `json:"sites,omitzero" since:"12"`
 	// Undone has the updates that a deployment has ended without, while Git still has them. Later ones leave them out.
 	Undone []Undone `json:"undone,omitempty" since:"11"`
 	// Refreshes has the new digests that services get once the jobs that they await have run, oldest first.

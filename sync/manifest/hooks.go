@@ -30,6 +30,7 @@ func (s *Stack) MarkHooks() {
 	services := slices.Clone(s.Services)
 	for i := range services { // releases up to 0.8.0 did not store it, and an upgrade must run no hook
 		services[i].RestartUnhealthy = false
+		services[i].SkipsPolling = false // it changes no task
 	}
 	release := Hash(services)[:12]
 	for _, h := range s.Hooks.entries() {

@@ -112,6 +112,8 @@ type Service struct {
 	// IgnoresAnswers leaves its ports and sites out of the outcome (x-gitops: rollout: checkAnswers: false).
 	IgnoresAnswers bool    `json:"ignoresAnswers,omitzero" since:"7"`
 	Checks         []Check `json:"checks,omitempty" since:"10"` // x-gitops: check and checks
+	// SkipsPolling turns off the periodic requests for its sites (x-gitops: rollout: pollSites: false).
+	SkipsPolling bool `json:"skipsPolling,omitzero" since:"12"`
 	// IgnoredHosts are not requested, at the service or through it (x-gitops: ignoreHosts). They are in lowercase.
 	IgnoredHosts []string `json:"ignoredHosts,omitempty" since:"11"`
 	// AppProtocols has the app_protocol of container ports, in lowercase.

@@ -18,8 +18,7 @@ import (
 const (
 	// Period is how long crashes count against an update, and how long a version that has crashed must then run.
 	Period = 10 * time.Minute
-	// After a reboot, or the start of a dependency, programs fail for reasons of their own.
-	bootGrace       = 2 * time.Minute
+	// After the start of a dependency, programs fail for reasons of their own.
 	dependencyGrace = 30 * time.Second
 )
 
@@ -147,7 +146,7 @@ func hasOtherCause(v *state.View, svc *state.Service, tasks []rollout.Task, now 
 			return false
 		}
 		node, _ := v.Nodes.Get(t.Node)
-		hasRebooted := node.Value.Booted.After(t.Made) && now.Log.Before(node.Value.Booted.Add(bootGrace))
+		hasRebooted := node.Value.Booted.After(t.Made) && node.Value.HasJustBooted(now.Log)
 		needed := migration.DatabasesOf(v, t.Stack, spec)
 		for _, d := range spec.DependsOn {
 			needed = append(needed, state.ServiceKey(t.Stack, d.Service))

@@ -17,6 +17,7 @@ type Rollout struct {
 	// ProgressDeadline is Kubernetes' progressDeadlineSeconds, but for each task.
 	ProgressDeadline string `yaml:"progressDeadline" doc:"Time that each new task has to become healthy. Default 5m."`
 	CheckAnswers     *bool  `yaml:"checkAnswers" doc:"Request the service's sites, and fail a deployment that breaks one or a published port. Default true."`
+	PollSites        *bool  `yaml:"pollSites" doc:"Request the service's sites every five minutes between deployments, to report failures. Default true."`
 	Checkpoint       *bool  `yaml:"checkpoint" doc:"Copy the service's data before a new image starts on it. Default true."`
 }
 
@@ -76,6 +77,7 @@ func (c *Converter) applyRollout(s *manifest.Service, x *Rollout) {
 	s.Update.Deadline = cmp.Or(duration("progressDeadline", x.ProgressDeadline), s.Update.Deadline)
 	s.Rollback.Deadline = s.Update.Deadline
 	s.IgnoresAnswers = x.CheckAnswers != nil && !*x.CheckAnswers
+	s.SkipsPolling = x.PollSites != nil && !*x.PollSites
 	s.SkipsCheckpoints = x.Checkpoint != nil && !*x.Checkpoint
 	switch {
 	case x.Canary != nil && x.BlueGreen != nil, *x == Rollout{} && (s.Name == "" || c.defaultRollout == nil):
@@ -92,10 +94,16 @@ func (c *Converter) applyRollout(s *manifest.Service, x *Rollout) {
 func (c *Converter) completeRollouts() {
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
-		if own := c.keysOf(s).Rollout; c.defaultRollout != nil && (own == nil || own.Checkpoint == nil) {
+		own := c.keysOf(s).Rollout
+		if c.defaultRollout != nil && (own == nil || own.Checkpoint == nil) {
 			s.SkipsCheckpoints = c.defaultRollout.SkipsCheckpoints
 		}
-		if c.defaultRollout != nil && c.keysOf(s).Rollout == nil {
+		setsPolling := own != nil && own.PollSites != nil
+		if c.defaultRollout != nil && !setsPolling && !s.Job() && !c.awaited[s.Name] {
+			s.SkipsPolling = c.defaultRollout.SkipsPolling
+		}
+		setsOnlyPolling := setsPolling && *own == Rollout{PollSites: own.PollSites}
+		if c.defaultRollout != nil && (own == nil || setsOnlyPolling) {
 			c.applyDefaultRollout(s)
 		}
 		if len(s.Canary) > 0 && s.Mode == manifest.Replicated && s.Replicas == 1 && s.Autoscale == nil &&
