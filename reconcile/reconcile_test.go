@@ -131,6 +131,7 @@ type world struct {
 	sockets map[string]string // by task; see describeSockets
 	kills   map[string]int    // by task
 	unready string            // a task
+	crashes string            // a service, whatever its image
 
 	checker *reconcile.SiteChecker      // nil unless sites are requested
 	answers map[string]state.SiteAnswer // by service; see answerOf
@@ -879,7 +880,8 @@ func (w *world) nodes() bool {
 			r.Phase, r.Attempt, r.Images, r.Retry, r.Reason = state.PhasePulling, 0, nil, true, state.Reason{ID: "image.registry", Message: "its registry does not answer"}
 		case strings.HasPrefix(image, "fail"):
 			r.Phase, r.ExitCode, r.Failures, r.Reason = state.PhaseFailed, 1, 1, state.Reason{ID: "task.exited", Message: "exited with code 1"}
-		case strings.HasPrefix(image, "crash"), e.Value.Images[e.Value.Service] == "sha256:crashes-"+e.Value.Service, w.hasBadCredentials(&e.Value):
+		case strings.HasPrefix(image, "crash"), e.Value.Key() == w.crashes,
+			e.Value.Images[e.Value.Service] == "sha256:crashes-"+e.Value.Service, w.hasBadCredentials(&e.Value):
 			r.Phase, r.Failures, r.Retry, r.Reason = state.PhaseWaiting, 1, true, state.Reason{ID: "task.exited", Message: "exited with code 1"}
 			r.Failures = w.countCrashes(&e.Value)
 		case strings.HasPrefix(image, "sick"):

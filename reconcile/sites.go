@@ -66,11 +66,17 @@ func (s *stackRun) checkAnswers(isPruning bool) (r answers.Result) {
 		r.HasBroken = true
 	default:
 		s.next.Settled = cmp.Or(settled, s.now.Log)
-		r = answers.CheckSites(&s.sites, &s.next, s.now.Log)
+		r = s.checkSites()
 		s.plan.WakeAt(s.name, r.Wake)
 	}
 	r.Add(s.portAnswer)
 	return r
+}
+
+func (s *stackRun) checkSites() answers.Result {
+	return answers.CheckSites(&s.sites, &s.next, s.now.Log, func(stack string, client *manifest.Service) []string {
+		return migration.DatabasesOf(s.v, stack, client)
+	})
 }
 
 // changesOnlyUnusedSecrets reports whether a deployed stack gets new values of secrets that no service of it reads.
@@ -111,7 +117,7 @@ func (s *stackRun) watchRemoval(isLast bool) bool {
 	}
 	settled := s.next.Settled
 	end := settled.Add(AnswerWatch) // the errors may be intended
-	r := answers.CheckSites(&s.sites, &s.next, s.now.Log)
+	r := s.checkSites()
 	if !s.now.Log.Before(end) || !r.IsPending && r.Failure.ID == "" {
 		return false
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file decides what the answers of sites mean for a deployment. It blames no change. A broken site's own stack
@@ -35,11 +36,16 @@ type siteCheck struct {
 	clock
 	stack *state.Stack
 	out   Result
+
+	databasesOf Databases
 }
 
+// Databases returns the keys of the databases that a service of a stack uses.
+type Databases func(stack string, client *manifest.Service) []string
+
 // CheckSites checks a deployment whose rollouts have ended, by the sites on its networks.
-func CheckSites(g *sites.Groups, s *state.Stack, now time.Time) Result {
-	c := siteCheck{Groups: g, clock: clock{now: now}, stack: s}
+func CheckSites(g *sites.Groups, s *state.Stack, now time.Time, databasesOf Databases) Result {
+	c := siteCheck{Groups: g, clock: clock{now: now}, stack: s, databasesOf: databasesOf}
 	var own, others []*state.Site
 	for _, site := range g.SitesOf(s.Name) {
 		isOwn := c.ownerOf(site) == s.Name || site.AddedBy == s.Name && site.Good == ""
@@ -206,6 +212,9 @@ func (c *siteCheck) fail(site *state.Site, rivals []string) {
 
 // checkOther handles a broken site of another stack, which has the first turn.
 func (c *siteCheck) checkOther(site *state.Site) {
+	if c.crashesByItself(lookup.Stack(c.View, site.Stack)) {
+		return
+	}
 	if site.IsUnrelated || !deployment.IsOpen(c.stack) { // it has stalled for this one, or is being removed
 		c.fail(site, nil)
 		return
