@@ -42,6 +42,7 @@ var reasonRules = []struct {
 // rulesOfConcerns are the warnings of a stack that also concern those who did not read its plan.
 var rulesOfConcerns = []string{
 	manifest.RuleExposed, manifest.RuleClosed, manifest.RuleSecretPending, manifest.RuleDataUnseen,
+	reconcile.ReasonInvalidRule,
 }
 
 func stackConcerns(s *reconcile.StackStatus, sources []Source) []Concern {

@@ -10,10 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pelletier/go-toml/v2"
-	"go.yaml.in/yaml/v4"
-
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/proxyrule"
 )
 
 // proxy is the configuration of Traefik itself.
@@ -177,39 +175,11 @@ func (c *converter) readConfig(file string, into settings) bool {
 	if err != nil || strings.Contains(content, "{{") {
 		return false
 	}
-	var tree map[string]any
-	if path.Ext(file) == ".toml" {
-		err = toml.Unmarshal([]byte(content), &tree)
-	} else {
-		err = yaml.Unmarshal([]byte(content), &tree)
-	}
-	for key, value := range tree {
-		flatten(into, key, value, manifest.Pos{File: file})
+	values, err := proxyrule.ParseFile(file, content)
+	for key, value := range values {
+		into[key] = literal(value, manifest.Pos{File: file})
 	}
 	return err == nil
-}
-
-// flatten stores a value in the form of labels.
-func flatten(into settings, key string, value any, pos manifest.Pos) {
-	switch value := value.(type) {
-	case map[string]any:
-		if len(value) == 0 {
-			into[key] = literal("true", pos)
-		}
-		for name, inner := range value {
-			flatten(into, key+"."+name, inner, pos)
-		}
-	case []any:
-		var items []string
-		for _, item := range value {
-			items = append(items, fmt.Sprint(item))
-		}
-		into[key] = literal(strings.Join(items, ","), pos)
-	case nil:
-		into[key] = literal("", pos)
-	default:
-		into[key] = literal(fmt.Sprint(value), pos)
-	}
 }
 
 // exposes reports whether Traefik reads the labels of a service.

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/proxyrule"
 )
 
 // reviewAccess is the access rule that stands for the part of Traefik's configuration that is not in the work tree.
@@ -67,15 +68,13 @@ type router struct {
 	differences []string // from what the proxy did, each with its remedy
 }
 
-func objectsOf(all settings, owner *service) (objects []*object) {
-	for _, name := range all.sections() {
-		o := &object{name: name, owner: owner, settings: settings{}}
-		for key, value := range all {
-			if rest, ok := strings.CutPrefix(key, name+"."); ok {
-				o.settings[rest] = value
-				if o.pos.File == "" || value.pos.Line < o.pos.Line {
-					o.pos = value.pos
-				}
+func objectsOf(all settings, section string, owner *service) (objects []*object) {
+	byName := proxyrule.Objects(all, section)
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		o := &object{name: name, owner: owner, settings: byName[name]}
+		for _, value := range o.settings {
+			if o.pos.File == "" || value.pos.Line < o.pos.Line {
+				o.pos = value.pos
 			}
 		}
 		objects = append(objects, o)
@@ -103,7 +102,7 @@ func (c *converter) collectObjects() {
 }
 
 func (c *converter) addObjects(all settings, owner *service) {
-	for _, m := range objectsOf(all.below("http.middlewares"), owner) {
+	for _, m := range objectsOf(all, "http.middlewares", owner) {
 		isEqual := func(a, b text) bool { return a.value == b.value }
 		if first := c.middlewares[m.qualify(m.name)]; first == nil {
 			c.middlewares[m.qualify(m.name)] = m
@@ -111,10 +110,10 @@ func (c *converter) addObjects(all settings, owner *service) {
 			first.conflict = true
 		}
 	}
-	for _, o := range objectsOf(all.below("http.routers"), owner) {
+	for _, o := range objectsOf(all, "http.routers", owner) {
 		c.routers = append(c.routers, &router{proxy: "Traefik", object: *o})
 	}
-	for _, o := range append(objectsOf(all.below("tcp.routers"), owner), objectsOf(all.below("udp.routers"), owner)...) {
+	for _, o := range append(objectsOf(all, "tcp.routers", owner), objectsOf(all, "udp.routers", owner)...) {
 		c.routers = append(c.routers, &router{proxy: "Traefik", object: *o, failure: "it routes TCP or UDP; publish a port instead"})
 	}
 }
@@ -245,13 +244,11 @@ func (r *router) addRule(rule *accessRule, isGuard bool) {
 func (c *converter) findBackend(from *object, name string) (*service, settings, error) {
 	bare, provider, _ := strings.Cut(from.qualify(name), "@")
 	if name == "" && from.owner != nil {
-		all := from.owner.labels.below("traefik.http.services")
-		if names := all.sections(); len(names) > 1 {
+		balancer, isOwn := proxyrule.LoadBalancer(from.owner.labels, "")
+		if !isOwn {
 			return nil, nil, errors.New("its container defines several services, and the router names none")
-		} else if len(names) == 1 {
-			all = all.below(names[0] + ".loadbalancer")
 		}
-		return from.owner, all, nil
+		return from.owner, balancer, nil
 	}
 	candidates := slices.DeleteFunc(slices.Clone(c.services), func(s *service) bool {
 		isImplicit := s.block != nil && s.block.Name == bare && !s.labels.has("traefik.http.services")
@@ -263,7 +260,8 @@ func (c *converter) findBackend(from *object, name string) (*service, settings, 
 	if len(candidates) != 1 {
 		return nil, nil, fmt.Errorf("its service %s is not one service of these stacks", name)
 	}
-	return candidates[0], candidates[0].labels.below("traefik.http.services." + bare + ".loadbalancer"), nil
+	balancer, _ := proxyrule.LoadBalancer(candidates[0].labels, bare)
+	return candidates[0], balancer, nil
 }
 
 // task returns the service whose tasks run the container, which differs with network_mode: service:NAME.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/proxyrule"
 )
 
 const (
@@ -44,26 +45,8 @@ func (t text) isTrue() bool      { return strings.EqualFold(t.value, "true") }
 // settings are labels or configuration values by dotted key.
 type settings map[string]text
 
-// get ignores the case of keys, as Traefik does.
-func (s settings) get(key string) text {
-	for name, value := range s {
-		if strings.EqualFold(name, key) {
-			return value
-		}
-	}
-	return text{}
-}
-
-// below returns the settings whose key begins with prefix and a dot, without them.
-func (s settings) below(prefix string) settings {
-	out := settings{}
-	for name, value := range s {
-		if len(name) > len(prefix) && strings.EqualFold(name[:len(prefix)+1], prefix+".") {
-			out[name[len(prefix)+1:]] = value
-		}
-	}
-	return out
-}
+func (s settings) get(key string) text          { return proxyrule.Get(s, key) }
+func (s settings) below(prefix string) settings { return proxyrule.Below(s, prefix) }
 
 // has reports whether a key, or one below it, is set to anything but false.
 func (s settings) has(key string) bool {

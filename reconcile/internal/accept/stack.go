@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -139,6 +140,7 @@ func (a *acceptance) listedStack(s state.Stack, f manifest.FoundStack) state.Sta
 func (a *acceptance) evaluate(
 	old *state.Stack, w *state.Wanted, spec *manifest.Stack, problems []manifest.Problem,
 ) state.Release {
+	problems = append(a.findInvalidRules(spec), problems...) // first, because only some are stored
 	*w = state.Wanted{Revision: a.in.Bundle.Revision, Problems: limitProblems(problems), Decision: state.DecisionAccepted}
 	if spec == nil {
 		w.Decision = state.DecisionFailed
@@ -159,6 +161,14 @@ func (a *acceptance) evaluate(
 	a.claimRoutes(spec, w)
 	a.applyHolds(spec.Name, w)
 	return release
+}
+
+// findInvalidRules returns the warnings about the proxy rules of a stack, which may be nil.
+func (a *acceptance) findInvalidRules(spec *manifest.Stack) (warnings []manifest.Problem) {
+	for i := 0; spec != nil && i < len(spec.Services); i++ {
+		warnings = append(warnings, discovery.Warnings(spec, &spec.Services[i], a.in.MountedFiles)...)
+	}
+	return warnings[:min(len(warnings), maxProblems/4)]
 }
 
 // findBlocker returns why a stack cannot be deployed even with an approval, or nil.

@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -10,83 +11,143 @@ import (
 
 // This file reads the hosts in a Caddyfile.
 
-var (
-	caddySite     = regexp.MustCompile(`(?m)^([^{}\n]*)\{\s`)
-	caddySnippet  = regexp.MustCompile(`(?m)^\s*\((\S+)\)\s*\{`)
-	caddyImport   = regexp.MustCompile(`(?m)^[ \t]*import[ \t]+(.+)$`)
-	caddyArgument = regexp.MustCompile(`\{args[.\[](\d+)\]?\}`)
-	caddyMatcher  = regexp.MustCompile(`(?m)^\s*@(\S+)\s+(?:\{\s*)?host[ \t]+([^\n{}]+)`)
-	caddyUpstream = regexp.MustCompile(`\b(?:reverse_proxy|php_fastcgi)\s+(?:/?\*\s+)?([\w~]\S*)`)
-)
-
-// hostsInCaddyfile reads a file. It may import the other ones.
-func hostsInCaddyfile(text string, others map[string]string) (all []host) {
-	text = resolveCaddyImports(text, others)
-	if !caddySite.MatchString(text) { // a single site needs no braces
-		text = strings.Replace(strings.TrimSpace(text), "\n", " {\n", 1)
+// hostsInCaddyfiles reads the Caddyfiles among some files. They may import the other ones.
+func hostsInCaddyfiles(texts map[string]string) (all []host) {
+	names := namesMatching(caddyFile, texts)
+	if len(names) == 0 {
+		return nil
 	}
-	for text != "" && len(all) < maxPerSource {
-		var addresses, body string
-		addresses, body, text = nextBlock(caddySite, text)
-		for _, h := range caddyHosts(addresses) {
-			h.upstream = caddyUpstreamIn(body)
-			all = append(all, h)
+	imports := newCaddyImports(texts)
+	resolved := map[string][]directive{}
+	for _, name := range names {
+		resolved[name] = imports.resolve(slices.DeleteFunc(caddySyntax.parse(texts[name]), isCaddyPreamble), 0, imports.load)
+		if strings.HasSuffix(name, "/Caddyfile") { // its own pattern may have matched it
+			delete(imports.isIncluded, name)
 		}
-		if block := caddyHosts(strings.ReplaceAll(addresses, "*.", "any.")); len(block) > 0 && strings.Contains(addresses, "*.") {
-			all = append(all, hostsInMatchers(body, block[0])...)
+	}
+	for _, name := range names {
+		if imports.isIncluded[name] { // it may have only a part of a site
+			continue
+		}
+		for _, site := range caddySites(resolved[name]) {
+			all = append(all, hostsInCaddySite(site, maxPerSource-len(all))...)
 		}
 	}
 	return all
 }
 
-func caddyUpstreamIn(directives string) address {
-	return upstreamAt(submatch(caddyUpstream, directives), !strings.Contains(directives, "fastcgi"))
+// isCaddyPreamble reports whether a block has the global options or a snippet.
+func isCaddyPreamble(d directive) bool {
+	return d.name == "" || d.hasBlock && strings.HasSuffix(d.name, ")")
 }
 
-// hostsInMatchers returns the hosts that a wildcard block handles by name.
-func hostsInMatchers(body string, block host) (all []host) {
-	for _, m := range caddyMatcher.FindAllStringSubmatch(body, maxPerSource) {
-		name := regexp.QuoteMeta(m[1])
-		_, directives, _ := nextBlock(regexp.MustCompile(`\b(handle|route)\s+@`+name+`\s*\{`), body)
-		if upstream := submatch(regexp.MustCompile(`\breverse_proxy\s+@`+name+`\s+(\S+)`), body); upstream != "" {
-			directives = "reverse_proxy " + upstream
-		}
-		for _, h := range caddyHosts(m[2]) {
-			h.scheme = block.scheme
-			h.port = block.port
-			h.upstream = caddyUpstreamIn(directives)
-			if directives != "" {
+// caddySites returns the site blocks of a file. A single one needs no braces.
+func caddySites(file []directive) []directive {
+	isUnknown := func(d directive) bool { return d.name == unknownValue && !d.hasBlock } // a variable for more settings
+	file = slices.DeleteFunc(slices.DeleteFunc(file, isCaddyPreamble), isUnknown)
+	if len(file) > 0 && !file[0].hasBlock {
+		return []directive{{name: file[0].name, args: file[0].args, block: file[1:]}}
+	}
+	return slices.DeleteFunc(file, func(d directive) bool { return !d.hasBlock })
+}
+
+// anyHost matches the start of an address with a wildcard or without a host.
+var anyHost = regexp.MustCompile(`^(https?://)?(?:\*[^:/]*|$|(:))`)
+
+func hostsInCaddySite(site directive, limit int) []host {
+	addresses := site.name + " " + strings.Join(site.args, " ")
+	all := caddyHosts(addresses)
+	list := words(addresses)
+	if at := slices.IndexFunc(list, anyHost.MatchString); at >= 0 {
+		for _, wildcard := range caddyHosts(anyHost.ReplaceAllString(list[at], "${1}any${2}")) {
+			for _, h := range caddyHosts(strings.Join(handledHosts(site.block, nil), " ")) {
+				h.scheme = wildcard.scheme
+				h.port = wildcard.port
 				all = append(all, h)
 			}
 		}
 	}
+	all = all[:min(len(all), limit)]
+	for i := range all {
+		all[i].upstream = caddyUpstream(site.block, all[i].address)
+	}
 	return all
 }
 
-// resolveCaddyImports replaces each import of a snippet or of files.
-func resolveCaddyImports(text string, files map[string]string) string {
-	snippets := map[string]string{}
-	for _, file := range state.Keys(files) {
-		for rest := files[file]; rest != ""; {
-			var name, body string
-			name, body, rest = nextBlock(caddySnippet, rest)
-			snippets[name] = body
+// handledHosts returns the hosts that a block handles by name.
+func handledHosts(block []directive, outer caddyMatchers) (names []string) {
+	matchers := outer.with(block)
+	for _, d := range block {
+		if caddyOrder[d.name] == 0 || len(names) >= maxPerSource {
+			continue
+		}
+		for _, condition := range matchers.find(d.arg(0)) {
+			if condition.name == "host" {
+				names = append(names, condition.args...)
+			}
+		}
+		names = append(names, handledHosts(d.block, matchers)...)
+	}
+	return names
+}
+
+// caddyImports resolves the imports of snippets and files.
+type caddyImports struct {
+	*includer
+	snippets map[string][]directive
+}
+
+func newCaddyImports(texts map[string]string) caddyImports {
+	c := caddyImports{includer: newIncluder(caddySyntax, "import", texts), snippets: map[string][]directive{}}
+	for _, name := range state.Keys(texts) {
+		for _, d := range caddySyntax.parse(texts[name]) {
+			if isCaddyPreamble(d) {
+				c.snippets[d.name] = d.block
+			}
 		}
 	}
-	return resolveIncludes(text, caddyImport, func(line string) string {
-		arguments := strings.Fields(line)
-		if len(arguments) == 0 {
-			return ""
+	return c
+}
+
+func (c caddyImports) load(call directive) []directive {
+	body, isSnippet := c.snippets["("+call.arg(0)+")"]
+	if !isSnippet {
+		body = c.loadFiles(call)
+	}
+	return c.substitute(body, call)
+}
+
+// caddyArgument matches {args[0]} and {args.0}. Of a range such as {args[1:]}, the first argument is enough.
+var caddyArgument = regexp.MustCompile(`\{args[.\[](\d*)(?::\d*)?\]?\}`)
+
+// substitute returns a copy of an imported block with the arguments and the block of the import.
+func (c caddyImports) substitute(body []directive, call directive) (out []directive) {
+	for _, d := range body {
+		if c.size > maxIncludedSize {
+			break
 		}
-		body, isSnippet := snippets[arguments[0]]
-		if !isSnippet {
-			body = strings.Join(includedBy(arguments[0], files), "\n")
+		if d.name == "{block}" {
+			out = append(out, c.substitute(call.block, directive{})...)
+			continue
 		}
-		return caddyArgument.ReplaceAllStringFunc(body, func(use string) string {
-			if at, err := strconv.Atoi(submatch(caddyArgument, use)); err == nil && at < len(arguments)-1 {
-				return strings.Trim(arguments[at+1], `"`)
-			}
+		copied := directive{name: c.substituteWord(d.name, call), block: c.substitute(d.block, call), hasBlock: d.hasBlock}
+		for _, arg := range d.args {
+			copied.args = append(copied.args, c.substituteWord(arg, call))
+		}
+		out = append(out, copied)
+	}
+	return out
+}
+
+func (c caddyImports) substituteWord(word string, call directive) string {
+	const overhead = 16 // bytes for each word
+	c.size += len(word) + overhead
+	return caddyArgument.ReplaceAllStringFunc(word, func(use string) string {
+		at, err := strconv.Atoi("0" + submatch(caddyArgument, use))
+		if err != nil || at >= len(call.args)-1 || c.size > maxIncludedSize {
 			return use
-		})
+		}
+		c.size += len(call.args[at+1])
+		return call.args[at+1]
 	})
 }

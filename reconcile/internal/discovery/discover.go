@@ -263,18 +263,7 @@ func (m *member) canSee(other *member) bool {
 // one that publishes that port, or else the declaring one. No name is looked up outside the source.
 func (s source) resolve(t Target, owner *member, known []Target) Target {
 	t.Service = owner.key
-	var site *Target
-	for i := range known {
-		k := &known[i]
-		isPrefix := k.Host == t.Host && k.Kind != KindBehind && strings.HasPrefix(t.Host+t.Path, k.URL)
-		if !isPrefix || k.Route == nil && !s.isWithinSight(k.Receiver(), owner) {
-			continue
-		}
-		isOwnRepeat := site != nil && k.URL == site.URL && !s.isBeside(site.Service, owner) && s.isBeside(k.Service, owner)
-		if site == nil || len(k.URL) > len(site.URL) || isOwnRepeat {
-			site = k
-		}
-	}
+	site := s.findServing(&t, owner, known)
 	port := max(t.Port, t.TLSPort)
 	publisher := slices.IndexFunc(s, func(m *member) bool { return m.behindPort(port) != 0 && Overlap(m.nodes, owner.nodes) })
 	if publisher < 0 {
@@ -302,6 +291,23 @@ func (s source) resolve(t Target, owner *member, known []Target) Target {
 		t.Proxy = ""
 	}
 	return t
+}
+
+// findServing returns the known site that serves a declared request, or nil.
+func (s source) findServing(t *Target, owner *member, known []Target) *Target {
+	var site *Target
+	for i := range known {
+		k := &known[i]
+		isPrefix := k.Host == t.Host && k.Kind != KindBehind && strings.HasPrefix(t.Host+t.Path, k.URL)
+		if !isPrefix || k.Route == nil && !s.isWithinSight(k.Receiver(), owner) {
+			continue
+		}
+		isOwnRepeat := site != nil && k.URL == site.URL && !s.isBeside(site.Service, owner) && s.isBeside(k.Service, owner)
+		if site == nil || len(k.URL) > len(site.URL) || isOwnRepeat {
+			site = k
+		}
+	}
+	return site
 }
 
 // isWithinSight reports whether a service is seen by another one.

@@ -83,6 +83,10 @@ func TestDiscovery(t *testing.T) {
 			image: "traefik:3", file: "/traefik.yml", text: "providers:\n  docker:\n    defaultRule: Host(`{{ normalize .Name }}.test`)\n",
 			labels: labels{"traefik.enable": "true"}, want: "web-blog.test at edge/proxy 80/443",
 		},
+		"Traefik normalizes the name itself": {
+			image: "traefik:3", file: "/traefik.toml", text: "[providers.docker]\ndefaultRule = \"Host(`{{ .Name }}.test`)\"\n",
+			labels: labels{"traefik.enable": "true"}, want: "web-blog.test at edge/proxy 80/443",
+		},
 		"Traefik ClientIP": {
 			image: "traefik:3", labels: labels{rule: "Host(`a.test`) && ClientIP(`10.0.0.0/8`) || Host(`b.test`) && Method(`PUT`)"},
 			want: "a.test at blog/web 0/0; a.test at edge/proxy 80/443",

@@ -3,77 +3,101 @@ package discovery
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strings"
 )
 
 // This file reads the hosts in the files of nginx.
 
 var (
-	nginxServer   = regexp.MustCompile(`\b(server)\s*\{`)
-	nginxInclude  = regexp.MustCompile(`\binclude\s+([^;\s]+)\s*;`)
-	nginxSet      = regexp.MustCompile(`\bset\s+(\$\w+)\s+"?([\w.-]+)"?\s*;`)
 	nginxVariable = regexp.MustCompile(`\$\w+`)
-	nginxRoot     = regexp.MustCompile(`\blocation\s+(/)\s*\{`)
-	nginxNames    = regexp.MustCompile(`\bserver_name\s+([^;]*);`)
-	nginxListen   = regexp.MustCompile(`\blisten\s+(?:0\.0\.0\.0:|\*:)?(\d+)(\s[^;]*)?;`)
-	nginxPass     = regexp.MustCompile(`\b(?:proxy|fastcgi|uwsgi)_pass\s+(?:https?://)?(\$?[\w.-]+(?::\d+)?)`)
-	nginxUpstream = regexp.MustCompile(`\b(?:upstream\s+([\w.-]+)\s*\{[^}]*?\bserver|set\s+(\$\w+))\s+"?(?:https?://)?([\w.-]+(?::\d+)?)`)
+	nginxAddress  = regexp.MustCompile(`^(?:https?://)?([\w.~-]+(?::\d+)?)`)
+	nginxPasses   = []string{"proxy_pass", "fastcgi_pass", "uwsgi_pass"}
 )
 
-// resolveServer replaces the includes of a server block, and the variables that it sets to one word.
-func resolveServer(body string, files map[string]string) string {
-	body = resolveIncludes(body, nginxInclude, func(pattern string) string { return strings.Join(includedBy(pattern, files), "\n") })
-	values := map[string]string{}
-	for _, m := range nginxSet.FindAllStringSubmatch(body, maxPerSource) {
-		values[m[1]] = cmp.Or(values[m[1]], m[2])
-	}
-	return nginxVariable.ReplaceAllStringFunc(body, func(name string) string { return cmp.Or(values[name], name) })
-}
-
-// hostsInNginx reads server blocks, which may include some files. domain completes a name such as app.*, if it is valid.
-func hostsInNginx(text string, files map[string]string, domain string) (all []host) {
+// hostsInNginx reads the server blocks in some files. domain completes a name such as app.*, if it is valid.
+func hostsInNginx(texts map[string]string, domain string) (all []host) {
 	if _, isValid := parseAddress(domain); !isValid {
 		domain = "localhost"
 	}
-	aliases := map[string]string{}
-	addAliases := func(text string) {
-		for _, m := range nginxUpstream.FindAllStringSubmatch(text, -1) {
-			aliases[m[1]+m[2]] = m[3]
-		}
+	var config []directive
+	for _, name := range namesMatching(nginxFile, texts) {
+		config = append(config, nginxSyntax.parse(texts[name])...)
 	}
-	addAliases(text)
-	for text != "" {
-		var body string
-		_, body, text = nextBlock(nginxServer, text)
-		addAliases(body)
-		body = resolveServer(body, files)
-		_, root, _ := nextBlock(nginxRoot, body)
-		pass := cmp.Or(submatch(nginxPass, root), submatch(nginxPass, body))
-		isHTTP := strings.Contains(root, "http://"+pass)
-		if name, port, hasPort := strings.Cut(pass, ":"); hasPort {
-			pass = cmp.Or(aliases[name], name) + ":" + port
-		}
-		upstream := upstreamAt(cmp.Or(aliases[pass], pass), isHTTP)
-		listeners := nginxListen.FindAllStringSubmatch(body, MaxPerService)
-		if !strings.Contains(body, "listen") {
-			listeners = [][]string{{"", "80", ""}}
-		}
-		for _, name := range words(submatch(nginxNames, body)) {
-			if prefix, isOpen := strings.CutSuffix(name, ".*"); isOpen {
-				name = prefix + "." + domain
-			} else if strings.HasPrefix(name, "~") && !secretMarker.MatchString(name) { // a regular expression
-				continue
-			}
-			a, isValid := parseAddress(name)
-			for _, m := range listeners {
-				a.port = parsePort(m[1])
-				a.scheme = map[bool]string{false: "http", true: "https"}[strings.Contains(m[2], "ssl")]
-				isPlainTCP := !strings.Contains(m[2], "proxy_protocol") && !strings.Contains(m[2], "quic")
-				if isValid && isPlainTCP {
-					all = append(all, host{address: a, upstream: upstream})
-				}
+	pools := map[string]string{}
+	for _, pool := range findAll(config, "upstream") {
+		pools[pool.arg(0)] = submatch(nginxAddress, findFirst(pool.block, "server").arg(0))
+	}
+	includes := newIncluder(nginxSyntax, "include", texts)
+	for _, d := range findAll(config, "server") {
+		server := includes.resolve(d.block, 0, includes.loadFiles)
+		upstream := nginxUpstream(server, pools)
+		listeners := nginxListeners(server)
+		for _, name := range nginxNames(server, domain) {
+			for _, a := range listeners[:min(len(listeners), maxPerSource-len(all))] {
+				a.host = name
+				all = append(all, host{address: a, upstream: upstream})
 			}
 		}
 	}
 	return all
+}
+
+func nginxNames(server []directive, domain string) (names []string) {
+	for _, d := range findAll(server, "server_name") {
+		for _, name := range words(strings.Join(d.args, " ")) {
+			if prefix, isOpen := strings.CutSuffix(name, ".*"); isOpen {
+				name = prefix + "." + domain
+			}
+			isPattern := strings.HasPrefix(name, "~") && !secretMarker.MatchString(name)
+			if a, isValid := parseAddress(name); isValid && !isPattern {
+				names = append(names, a.host)
+			}
+		}
+	}
+	return names
+}
+
+// nginxListeners returns the schemes and ports at which a check reaches a server.
+func nginxListeners(server []directive) (all []address) {
+	listens := findAll(server, "listen")
+	if len(listens) == 0 {
+		return []address{{scheme: "http", port: 80}}
+	}
+	for _, d := range listens {
+		a := address{scheme: "http", port: parsePort(strings.TrimPrefix(strings.TrimPrefix(d.arg(0), "0.0.0.0:"), "*:"))}
+		if slices.Contains(d.args, "ssl") {
+			a.scheme = "https"
+		}
+		if a.port != 0 && !slices.Contains(d.args, "proxy_protocol") && !slices.Contains(d.args, "quic") {
+			all = append(all, a)
+		}
+	}
+	return all
+}
+
+// nginxUpstream returns the upstream of the location /, or else the server's first one without its port.
+func nginxUpstream(server []directive, pools map[string]string) address {
+	const maxValue = 300 // bytes
+	var root []directive
+	for _, d := range findAll(server, "location") {
+		if d.arg(0) == "/" || d.arg(0) == "^~" && d.arg(1) == "/" {
+			root = append(root, d.block...)
+		}
+	}
+	own := slices.DeleteFunc(slices.Clone(root), func(d directive) bool { return d.hasBlock })
+	nearestFirst := slices.Concat(own, root, server)
+	values := map[string]string{}
+	for _, d := range findAll(nearestFirst, "set") {
+		if len(d.arg(1)) <= maxValue {
+			values[d.arg(0)] = cmp.Or(values[d.arg(0)], d.arg(1))
+		}
+	}
+	url := findFirst(nearestFirst, nginxPasses...).arg(0)
+	for i := 0; i < 2 && len(url) <= maxValue; i++ { // a value may have variables
+		url = nginxVariable.ReplaceAllStringFunc(url, func(name string) string { return cmp.Or(values[name], name) })
+	}
+	name := submatch(nginxAddress, url)
+	isHTTP := strings.HasPrefix(url, "http://") && len(findAll(root, nginxPasses...)) > 0
+	return upstreamAt(cmp.Or(pools[name], name), isHTTP)
 }

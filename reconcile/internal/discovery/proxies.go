@@ -81,11 +81,6 @@ func targetsBehindLabels(spec *manifest.Service) (all []Target) {
 	return all
 }
 
-var (
-	traefikRouter  = regexp.MustCompile(`^traefik\.http\.routers\.[^.]+\.rule$`)
-	traefikService = regexp.MustCompile(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.`)
-)
-
 // labeledHosts lists the hosts in the labels of a service and its containers.
 func labeledHosts(spec *manifest.Service) []host {
 	all := hostsInLabels(spec.Labels, spec.Sensitive)
@@ -95,52 +90,67 @@ func labeledHosts(spec *manifest.Service) []host {
 	return all[:min(len(all), MaxPerService)]
 }
 
-func hostsInLabels(written map[string]string, sensitive []string) (all []host) {
-	labels := map[string]string{}
+func hostsInLabels(written settings, sensitive []string) (all []host) {
+	labels := settings{}
 	for _, key := range state.Keys(written) {
 		labels[strings.ToLower(key)] = written[key]
 	}
-	for _, key := range state.Keys(labels) {
-		var found []host
-		var common host
-		switch {
-		case traefikRouter.MatchString(key) && !strings.EqualFold(labels["traefik.enable"], "false"):
-			router := strings.TrimSuffix(key, "rule")
-			found = hostsInRule(labels[key])
-			common.program = traefik
-			common.network = cmp.Or(labels["traefik.docker.network"], labels["traefik.swarm.network"])
-			common.lacksEnable = labels["traefik.enable"] == ""
-			common.entryPoints = words(strings.ToLower(labels[router+"entrypoints"]))
-			common.upstream, common.usesImagePort = traefikUpstream(labels, strings.ToLower(labels[router+"service"]))
-		case proxyrule.IsCaddyBlock(key):
-			found = caddyHosts(labels[key])
-			common.program = caddy
-			if matcher, scheme, port, isOwn := proxyrule.CaddyUpstreams(labels[key+".reverse_proxy"]); isOwn && len(matcher) <= 1 {
-				common.upstream = address{scheme: scheme, port: parsePort(port)}
-				common.upstream.port = common.upstream.portOrDefault()
-			}
-		}
+	add := func(key string, common host, found []host) {
 		isOfLabel := func(path string) bool { return strings.HasSuffix(strings.ToLower(path), "labels."+key) }
+		common.isSecret = slices.ContainsFunc(sensitive, isOfLabel)
 		for _, h := range found {
 			common.address = h.address
 			common.isRestricted = h.isRestricted
-			common.isSecret = slices.ContainsFunc(sensitive, isOfLabel)
 			all = append(all, common)
+		}
+	}
+	routers := labeledRouters(labels)
+	for _, key := range state.Keys(labels) { // the first host of a port names its site, so this order must stay
+		name := strings.TrimSuffix(strings.TrimPrefix(key, routerLabels+"."), ".rule")
+		switch {
+		case routers[name] != nil && key == ruleLabel(name):
+			add(key, hostOfRouter(labels, routers[name]), hostsInRule(labels[key]))
+		case proxyrule.IsCaddyBlock(key):
+			add(key, hostOfCaddyLabel(labels[key+".reverse_proxy"]), caddyHosts(labels[key]))
 		}
 	}
 	return all
 }
 
-// traefikUpstream returns the port of the named service, or of the container's only one.
-func traefikUpstream(labels map[string]string, service string) (a address, usesImagePort bool) {
-	service = strings.TrimSuffix(service, "@docker")
-	for _, key := range state.Keys(labels) {
-		if m := traefikService.FindStringSubmatch(key); len(m) > 1 && cmp.Or(service, m[1]) == m[1] {
-			a = address{scheme: labels[m[0]+"server.scheme"], port: parsePort(labels[m[0]+"server.port"])}
-			return a, a.port == 0 && labels[m[0]+"server.url"] == ""
-		}
+const routerLabels = "traefik.http.routers"
+
+func ruleLabel(router string) string { return routerLabels + "." + router + ".rule" }
+
+// labeledRouters returns the HTTP routers in some labels, unless those disable Traefik.
+func labeledRouters(labels settings) map[string]settings {
+	if strings.EqualFold(proxyrule.Get(labels, "traefik.enable"), "false") {
+		return nil
 	}
-	return a, service == ""
+	return proxyrule.Objects(labels, routerLabels)
+}
+
+// hostOfRouter returns what the hosts of a router share. All keys are in lower case.
+func hostOfRouter(labels, router settings) host {
+	balancer, isOwn := proxyrule.LoadBalancer(labels, strings.TrimSuffix(router["service"], "@docker"))
+	port := parsePort(balancer["server.port"])
+	return host{
+		program:       traefik,
+		network:       cmp.Or(labels["traefik.docker.network"], labels["traefik.swarm.network"]),
+		lacksEnable:   labels["traefik.enable"] == "",
+		entryPoints:   words(strings.ToLower(router["entrypoints"])),
+		upstream:      address{scheme: balancer["server.scheme"], port: port},
+		usesImagePort: isOwn && port == 0 && balancer["server.url"] == "",
+	}
+}
+
+// hostOfCaddyLabel returns what the hosts of a site block share.
+func hostOfCaddyLabel(reverseProxy string) host {
+	h := host{program: caddy}
+	if matcher, scheme, port, isOwn := proxyrule.CaddyUpstreams(reverseProxy); isOwn && len(matcher) <= 1 {
+		h.upstream = address{scheme: scheme, port: parsePort(port)}
+		h.upstream.port = h.upstream.portOrDefault()
+	}
+	return h
 }
 
 // LowestExposedPort returns the port that Traefik takes if no label names one, or 0.
@@ -166,7 +176,7 @@ var plainPath = regexp.MustCompile(`^/[\w./~-]{0,200}$`)
 
 // hostsInRule returns the hosts of the alternatives that a check can meet.
 func hostsInRule(rule string) (all []host) {
-	alternatives, _ := proxyrule.Parse(rule) // Traefik serves nothing for an invalid one
+	alternatives, _ := proxyrule.Parse(rule) // see [Warnings]
 	for _, matchers := range alternatives {
 		var names []string
 		var h host
@@ -197,45 +207,41 @@ func hostsInRule(rule string) (all []host) {
 }
 
 var (
-	ruleTemplate = regexp.MustCompile(`\{\{-? *(.*?) *-?\}\}`)
-	labelLookup  = regexp.MustCompile(`^index \.Labels \\?"(.+?)\\?"$`)
-	notInName    = regexp.MustCompile(`[^A-Za-z0-9]+`)
+	labelLookup = regexp.MustCompile(`^index \.Labels \\?"(.+?)\\?"$`)
+	notInName   = regexp.MustCompile(`[^A-Za-z0-9]+`)
 )
 
 // hostsByDefaultRule returns the hosts of a service that enables Traefik and has no rule of its own.
 func hostsByDefaultRule(key string, spec *manifest.Service, template string) []host {
 	c := spec.Main()
 	isEnabled := strings.EqualFold(c.Labels["traefik.enable"], "true")
-	hasRouter := func(key string) bool {
-		key = strings.ToLower(key)
-		return traefikRouter.MatchString(key) || strings.HasPrefix(key, "traefik.tcp.") || strings.HasPrefix(key, "traefik.udp.")
-	}
-	if template == "" || !isEnabled || slices.ContainsFunc(state.Keys(c.Labels), hasRouter) {
+	routers := labeledRouters(c.Labels)
+	hasRule := func(name string) bool { return proxyrule.Get(routers[name], "rule") != "" }
+	hasOtherProtocol := len(proxyrule.Below(c.Labels, "traefik.tcp"))+len(proxyrule.Below(c.Labels, "traefik.udp")) > 0
+	if template == "" || !isEnabled || hasOtherProtocol || slices.ContainsFunc(state.Keys(routers), hasRule) {
 		return nil
 	}
 	labels := maps.Clone(c.Labels)
 	labels["com.docker.compose.service"] = spec.Name
 	labels["com.docker.compose.project"] = lookup.StackName(key)
-	values := map[string]string{".ContainerName": c.ContainerName, ".Name": spec.Name + "_" + lookup.StackName(key)}
-	rule := ruleTemplate.ReplaceAllStringFunc(template, func(action string) string {
-		field, isNormalized := strings.CutPrefix(submatch(ruleTemplate, action), "normalize ")
+	normalize := func(name string) string { return strings.Trim(notInName.ReplaceAllString(name, "-"), "-") }
+	values := map[string]string{".ContainerName": c.ContainerName, ".Name": normalize(spec.Name + "_" + lookup.StackName(key))}
+	rule := templateAction.ReplaceAllStringFunc(template, func(action string) string {
+		field, isNormalized := strings.CutPrefix(submatch(templateAction, action), "normalize ")
 		value := cmp.Or(values[field], labels[submatch(labelLookup, field)])
 		if isNormalized {
-			value = notInName.ReplaceAllString(value, "-")
+			value = normalize(value)
 		}
-		return cmp.Or(value, "$") // that makes the host invalid
+		return cmp.Or(value, unknownValue)
 	})
-	labels["traefik.http.routers.default.rule"] = ruleIn(rule)
-	for _, name := range state.Keys(c.Labels) { // the router's other settings
-		if router := submatch(routerName, strings.ToLower(name)); router != "" {
-			delete(labels, "traefik.http.routers.default.rule")
-			labels["traefik.http.routers."+router+".rule"] = ruleIn(rule)
-		}
+	if len(routers) == 0 {
+		labels[ruleLabel("default")] = rule
+	}
+	for _, name := range state.Keys(routers) { // they have other settings
+		labels[ruleLabel(name)] = rule
 	}
 	return hostsInLabels(labels, spec.Sensitive)
 }
-
-var routerName = regexp.MustCompile(`^traefik\.http\.routers\.([^.]+)\.`)
 
 // caddyHosts parses the addresses of a site block. They use TLS, unless they say otherwise.
 func caddyHosts(list string) (all []host) {

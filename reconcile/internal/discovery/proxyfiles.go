@@ -13,7 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file reads the hosts in the mounted files of a proxy, and the settings of Traefik.
+// This file reads the hosts in the mounted files of a proxy.
 
 // proxyFiles is what a service's command and mounted files say about it as a proxy.
 type proxyFiles struct {
@@ -24,12 +24,10 @@ type proxyFiles struct {
 }
 
 var (
-	comment  = regexp.MustCompile(`(?m)(^|\s)#.*`)
-	variable = regexp.MustCompile(`\{\$(\w+)(?::[^{}]*)?\}|\$\{(\w+)\}|\{\{ *env "(\w+)" *\}\}`)
+	variable = regexp.MustCompile(`\{\$(\w+)(?::[^{}]*)?\}|\$\{(\w+)\}|\{env\.(\w+)\}|\{\{ *env ["\x60](\w+)["\x60] *\}\}`)
 	fallback = regexp.MustCompile(`^\{\$\w+:(.*)\}$`)
 	// secretMarker stands for a secret variable in a host name. Only the proxy's node knows its value.
 	secretMarker = regexp.MustCompile(`~\w+~`)
-	entryPoint   = regexp.MustCompile(`(?i)([a-z0-9-]+)(?:[._]|[:\]][\s{]+)address\s*[=:]\s*["']?[\d.]*:(\d+)`)
 	nginxFile    = regexp.MustCompile(`\.conf(\.template)?$|/sites-enabled/`)
 	caddyFile    = regexp.MustCompile(`(?i)caddyfile$|\.caddy$`)
 	traefikFile  = regexp.MustCompile(`\.(ya?ml|toml)$`)
@@ -52,40 +50,43 @@ func readProxyFiles(spec *manifest.Service, files change.MountedFiles) proxyFile
 	isTraefik := runsProxy(spec, traefik)
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
-		texts := map[string]string{}
-		for _, m := range c.Mounts {
-			if m.Digest != "" && files != nil {
-				maps.Copy(texts, files(m))
-			}
-		}
+		texts := mountedTexts(c, files)
 		isOfProxy := func(name string) bool { return caddyFile.MatchString(name) || nginxFile.MatchString(name) }
 		if !isTraefik && !slices.ContainsFunc(state.Keys(texts), isOfProxy) {
 			continue
 		}
 		for _, name := range state.Keys(texts) {
-			texts[name] = expand(comment.ReplaceAllString(texts[name], "$1"), spec, c)
+			texts[name] = expand(texts[name], spec, c)
 		}
-		var settings, nginx []string
-		for _, name := range state.Keys(texts) {
-			switch {
-			case isTraefik && traefikFile.MatchString(name):
-				settings = append(settings, texts[name])
-			case caddyFile.MatchString(name):
-				p.hosts = append(p.hosts, hostsInCaddyfile(texts[name], texts)...)
-			case nginxFile.MatchString(name):
-				nginx = append(nginx, texts[name])
-			}
-		}
+		p.hosts = append(p.hosts, hostsInCaddyfiles(texts)...)
 		domain := expand("${URL}", spec, c) // as SWAG calls it
-		p.hosts = append(p.hosts, hostsInNginx(strings.Join(nginx, "\n"), texts, domain)...)
+		p.hosts = append(p.hosts, hostsInNginx(texts, domain)...)
 		if isTraefik {
-			p.readTraefik(c, settings)
+			p.readTraefik(c, texts)
 		}
 	}
 	return p
 }
 
-// expand replaces the variables of a file. A secret one becomes a [secretMarker], and an unset one "$".
+// mountedTexts returns the files that a container mounts from Git, by their paths in it.
+func mountedTexts(c *manifest.Container, files change.MountedFiles) map[string]string {
+	texts := map[string]string{}
+	for _, m := range c.Mounts {
+		if m.Digest != "" && files != nil {
+			maps.Copy(texts, files(m))
+		}
+	}
+	return texts
+}
+
+func namesMatching(pattern *regexp.Regexp, texts map[string]string) []string {
+	return slices.DeleteFunc(state.Keys(texts), func(name string) bool { return !pattern.MatchString(name) })
+}
+
+// unknownValue stands for a value that is not known. It makes a host name invalid.
+const unknownValue = "$"
+
+// expand replaces the variables of a file. A secret one becomes a [secretMarker], and an unset one [unknownValue].
 func expand(text string, spec *manifest.Service, c *manifest.Container) string {
 	return variable.ReplaceAllStringFunc(text, func(use string) string {
 		name := strings.Join(variable.FindStringSubmatch(use)[1:], "")
@@ -96,50 +97,8 @@ func expand(text string, spec *manifest.Service, c *manifest.Container) string {
 		case !isSet:
 			value = submatch(fallback, use)
 		}
-		return cmp.Or(value, "$")
+		return cmp.Or(value, unknownValue)
 	})
-}
-
-var (
-	notExposed         = regexp.MustCompile(`(?i)exposedByDefault\W+false`)
-	ruleLine           = regexp.MustCompile(`\brule\s*[:=](.*)`)
-	ruleText           = regexp.MustCompile(`[!(]*[A-Za-z]+\(.*\)`)
-	defaultRuleSetting = regexp.MustCompile(`(?i)defaultRule\s*[:=](.*)`)
-	entryPointsSetting = regexp.MustCompile(`(?i)\bentryPoints\s*[:=][\s\[-]*["']?([\w-]+)`)
-	serviceSetting     = regexp.MustCompile(`\bservice\s*[:=]\s*["']?([\w-]+)`)
-)
-
-// ruleIn returns the rule in the rest of a line of YAML or TOML.
-func ruleIn(text string) string { return strings.ReplaceAll(ruleText.FindString(text), `\"`, `"`) }
-
-func (p *proxyFiles) readTraefik(c *manifest.Container, settings []string) {
-	text := strings.Join(settings, "\n")
-	lines := strings.Split(text, "\n")
-	for i, line := range lines {
-		for _, h := range hostsInRule(ruleIn(submatch(ruleLine, line))) {
-			router := sectionAround(lines, i)
-			h.entryPoints = words(strings.ToLower(submatch(entryPointsSetting, router)))
-			if service := submatch(serviceSetting, router); service != "" && len(p.hosts) < maxPerSource {
-				url := regexp.MustCompile(`(?is)[\s.]` + service + `(?::[\s{]+|\.)loadBalancer.*?\burl\W+([\w:/.-]+)`)
-				h.upstream = upstreamAt(submatch(url, text), true)
-			}
-			p.hosts = append(p.hosts, h)
-		}
-	}
-	if c.Entrypoint != nil {
-		settings = append(settings, *c.Entrypoint...)
-	}
-	if c.Command != nil {
-		settings = append(settings, *c.Command...)
-	}
-	for _, name := range state.Keys(c.Env) {
-		settings = append(settings, name+"="+c.Env[name])
-	}
-	p.needsEnable = slices.ContainsFunc(settings, notExposed.MatchString)
-	p.defaultRule = submatch(defaultRuleSetting, strings.Join(settings, "\n"))
-	for _, m := range entryPoint.FindAllStringSubmatch(strings.Join(settings, "\n"), -1) {
-		p.entryPoints[strings.ToLower(m[1])] = parsePort(m[2])
-	}
 }
 
 // upstreamAt parses an upstream in a file.
@@ -153,85 +112,4 @@ func upstreamAt(text string, isHTTP bool) address {
 		a.port = 0
 	}
 	return a
-}
-
-// sectionAround returns the YAML mapping or TOML table that has a line.
-func sectionAround(lines []string, at int) string {
-	if serviceSetting.MatchString(lines[at]) {
-		return lines[at]
-	}
-	indent := func(line string) int { return len(line) - len(strings.TrimLeft(line, " \t")) }
-	isOutside := func(line string) bool {
-		text := strings.TrimSpace(line)
-		return text != "" && indent(line) < indent(lines[at]) || strings.HasPrefix(text, "[")
-	}
-	first, end := at, at
-	for first > 0 && !isOutside(lines[first-1]) {
-		first--
-	}
-	for end < len(lines) && !isOutside(lines[end]) {
-		end++
-	}
-	return strings.Join(lines[first:end], "\n")
-}
-
-// cutBlock splits a text that follows an opening brace at the matching one.
-func cutBlock(text string) (body, rest string) {
-	depth := 1
-	for i, r := range text {
-		switch r {
-		case '{':
-			depth++
-		case '}':
-			depth--
-		}
-		if depth == 0 {
-			return text[:i], text[i+1:]
-		}
-	}
-	return text, ""
-}
-
-// nextBlock finds a block by its header, which ends with the brace. name is the header's first group.
-func nextBlock(header *regexp.Regexp, text string) (name, body, rest string) {
-	m := header.FindStringSubmatchIndex(text)
-	if m == nil {
-		return "", "", ""
-	}
-	body, rest = cutBlock(text[m[1]:])
-	return text[m[2]:m[3]], body, rest
-}
-
-// includedBy returns the texts of the files that a pattern names. A relative pattern may start in any directory.
-func includedBy(pattern string, texts map[string]string) (included []string) {
-	pattern = path.Clean(strings.Trim(pattern, `"'`))
-	glob := regexp.MustCompile("(^|/)" + strings.ReplaceAll(regexp.QuoteMeta(strings.ToValidUTF8(pattern, "")), `\*`, "[^/]*") + "$")
-	for _, name := range state.Keys(texts) {
-		if glob.MatchString(name) {
-			included = append(included, texts[name])
-		}
-	}
-	return included
-}
-
-// Includes are resolved to this depth, and until a text has this size.
-const (
-	maxIncludeDepth = 3
-	maxIncludedSize = 4 << 20
-)
-
-// resolveIncludes replaces the directives that match with what include returns for their first group.
-func resolveIncludes(text string, directive *regexp.Regexp, include func(arguments string) string) string {
-	size := len(text)
-	for range maxIncludeDepth {
-		text = directive.ReplaceAllStringFunc(text, func(found string) string {
-			if size > maxIncludedSize {
-				return ""
-			}
-			included := include(submatch(directive, found))
-			size += len(included)
-			return included
-		})
-	}
-	return text
 }

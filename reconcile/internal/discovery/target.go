@@ -153,6 +153,7 @@ var applicationPorts = map[uint16]string{
 	8065:  "http",  // Mattermost
 	8083:  "http",  // Calibre-Web
 	8086:  "http",  // InfluxDB
+	8090:  "http",  // Beszel
 	8096:  "http",  // Jellyfin
 	8112:  "http",  // Deluge
 	8123:  "http",  // Home Assistant

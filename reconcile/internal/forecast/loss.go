@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -36,10 +36,15 @@ func addLosses(steps []plan.Step, r *change.Revision, files change.MountedFiles)
 			}
 			update.Next = next.Service(s.Service)
 		}
+		if update.Next != nil {
+			for _, p := range discovery.Warnings(r.Rendered(s.Stack), update.Next, files) {
+				s.Warnings = append(s.Warnings, state.Reason{ID: p.Rule, Message: p.Message})
+			}
+		}
 		updates[key] = update
 		stepOf[key] = s
 		s.Warnings = append(s.Warnings, movedMountWarnings(s, update)...)
-		if hosts := sites.ClosedHosts(update.Old, update.Next, r.Bundle, files); len(hosts) > 0 {
+		if hosts := discovery.ClosedHosts(update.Old, update.Next, r.Bundle, files); len(hosts) > 0 {
 			s.Warnings = append(s.Warnings, plan.Reasonf(ReasonLoss, "%s closes host %s", key, state.ListSome(hosts)))
 		}
 	}
