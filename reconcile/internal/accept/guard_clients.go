@@ -53,7 +53,7 @@ func indexPublishers(users []data.User) map[hostPort][]publisher {
 
 // checkTakenPorts holds each stack that begins to publish a port which another stack has, and keeps in Git.
 func (a *acceptance) checkTakenPorts() []hold {
-	const format = "the revision would take clients from a stack that still publishes the port: %s"
+	const format = "two stacks would publish the same port: %s"
 	var deployed, kept map[hostPort][]publisher
 	return a.holdEach(ReasonPortTakeover, format, func(next *manifest.Stack, found *findings) {
 		for _, user := range data.UsersOf(next) {

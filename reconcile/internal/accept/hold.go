@@ -200,5 +200,9 @@ func endApproval(s *state.Stack) {
 
 // adviseApproval adds the command that approves a source or a stack.
 func adviseApproval(why state.Reason, name string, rev manifest.Revision) state.Reason {
+	if why.ID == ReasonPortTakeover { // on the same node, an approved service cannot start
+		const advice = "use another port, or remove it from the other stack; if each is meant for its own nodes, run `%s`"
+		return why.Advise(advice, deployment.ApproveCommand(name, rev))
+	}
 	return why.Advise(ifIntended, deployment.ApproveCommand(name, rev))
 }
