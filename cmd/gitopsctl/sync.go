@@ -235,8 +235,10 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 				return err
 			}
 			began := c.firstChange(ctx, st, results[i])
-			earlier = append(earlier, earlierFailures(st, results[i], began)...)
 			for _, other := range st.Stacks {
+				if other.Source == results[i].Source && st.VerdictOf(other.Name).HadFailedBefore(&other, results[i].Revision, began) {
+					earlier = append(earlier, other.Name)
+				}
 				if other.Source == s && other.Outcome.Kind != "" && other.Outcome.Ended.Before(began) {
 					untouched = append(untouched, other.Name)
 				}
@@ -284,7 +286,8 @@ func nameFailedCommits(ends []api.Progress, st api.Status) {
 	for i := range ends {
 		p := &ends[i]
 		at := slices.IndexFunc(st.Stacks, func(s reconcile.StackStatus) bool { return s.Name == p.Stack })
-		if at >= 0 && failed(st.Stacks[at].Outcome) && p.End == api.Ending(st.Stacks[at].Outcome.Kind) {
+		hasFailed := p.End == api.EndRolledBack || p.End == api.EndStalled
+		if at >= 0 && hasFailed && p.End == api.Ending(st.Stacks[at].Outcome.Kind) {
 			p.Revision = st.Stacks[at].Outcome.Revision
 		}
 	}
@@ -309,29 +312,6 @@ func (c *cli) firstChange(ctx context.Context, st api.Status, synced api.Result)
 		}
 	}
 	return began
-}
-
-// earlierFailures returns the stacks that had failed or were down before a commit began to change other stacks. It
-// returns none for a commit that changes no stack, which may have been meant as the fix.
-func earlierFailures(st api.Status, synced api.Result, began time.Time) (stacks []string) {
-	for _, s := range st.Stacks {
-		verdict := st.VerdictOf(s.Name)
-		isUntouched := s.Source == synced.Source && s.Outcome.Revision != synced.Revision
-		hasFailedAgain := s.Outcome.IsRetry && verdict.End == api.EndRolledBack && !began.IsZero()
-		hasFailedBefore := failed(s.Outcome) && s.Outcome.Ended.Before(began) || hasFailedAgain
-		wasDown := verdict.Failure != nil && !verdict.Failure.Since.IsZero() && verdict.Failure.Since.Before(began)
-		wasDenied := s.DeniedAsDeployed && !began.IsZero()
-		if isUntouched && (wasDenied || !began.IsZero() && isOnlyOff(s, synced.Revision) || (hasFailedBefore || wasDown) && !verdict.IsHeld()) {
-			stacks = append(stacks, s.Name)
-		}
-	}
-	return stacks
-}
-
-// isOnlyOff reports whether the machine of a listed stack is off, and no change of a revision waits for it.
-func isOnlyOff(s reconcile.StackStatus, of manifest.Revision) bool {
-	isUnchanged := s.Sync == reconcile.Synced || s.ChangedAt != "" && s.ChangedAt != of.Commit
-	return s.AbsentNode != "" && s.AbsentNode == s.Node && !s.Undecided && isUnchanged
 }
 
 // reportEnds prints how the stacks have ended, and returns the exit code. It ignores the endings of earlier stacks,

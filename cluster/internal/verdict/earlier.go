@@ -1,0 +1,33 @@
+package verdict
+
+import (
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// HadFailedBefore reports whether the stack had failed or was down before a commit began to change other stacks, so that
+// it does not count against that commit. began is zero for a commit that changes no stack, which may have been meant as
+// the fix.
+func (v Verdict) HadFailedBefore(s *reconcile.StackStatus, commit manifest.Revision, began time.Time) bool {
+	switch {
+	case began.IsZero(), s.Outcome.Revision == commit:
+		return false
+	case s.DeniedAsDeployed, isOnlyOff(s, commit):
+		return true
+	case v.IsHeld():
+		return false
+	}
+	end := Ending(s.Outcome.Kind)
+	hadFailed := (end == EndRolledBack || end == EndStalled) && s.Outcome.Ended.Before(began)
+	hasFailedAgain := s.Outcome.IsRetry && v.End == EndRolledBack
+	wasDown := v.Failure != nil && !v.Failure.Since.IsZero() && v.Failure.Since.Before(began)
+	return hadFailed || hasFailedAgain || wasDown
+}
+
+// isOnlyOff reports whether the machine of a listed stack is off, and no change of a revision waits for it.
+func isOnlyOff(s *reconcile.StackStatus, of manifest.Revision) bool {
+	isUnchanged := s.Sync == reconcile.Synced || s.ChangedAt != "" && s.ChangedAt != of.Commit
+	return s.AbsentNode != "" && s.AbsentNode == s.Node && !s.Undecided && isUnchanged
+}
