@@ -29,8 +29,10 @@ type signal struct {
 	isAftermath bool
 	// inherited marks a problem that follows from one outside the stack, for destinations limited to stacks.
 	inherited bool
-	// isFailing is set while requests fail, even if that is no problem yet. It holds back a recovery.
-	isFailing bool
+	// doubts are set for the subjects with [stackPrefix].
+	doubts doubts
+	// parts has the fingerprint of each service in a problem of several.
+	parts []string
 	// outages names what is down, and change what was deployed last. Together they are the causes of a critical problem.
 	outages []string
 	change  string
@@ -63,7 +65,8 @@ func observe(v *state.View, e api.Evidence) observation {
 			continue
 		}
 		stack, _ := v.Stacks.Get(status.Name)
-		health := healthOf(&e.Stacks[i], verdicts[i], concerns, e.Now)
+		health := healthOf(&e.Stacks[i], verdicts[i])
+		o[stackPrefix+status.Name] = signal{doubts: doubtsOf(&e.Stacks[i], &verdicts[i], concerns, e.Now)}
 		o["deploy/"+status.Name] = signal{occurrences: outcomes(v, stack.Value, verdicts[i])}
 		o["health/"+status.Name], o[effectPrefix+status.Name] = health, health
 		o["blocked/"+status.Name] = signal{}
@@ -78,13 +81,12 @@ func observe(v *state.View, e api.Evidence) observation {
 	}
 	all := slices.DeleteFunc(concerns, func(c api.Concern) bool { return api.IsPreviewSource(c.Source) })
 	all = o.withoutDepartures(all, e)
-	if hasNodeJustReturned(v, e.Now) {
-		all = slices.DeleteFunc(all, o.deferStart)
-	}
+	all = o.withoutStarts(v, all, e)
 	for _, c := range api.Causes(all) {
 		o.addConcern(v, c)
 	}
-	for _, status := range e.Stacks {
+	for i, status := range e.Stacks {
+		o.deferStall(&e.Stacks[i], &verdicts[i], e.Now)
 		if s := o["health/"+status.Name]; s.problem != nil {
 			s.isAftermath = isAftermath(status, all, e.Now)
 			s.change = status.Revision.Commit + status.Outcome.Release
@@ -101,13 +103,8 @@ func observe(v *state.View, e api.Evidence) observation {
 	return o
 }
 
-// healthOf returns what holds back the recovery of a stack. One whose fix is still rolling out has not recovered yet.
-func healthOf(status *reconcile.StackStatus, result api.Verdict, concerns []api.Concern, now time.Time) (health signal) {
-	hasErrors := !status.LastErrors.IsZero() && now.Sub(status.LastErrors) < errorMemory
-	isStopped := slices.ContainsFunc(status.Services, func(s reconcile.ServiceStatus) bool { return s.Reason.ID == api.ReasonStopped })
-	isDown := func(c api.Concern) bool { return c.Stack == status.Name && c.Severity == api.SeverityCritical } // also with its node
-	health.unsettled = hasErrors || isStopped || status.Health == reconcile.Progressing
-	health.isFailing = hasErrors || isStopped || slices.ContainsFunc(concerns, isDown)
+// healthOf returns the signal of a stack without a problem.
+func healthOf(status *reconcile.StackStatus, result api.Verdict) (health signal) {
 	if result.End == api.EndRolledBack && result.StillNew == "" {
 		health.remark = "It runs the previous version."
 		health.remarkAt = status.Outcome.Ended
@@ -115,35 +112,8 @@ func healthOf(status *reconcile.StackStatus, result api.Verdict, concerns []api.
 	return health
 }
 
-// deferStart reports whether a concern is about tasks that start on a node that has returned, as part of its recovery.
-func (o observation) deferStart(c api.Concern) bool {
-	isSiteWithoutUpdate := c.Reason == reconcile.ReasonRouteErrors && c.Update == ""
-	isStarting := (c.IsWaiting() || isSiteWithoutUpdate) && !strings.HasPrefix(c.CausedBy, "node ")
-	if isStarting {
-		o.keepOpen(c.Stack)
-	}
-	return isStarting
-}
-
-// errorMemory is how long a route counts as failing without further requests. Nodes renew their record twice as often.
-const errorMemory = 30 * time.Second
-
-// returnGrace is how long the tasks of a node that has returned may take to start before that is a problem.
+// returnGrace is how long a service may fail after one that it needs has returned.
 const returnGrace = 2 * time.Minute
-
-func hasNodeJustReturned(v *state.View, now time.Time) bool {
-	for _, e := range v.Nodes.All() { // the only node of a cluster reboots without being missed
-		if booted := e.Value.Booted; !booted.IsZero() && now.Sub(api.WallTime(v, booted)) < returnGrace {
-			return true
-		}
-	}
-	for _, e := range v.Events.All() {
-		if e.Value.Reason.ID == reconcile.ReasonReturned && e.Value.Stack == "" && now.Sub(e.Value.Time) < returnGrace {
-			return true
-		}
-	}
-	return false
-}
 
 // isAftermath reports whether all failing services of a stack need one that has just returned.
 func isAftermath(stack reconcile.StackStatus, all []api.Concern, now time.Time) bool {
@@ -303,13 +273,16 @@ const noticePrefix = "notice/"
 
 // addConcern adds a concern to the problem of its subject. The most serious concern must come first.
 func (o observation) addConcern(v *state.View, c api.Concern) {
-	subject, p := problemOf(v, c)
+	subject, p := problemOf(v, withWaitingCommit(v, c))
 	if subject == "" {
 		return
 	}
 	s := o[subject]
-	if c.Kind == api.ConcernService && c.Severity == api.SeverityCritical {
-		s.outages = append(s.outages, outageOf(c))
+	if c.Kind == api.ConcernService {
+		s.parts = append(s.parts, p.Fingerprint)
+		if c.Severity == api.SeverityCritical {
+			s.outages = append(s.outages, outageOf(c))
+		}
 		o[subject] = s
 	}
 	if first := s.problem; first != nil {
@@ -319,7 +292,35 @@ func (o observation) addConcern(v *state.View, c api.Concern) {
 		}
 		return
 	}
-	o[subject] = signal{problem: &p, inherited: c.Inherited, outages: s.outages}
+	o[subject] = signal{problem: &p, inherited: c.Inherited, outages: s.outages, parts: s.parts}
+}
+
+// withWaitingCommit turns the note of a manual rollback into a warning, once the pin holds back a new release.
+func withWaitingCommit(v *state.View, c api.Concern) api.Concern {
+	if c.Reason != reconcile.ReasonPinned || c.Severity != api.SeverityInfo {
+		return c
+	}
+	stack, _ := v.Stacks.Get(c.Stack)
+	s := &stack.Value
+	isWanted := func(o state.Outcome) bool { return o.Release == s.Wanted.Release }
+	if s.Wanted.Decision == state.DecisionAccepted && !isWanted(s.Outcome) && !slices.ContainsFunc(s.History, isWanted) {
+		c.Severity = api.SeverityWarning
+		c.Title = c.Stack + " is pinned, so " + report.Commit(s.Wanted.Revision) + " is not deployed"
+	}
+	return c
+}
+
+// isProblem reports whether a concern is sent as a problem.
+func isProblem(c api.Concern) bool {
+	switch {
+	case c.Kind == api.ConcernRollback, c.Kind == api.ConcernDrift: // sent as occurrences
+		return false
+	case c.Reason == ReasonFailed, c.Reason == api.ReasonRoutePending:
+		return false
+	case c.Severity == api.SeverityInfo: // a newer image is news, but an outside upstream may be off on purpose
+		return c.Kind == api.ConcernFeature && c.Reason != api.ReasonSiteUnproven
+	}
+	return true
 }
 
 // outageOf names what a critical concern says is down. It ignores the reason of a task, which changes with each restart.
@@ -340,9 +341,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	p.Node, p.Recovery = c.Node, c.Subject+" is back"
 	p.Commit, p.Task = c.Commit, c.Task
 	switch {
-	case c.Kind == api.ConcernRollback, c.Kind == api.ConcernDrift: // sent as occurrences
-	case c.Severity == api.SeverityInfo && c.Kind != api.ConcernFeature, c.Reason == ReasonFailed,
-		c.Reason == api.ReasonRoutePending:
+	case !isProblem(c):
 	case c.Kind == api.ConcernService:
 		subject, p.Kind, p.Fingerprint = "health/"+c.Stack, kindDegraded, c.Subject+string(severity)
 		p.Time = c.Since.UTC()
@@ -374,8 +373,10 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 			p.Fingerprint = string(severity)
 		}
 	default:
-		subject, p.Recovery = noticePrefix+c.Reason+"/"+c.Stack+c.Node, "Resolved: "+c.Title
+		subject, p.Recovery = noticePrefix+c.Reason+"/"+c.Stack+c.Node, resolvedPrefix+c.Title
 		switch {
+		case c.Reason == api.ReasonSiteUnproven: // the title names no site
+			p.Recovery = resolvedPrefix + truncate(c.Cause, maxTitle*3/4)
 		case strings.HasPrefix(c.Reason, "backup."):
 			p.Kind, p.Severity = kindBackup, api.NotifySeverityError
 		case c.Reason == api.ReasonRestoreFailed: // it also ends by time

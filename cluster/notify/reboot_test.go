@@ -10,16 +10,25 @@ import (
 )
 
 func TestSiteMayStartSlowlyAfterAReboot(t *testing.T) {
-	booted := time.Now()
-	store := state.New()
-	if _, err := store.Try(booted, []state.Item{{state.Put("n", 0, state.Node{Name: "n", Booted: booted})}}); err != nil {
-		t.Fatal(err)
-	}
-	shop := reconcile.StackStatus{Name: "shop", Down: state.Reason{ID: reconcile.ReasonRouteErrors, Message: "shop.test answers 502"}}
-	for after, wantsAlarm := range map[time.Duration]bool{returnGrace / 2: false, returnGrace * 2: true} {
-		o := observe(store.View(), api.Evidence{Now: booted.Add(after), Stacks: []reconcile.StackStatus{shop}})
-		if hasAlarm := o["health/shop"].problem != nil; hasAlarm != wantsAlarm {
-			t.Errorf("%s after the reboot: alarm %v, want %v", after, hasAlarm, wantsAlarm)
+	for _, c := range []struct {
+		node       string // each stack runs on the node with its name
+		after      time.Duration
+		wantsAlarm bool
+	}{
+		{"shop", state.BootGrace / 2, false},
+		{"edge", state.BootGrace / 2, false},
+		{"shop", state.BootGrace * 2, true},
+		{"other", state.BootGrace / 2, true},
+	} {
+		booted := time.Now()
+		e := shopWith("errors", booted.Add(c.after))
+		e.Nodes = []api.NodeInfo{{ID: c.node, Node: state.Node{Name: c.node, Booted: booted}}}
+		for i := range e.Stacks {
+			tasks := []reconcile.TaskStatus{{Task: state.Task{Node: e.Stacks[i].Name}}}
+			e.Stacks[i].Services = []reconcile.ServiceStatus{{Name: "web", Health: reconcile.Healthy, Tasks: tasks}}
+		}
+		if hasAlarm := observe(state.New().View(), e)["health/shop"].problem != nil; hasAlarm != c.wantsAlarm {
+			t.Errorf("%s after the reboot of %s: alarm %v, want %v", c.after, c.node, hasAlarm, c.wantsAlarm)
 		}
 	}
 }

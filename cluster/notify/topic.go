@@ -129,6 +129,18 @@ func (t topic) advance(d destination, subject string, o observation, now reconci
 		t.Open, t.Sequence, t.Last = nil, 0, ""
 		return t
 	}
+	t.trackOccurrences(d, subject, s, now)
+	isHeld := s.problem == nil && t.Open != nil && t.Open.Recovery != "" && o.holdsRecovery(subject, &t.Open.notification)
+	if !isHeld && !s.unsettled && !(s.isAftermath && t.Open != nil) {
+		t.trackProblem(d, subject, s, now)
+	}
+	if t.hasQueuedRecovery() && o.holdsRecovery(subject, &t.Pending[len(t.Pending)-1]) {
+		t.delayRecovery(now)
+	}
+	return t
+}
+
+func (t *topic) trackOccurrences(d destination, subject string, s signal, now reconcile.Now) {
 	reported := t.Sequence
 	for _, e := range s.occurrences {
 		if e.sequence > reported && e.at.After(d.Since) && d.accepts(e.notification) {
@@ -139,18 +151,11 @@ func (t topic) advance(d destination, subject string, o observation, now reconci
 			t.Last = e.identity
 		}
 	}
-	if !s.unsettled && !(s.isAftermath && t.Open != nil) {
-		t.trackProblem(d, subject, s, now)
-	}
-	if s.isFailing {
-		t.delayRecovery(now)
-	}
-	return t
 }
 
 // delayRecovery keeps a queued recovery from being sent, until requests succeed or a new problem replaces it.
 func (t *topic) delayRecovery(now reconcile.Now) {
-	if t.hasQueuedRecovery() && t.QuietUntil.Before(now.Log.Add(recoveryDelay)) {
+	if t.QuietUntil.Before(now.Log.Add(recoveryDelay)) {
 		t.QuietUntil = now.Log.Add(2 * recoveryDelay)
 	}
 }
@@ -176,8 +181,20 @@ func (t *topic) noteOutages(s signal) (isNew bool) {
 			}
 		}
 	}
-	t.Outages = t.Outages[max(0, len(t.Outages)-max(maxOutages, 2*len(s.outages))):]
+	t.Outages = t.Outages[max(0, len(t.Outages)-max(maxOutages, 2*len(s.outages)+len(s.parts))):]
 	return isNew
+}
+
+// noteParts records the failing services of a problem, and reports whether each was sent since the problem began.
+func (t *topic) noteParts(s signal) (areKnown bool) {
+	areKnown = len(s.parts) > 0
+	for _, part := range s.parts {
+		if key := ongoingPrefix + shortHash("part "+part); !slices.Contains(t.Outages, key) {
+			t.Outages = append(slices.Clip(t.Outages), key)
+			areKnown = false
+		}
+	}
+	return areKnown
 }
 
 func (t *topic) trackProblem(d destination, subject string, s signal, now reconcile.Now) {
@@ -192,8 +209,9 @@ func (t *topic) trackProblem(d destination, subject string, s signal, now reconc
 }
 
 func (t *topic) openProblem(d destination, subject string, s signal, now reconcile.Now) {
+	isRepeated := t.noteParts(s)
 	isNewOutage := t.noteOutages(s)
-	if !isNewOutage && t.Open != nil && t.Open.Fingerprint == s.problem.Fingerprint {
+	if !isNewOutage && t.Open != nil && (isRepeated || t.Open.Fingerprint == s.problem.Fingerprint) {
 		return
 	}
 	open := *s.problem
@@ -220,7 +238,7 @@ func (t *topic) closeProblem(subject string, s signal, now reconcile.Now) {
 	if t.Open != nil && t.Open.Kind == kindBlocked && t.Open.Recovery == "" { // stored by an older version
 		t.Open = &problem{notification: t.Open.notification, Recovery: t.Open.Title + " is resolved"}
 	}
-	if t.Open != nil && t.Open.Recovery != "" {
+	if t.Open != nil && t.Open.Recovery != "" && !t.Open.mayBeOutsideNote() {
 		n := t.Open.notification
 		n.Kind, n.Severity = kindRecovered, api.NotifySeverityInfo
 		n.Title, n.Message, n.Task = t.Open.Recovery, s.remark, ""

@@ -71,7 +71,7 @@ func traceCauses(all []Concern, statuses map[string]*reconcile.StackStatus) {
 				c.Title = c.Subject + " is unreachable"
 			}
 		} else {
-			c.follows = dependencyOf(c, s, ofStack)
+			c.follows = cmp.Or(dependencyOf(c, s, ofStack), failedProxyOf(c, s, ofStack))
 		}
 	}
 }
@@ -95,6 +95,25 @@ func lostNodeOf(c *Concern, s *reconcile.StackStatus, lost []string) string {
 	}
 	if len(lost) == 1 && (c.Reason == rollout.ReasonAway || c.Reason == reconcile.ReasonNodeGone) { // no task is left
 		return lost[0]
+	}
+	return ""
+}
+
+// failedProxyOf returns the proxy through which the site of a concern fails, if that service is down itself, or else "".
+func failedProxyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*Concern) string {
+	isOwnStall := s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == c.Reason
+	if c.site == "" || isOwnStall {
+		return ""
+	}
+	for i := range s.Sites {
+		site := &s.Sites[i]
+		stack, _, _ := strings.Cut(site.Proxy, "/")
+		isDown := func(o *Concern) bool {
+			return o.Subject == site.Proxy && o.Severity == SeverityCritical && o.site == ""
+		}
+		if site.URL == c.site && site.Grade == state.SiteFailing && slices.ContainsFunc(ofStack[stack], isDown) {
+			return site.Proxy
+		}
 	}
 	return ""
 }

@@ -57,6 +57,9 @@ func stackConcerns(s *reconcile.StackStatus, sources []Source) []Concern {
 	r.out = append(r.out, siteConcerns(s)...)
 	for _, p := range s.Problems {
 		if slices.Contains(rulesOfConcerns, p.Rule) {
+			if p.Rule == reconcile.ReasonInvalidRule { // the others name their service
+				p.Message = Location(p) + ": " + p.Message
+			}
 			r.out = append(r.out, newStackConcern(ConcernFeature, s.Name, SeverityWarning, state.Reason{ID: p.Rule, Message: p.Message}))
 		}
 	}

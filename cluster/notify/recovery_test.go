@@ -1,0 +1,134 @@
+package notify
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// receiver is a destination that groups nothing, with its topics.
+type receiver map[string]topic
+
+func (r receiver) receive(v *state.View, e api.Evidence) (sent []notification) {
+	to := destination{NotifySettings: api.NotifySettings{GroupWindow: 1}}
+	now := reconcile.Now{Log: e.Now, Wall: e.Now}
+	o := observe(v, e)
+	subjects := slices.Concat(state.Keys(r), state.Keys(o))
+	for _, subject := range slices.Compact(slices.Sorted(slices.Values(subjects))) {
+		t := r[subject].advance(to, subject, o, now)
+		if !now.Log.Before(t.QuietUntil) {
+			sent = append(sent, t.Pending...)
+			t.acknowledge(to, slices.Clone(t.Pending), now)
+		}
+		r[subject] = t
+	}
+	return sent
+}
+
+// shopWith returns the evidence of a deployed stack with some conditions, which are joined by "+".
+func shopWith(conditions string, now time.Time) api.Evidence {
+	s := reconcile.StackStatus{Name: "shop", Health: reconcile.Healthy}
+	s.Outcome = state.Outcome{Kind: state.Deployed, Started: now.Add(-time.Hour), Ended: now.Add(-time.Hour)}
+	site := state.Site{URL: "shop.test", Service: "web", Proxy: "edge/proxy", Answer: "200", Grade: state.SiteWorking}
+	edge := reconcile.StackStatus{Name: "edge"}
+	failure := state.Reason{ID: reconcile.ReasonRouteErrors, Message: "fails", Cause: state.Cause{Service: "web", Site: site.URL}}
+	for condition := range strings.SplitSeq(conditions, "+") {
+		down := reconcile.ServiceStatus{Name: condition, Health: reconcile.Degraded, Desired: 1}
+		switch condition {
+		case "web", "db":
+			s.Services = append(s.Services, down)
+		case "proxy":
+			edge.Services = append(edge.Services, down)
+		case "stalled":
+			s.Outcome.Kind = state.Stalled
+			s.Outcome.Reason = failure
+			s.Reasons = []state.Reason{failure}
+		case "just":
+			s.Outcome.Ended = now
+		case "deploying":
+			s.Outcome.Kind = ""
+		case "errors":
+			s.Down = failure
+			site.Grade = state.SiteFailing
+		case "failing":
+			site.Grade = state.SiteFailing
+		case "doubted", "outside":
+			site.Answer = "502"
+			site.Grade = state.SiteDoubted
+			site.IsOutside = condition == "outside"
+		case "unserved":
+			site.Answer = state.AnswerNoTask
+			site.Grade = ""
+		}
+	}
+	s.Sites = []state.Site{site}
+	return api.Evidence{Now: now, Stacks: []reconcile.StackStatus{s, edge}}
+}
+
+// Each word has the conditions of one minute. The result has what was sent in each.
+func TestEachCauseIsSentOnceAndEndsOnlyWithEvidence(t *testing.T) {
+	for minutes, want := range map[string]string{
+		"stalled stalled+errors stalled+errors":    "blocked degraded -",
+		"stalled+just+failing stalled+errors well": "- degraded recovered",
+		"stalled+just+failing stalled+failing":     "- blocked",
+		"stalled deploying well":                   "blocked - recovered",
+		"stalled+errors stalled stalled+errors":    "degraded blocked -",
+		"errors deploying failing failing well":    "degraded - - - recovered",
+		"web+db db web+db well web":                "degraded - - recovered degraded",
+		"web web+db":                               "degraded degraded",
+		"proxy proxy+errors":                       "degraded -",
+		"outside unserved outside well":            "- - - -",
+		"doubted doubted+deploying doubted":        "notice - -",
+		"doubted unserved doubted failing well":    "notice - - - recovered",
+	} {
+		r := receiver{}
+		var got []string
+		for i, conditions := range strings.Fields(minutes) {
+			var kinds []string
+			for _, n := range r.receive(state.New().View(), shopWith(conditions, time.Unix(1e9+60*int64(i), 0))) {
+				kinds = append(kinds, n.Kind)
+				if n.Kind == kindRecovered && n.Reason == api.ReasonSiteUnproven && !strings.Contains(n.Title, "shop.test") {
+					t.Errorf("%s: %q names no site", minutes, n.Title)
+				}
+			}
+			if kinds == nil {
+				kinds = []string{"-"}
+			}
+			got = append(got, strings.Join(kinds, "+"))
+		}
+		if got := strings.Join(got, " "); got != want {
+			t.Errorf("%s: sent %q, want %q", minutes, got, want)
+		}
+	}
+}
+
+func TestUpgradeDoesNotResolveTheNoteOfAnOutsideUpstream(t *testing.T) {
+	n := notification{Kind: kindNotice, Stack: "shop", Reason: api.ReasonSiteUnproven, Title: "a site is not known to work"}
+	r := receiver{"notice/site.unproven/shop": {Open: &problem{notification: n, Recovery: "Resolved: " + n.Title}}}
+	if sent := r.receive(state.New().View(), shopWith("outside", time.Now())); len(sent) > 0 {
+		t.Errorf("sent %+v", sent)
+	}
+}
+
+func TestCommitThatWaitsForUnpinIsSent(t *testing.T) {
+	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
+		stack := state.Stack{
+			Name:    "shop",
+			Wanted:  state.Wanted{Release: "bad", Decision: state.DecisionAccepted},
+			Applied: &state.Applied{Release: "good"},
+			Outcome: state.Outcome{Kind: state.Deployed, Release: "good"},
+			History: []state.Outcome{{Kind: state.Deployed, Release: "bad"}},
+			Pinned:  &state.Reason{ID: reconcile.ReasonPinned, Message: "rolled back"},
+		}
+		c.apply(state.Set("shop", stack))
+		c.expect(time.Hour)
+		stack.Wanted.Release = "fix"
+		c.apply(state.Set("shop", stack))
+		c.expect(time.Hour, "blocked shop x1")
+	})
+}
