@@ -123,6 +123,7 @@ func (s *stackRun) decideServices(rank int) {
 
 // decideStack decides the stack itself, after all its services.
 func (s *stackRun) decideStack() {
+	s.trackWorkingSites()
 	switch {
 	case s.entry.Value.Removing:
 		s.removeStack()
@@ -131,6 +132,9 @@ func (s *stackRun) decideStack() {
 		s.keepServices()
 	default:
 		s.conclude()
+	}
+	if s.next.Outcome.Kind != s.entry.Value.Outcome.Kind {
+		s.trackWorkingSites()
 	}
 	s.storeLook()
 	if !s.deleted && !reflect.DeepEqual(state.ForFormat(&s.next, s.v.Format), &s.entry.Value) {

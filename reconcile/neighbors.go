@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
-	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -61,7 +61,7 @@ func (s *serviceRun) nodesOfStack() (deciding, others []machine.Neighbor) {
 
 // nodesOfProxies returns the nodes of the proxies that would serve the service.
 func (s *serviceRun) nodesOfProxies(user *machine.Service) (all []machine.Neighbor) {
-	for _, proxy := range sites.ProxiesOf(s.v, s.next.Source, user.Spec) {
+	for _, proxy := range discovery.ProxiesOf(s.v, s.next.Source, user.Spec) {
 		node := s.settled[proxy]
 		if t := data.CurrentTask(s.v, state.SlotKey(proxy, 1)); t != nil {
 			node = t.Node

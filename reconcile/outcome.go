@@ -25,6 +25,7 @@ type serviceResults struct {
 	denied     bool           // policy keeps a service from finishing
 	pending    bool           // a rollout is still in progress
 	isTied     bool           // a service does not start because of another stack
+	isHeldBack bool           // a service does not start because of a failure
 }
 
 // collectResults inspects the services as they will be after this plan.
@@ -37,63 +38,45 @@ func (s *stackRun) collectResults() (r serviceResults) {
 			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: plan.OfService(name, why)}}
 		}
 	}
-	denied, wasStalled := deployment.PolicyDenial(&s.next).ID != "", s.next.Outcome.Kind == state.Stalled
-	isHeldBack := false // a service does not start because of a failure
 	for _, name := range s.names {
 		if deployment.IsStopped(s.v, s.name, name) && s.dry == nil { // see resumeStarted
 			continue
 		}
-		svc, want := s.plannedService(name), s.release.Services[name]
-		notStarted := svc.Target != want && svc.Bad != want
-		unfinished := s.services[name] == nil || svc.Step != state.StepDone
-		succeeded := svc.Step == state.StepDone && svc.Bad == ""
-		turn := turnNow
-		if notStarted && !denied {
-			turn = s.turnOf(name)
-		} else if succeeded {
-			var why state.Reason
-			if turn, why = s.hookResult(name, *svc); turn == turnNever { // a hook failed
-				failed := *svc
-				failed.Step, failed.Reason = state.StepPaused, why
-				turn, svc = turnNow, &failed
-			}
-		}
-		attributed := func(why state.Reason) *state.Service {
-			out := *svc
-			out.Reason = plan.OfService(name, why)
-			return &out
-		}
-		lacksNode := svc.Reason.ID == rollout.ReasonAway || (wasStalled && plan.IsUnschedulable(svc.Reason))
-		switch {
-		case s.isFailureHook(name), s.isRepairedByRefresh(name, svc):
-		case s.isUndoneEarlier(name) && (turn == turnNever || svc.Bad == want && svc.Step == state.StepDone):
-		case turn == turnNever:
-			isHeldBack = true
-		case (deployment.HasFailed(svc) || deployment.IsOpen(&s.next)) && migration.IsUndoing(s.v, state.ServiceKey(s.name, name), svc), s.isRecovering(name, svc):
+		if r.add(s.progressOf(name)); r.pending {
 			return serviceResults{pending: true}
-		case turn == turnNow && svc.Step == state.StepPaused:
-			if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
-				r.stalled = attributed(migration.ExplainPause(s.v, state.ServiceKey(s.name, name), svc))
-				r.stalled.Reason = s.explainWaitingHook(s.explainKeptRename(r.stalled.Reason, svc), name)
-			}
-		case succeeded && lacksNode:
-			r.stalled = cmp.Or(r.stalled, attributed(svc.Reason))
-		case denied && (unfinished || notStarted):
-			r.denied = true
-		case succeeded && (s.next.Outcome.Kind == "" || s.next.Outcome.Kind == state.Stalled) && s.failedReload(name).ID != "":
-			r.stalled = cmp.Or(r.stalled, &state.Service{Step: state.StepPaused, Reason: s.failedReload(name)})
-		case turn == turnWaits || unfinished, s.next.Outcome.Kind == "" && succeeded && s.awaitsNode(name):
-			return serviceResults{pending: true}
-		case svc.Bad != "" && svc.Bad == want:
-			if r.rolledBack == nil || r.rolledBack.Along || s.release.Stack.RollbackStack { // prefer the root cause
-				r.rolledBack = attributed(svc.Reason)
-			}
 		}
 	}
 	// The failure has ended in this plan, and the service gets its turn in the next one.
-	r.isTied = isHeldBack && s.tie.Culprit != ""
-	r.pending = isHeldBack && r.stalled == nil && r.rolledBack == nil && !r.denied && !r.isTied
+	r.isTied = r.isHeldBack && s.tie.Culprit != ""
+	r.pending = r.isHeldBack && r.stalled == nil && r.rolledBack == nil && !r.denied && !r.isTied
 	return r
+}
+
+// add applies the first rule that fits a service.
+func (r *serviceResults) add(p serviceProgress) {
+	switch {
+	case p.isLeftOut():
+	case p.turn == turnNever:
+		r.isHeldBack = true
+	case p.isReturning():
+		r.pending = true
+	case p.isPaused():
+		if r.stalled == nil || r.stalled.Reason.ID == converge.ReasonDependedOn { // prefer the root cause
+			r.stalled = p.explainPause()
+		}
+	case p.lacksNode():
+		r.stalled = cmp.Or(r.stalled, p.attribute(p.svc.Reason))
+	case p.isDenied:
+		r.denied = true
+	case p.hasFailedReload():
+		r.stalled = cmp.Or(r.stalled, &state.Service{Step: state.StepPaused, Reason: p.stack.failedReload(p.name)})
+	case p.isInProgress():
+		r.pending = true
+	case p.isRolledBack:
+		if r.rolledBack == nil || r.rolledBack.Along || p.stack.release.Stack.RollbackStack { // prefer the root cause
+			r.rolledBack = p.attribute(p.svc.Reason)
+		}
+	}
 }
 
 // isRecovering reports whether a service has failed during the stack's rollback, but is now ready and being monitored.
@@ -305,10 +288,10 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 		}
 		if jobs := deployment.NotUndone(s.v, s.name, s.next.Wanted.Release, cmp.Or(s.next.Stable, s.next.Applied).Release); jobs != "" {
 			why = why.Restate("%s, even after the rollback%s", why.Message, jobs)
-			return why.Advise("%s, and push a fix or restore the data", state.TraitsOf(why.ID).Next(s.name))
+			return why.Advise("%s, and push a fix or restore the data", deployment.AdviseLogs(s.name, why))
 		}
 		why = why.Restate("%s, even after the rollback, so the cause is elsewhere", why.Message)
-		return why.Advise("%s, and run `gitopsctl retry %s` once it answers", state.TraitsOf(why.ID).Next(s.name), s.name)
+		return why.Advise("%s, and run `gitopsctl retry %s` once it answers", deployment.AdviseLogs(s.name, why), s.name)
 	}
 	if rolledBack != nil {
 		why.Message += " after a partial rollback (" + rolledBack.Reason.Message + "); still new: " + state.ListSome(kept)
@@ -326,7 +309,7 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 	if routes.MustUndo && why.Cause.Code == state.CauseOtherStack {
 		return why.Advise("see `gitopsctl status %s`, and push a fix; this stack is Deployed once that site answers", routes.Site.Stack)
 	}
-	return why.Advise("%s%s", deployment.AdviseOnErrors(&s.next), deployment.AdviseAccepting(s.name, why))
+	return why.Advise("%s%s", deployment.AdviseOnErrors(&s.next, why), deployment.AdviseAccepting(s.name, why))
 }
 
 // explainKeptRename adds why a failed, renamed service was not replaced by its predecessor.

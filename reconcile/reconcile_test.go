@@ -133,8 +133,9 @@ type world struct {
 	unready string            // a task
 	crashes string            // a service, whatever its image
 
-	checker *reconcile.SiteChecker      // nil unless sites are requested
-	answers map[string]state.SiteAnswer // by service; see answerOf
+	checker   *reconcile.SiteChecker      // nil unless sites are requested
+	answers   map[string]state.SiteAnswer // by service; see answerOf
+	onRequest func(id string, task state.Task, mode reconcile.SiteMode)
 
 	badLeases map[uint64]bool   // by log index
 	renewed   map[string]uint64 // see state.Report.Credentials, by task

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
@@ -25,9 +26,21 @@ import (
 type SiteChecker = sites.Checker
 
 // SiteRequest is a request that a [SiteChecker] wants sent.
-type SiteRequest = sites.Request
+type SiteRequest = discovery.Request
 
-// AwaitsSites returns a test of whether a stack's sites have yet to answer after a restart of their tasks or proxies.
+// SiteMode says how a [SiteRequest] is sent. With the zero value, it is that of a new visitor.
+type SiteMode = sites.Mode
+
+// The modes of periodic requests.
+const (
+	SitePoll      = sites.ModePoll
+	SiteHandshake = sites.ModeHandshake
+)
+
+// PeerCertificate is what the TLS handshake of a [SiteRequest] has shown.
+type PeerCertificate = sites.Certificate
+
+// AwaitsSites returns a test of whether a stack's sites have yet to answer after a change of their tasks or proxies.
 func AwaitsSites(v *state.View) func(stack string) bool { return (&sites.Groups{View: v}).AwaitsAnswer }
 
 // AcceptAnswers returns the changes that make the failing answers of a stack's sites count as working, and those sites.
@@ -39,7 +52,7 @@ func AcceptAnswers(v *state.View, stack string) (state.Item, []state.Site) {
 
 // UncheckedServices returns the services that a plan starts or replaces, and whose answers nothing checks.
 func UncheckedServices(in Intake, p Plan) []string {
-	return sites.Unchecked(in.Bundle, in.MountedFiles, p.Steps)
+	return discovery.Unchecked(in.Bundle, in.MountedFiles, p.Steps)
 }
 
 // awaitsBaseline reports whether a deployment must change nothing yet, because its sites are being requested.
@@ -50,6 +63,13 @@ func (s *stackRun) awaitsBaseline() bool {
 	until := answers.AwaitedBaseline(&s.sites, &s.entry, s.now.Log)
 	s.plan.WakeAt(s.name, until)
 	return !until.IsZero()
+}
+
+// trackWorkingSites updates the set of sites by which the deployment is evaluated.
+func (s *stackRun) trackWorkingSites() {
+	if s.dry == nil {
+		s.next.Sites = answers.WorkingSites(&s.sites, &s.next, s.now.Log)
+	}
 }
 
 // checkAnswers returns what clients get from the ports of the stack, and from the sites on its networks.

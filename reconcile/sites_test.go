@@ -51,7 +51,11 @@ func (w *world) checkSites() (wake time.Time, hasChecked bool) {
 		w.put(item...)
 	}
 	for id, request := range step.Requests {
-		w.checker.Receive(id, w.answerOf(w.view().Tasks.Ref(request.Task).Value))
+		task := w.view().Tasks.Ref(request.Task).Value
+		w.checker.Receive(id, w.answerOf(task))
+		if w.onRequest != nil {
+			w.onRequest(id, task, step.Modes[id])
+		}
 	}
 	return step.Wake, len(step.Items)+len(step.Requests) > 0
 }

@@ -17,12 +17,26 @@ var (
 		"List the sites of all stacks, with their links and last answers")
 	RequestSite = newEndpoint[reconcile.SiteRequest, state.SiteAnswer]("POST /v1/node/site", roleNode, clusterScope,
 		"Request a site from a task of one node")
+	ProbeSite = newEndpoint[SiteProbe, SiteProbeResult]("POST /v1/node/site-probe", roleNode, clusterScope,
+		"Request a site from a task of one node, and describe its certificate")
 
 	MetricSiteUp = newGauge("gitopsd_site_up",
-		"1 if the last answer of a site worked. Sites are not polled while they work.", "stack", "service", "site", "proxy")
+		"1 if the last answer of a site worked.", "stack", "service", "site", "proxy")
 	MetricSiteStatus = newGauge("gitopsd_site_status",
 		"HTTP status of the last answer of a site, or 0 without one.", "stack", "service", "site", "proxy")
 )
+
+// SiteProbe is the request of [ProbeSite].
+type SiteProbe struct {
+	Request reconcile.SiteRequest `json:"request"`
+	Mode    reconcile.SiteMode    `json:"mode,omitempty"`
+}
+
+// SiteProbeResult is the response of [ProbeSite]. The answer to a handshake is "idle".
+type SiteProbeResult struct {
+	Answer      state.SiteAnswer           `json:"answer"`
+	Certificate *reconcile.PeerCertificate `json:"certificate,omitempty"`
+}
 
 // SiteCheck is the payload of [CheckSites].
 type SiteCheck struct {

@@ -98,8 +98,12 @@ func (c *cli) findUndoneFor(ctx context.Context, stack string, sites []state.Sit
 func (c *cli) siteTable(sites []state.Site) *table {
 	t := &table{columns: []string{"SITE", "SERVICE", "THROUGH", "ANSWER", "RESULT", "REQUESTED"}}
 	for _, s := range sites {
+		result := word(string(s.Grade))
+		if s.Grade == state.SiteWorking && s.CertificateWarning() != "" {
+			result = text("certificate " + string(s.Certificate.Status))
+		}
 		t.add(s.URL, text(s.URL), text(state.ServiceKey(s.Stack, s.Service)), text(s.Proxy), text(string(s.Answer)),
-			word(string(s.Grade)), text(c.when(s.Asked)))
+			result, text(c.when(s.Asked)))
 	}
 	return t
 }

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/cookiejar"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -18,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -44,27 +44,86 @@ type fetcher struct {
 	addr netip.Addr
 	// wantsCertificate is set once a server has asked for one.
 	wantsCertificate *atomic.Bool
+	certificate      *atomic.Pointer[reconcile.PeerCertificate] // of the server
+	jar              http.CookieJar                             // some sites redirect until they get their cookie back
+}
+
+// sendProbe sends a request or a handshake to an address. own has the machine's addresses.
+func sendProbe(ctx context.Context, addr netip.Addr, probe api.SiteProbe, own []string, jars *cookieJars) api.SiteProbeResult {
+	f := fetcher{
+		SiteRequest:      probe.Request,
+		addr:             addr,
+		wantsCertificate: new(atomic.Bool),
+		certificate:      new(atomic.Pointer[reconcile.PeerCertificate]),
+	}
+	answer := state.AnswerIdle
+	switch probe.Mode {
+	case reconcile.SiteHandshake:
+		f.shakeHands(ctx)
+	case reconcile.SitePoll:
+		jar := jars.take(probe.Request)
+		f.jar = jar
+		if answer = f.fetchAsClient(ctx, own); answer[0] == '2' || answer[0] == '3' { // otherwise a cookie may be the cause
+			jars.keep(probe.Request, jar)
+		}
+	default:
+		f.jar = newCookieJar()
+		answer = f.fetchAsClient(ctx, own)
+	}
+	return api.SiteProbeResult{Answer: answer, Certificate: f.certificate.Load()}
 }
 
 // fetchAsClient is like fetch. A program that refuses the name localhost is asked by the machine's IPv4 addresses too, as
 // the clients of a published port do.
-func fetchAsClient(ctx context.Context, addr netip.Addr, request reconcile.SiteRequest, own []string) state.SiteAnswer {
+func (f fetcher) fetchAsClient(ctx context.Context, own []string) state.SiteAnswer {
 	const badRequest, maxAddresses = "400", 8
-	answer := fetch(ctx, addr, request)
-	if request.Host != "" {
+	answer := f.fetch(ctx)
+	if f.Host != "" {
 		return answer
 	}
 	own = slices.DeleteFunc(slices.Clone(own), func(address string) bool { return strings.Contains(address, ":") })
 	for i := 0; i < min(len(own), maxAddresses) && answer == badRequest; i++ {
-		request.Host = own[i]
-		answer = fetch(ctx, addr, request)
+		f.Host = own[i]
+		answer = f.fetch(ctx)
 	}
+	f.certificate.Store(nil) // the name that clients use is unknown
 	return answer
 }
 
+// shakeHands fetches only the certificate.
+func (f fetcher) shakeHands(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	conn, err := network.DialCheck(ctx, "tcp", netip.AddrPortFrom(f.addr, f.TLSPort).String())
+	if err != nil {
+		return
+	}
+	client := tls.Client(conn, f.tlsConfig(f.Host))
+	defer client.Close()
+	_ = client.HandshakeContext(ctx) // a server may show its certificate, and then demand one
+}
+
+// tlsConfig accepts any certificate. Answers are compared, and nothing secret is sent, so a private authority or a
+// pending certificate does not matter.
+func (f fetcher) tlsConfig(host string) *tls.Config {
+	config := &tls.Config{ServerName: host, InsecureSkipVerify: true}
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		f.wantsCertificate.Store(true)
+		return new(tls.Certificate), nil
+	}
+	config.VerifyConnection = func(conn tls.ConnectionState) error {
+		if isSeenByClients := f.Scheme == ""; isSeenByClients && len(conn.PeerCertificates) > 0 {
+			leaf := conn.PeerCertificates[0]
+			matches := leaf.VerifyHostname(host) == nil
+			f.certificate.Store(&reconcile.PeerCertificate{MatchesHost: matches, NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter})
+		}
+		return nil
+	}
+	return config
+}
+
 // fetch returns the answer of a task. A proxy may serve a host with only one of its two schemes.
-func fetch(ctx context.Context, addr netip.Addr, request reconcile.SiteRequest) state.SiteAnswer {
-	f := fetcher{request, addr, new(atomic.Bool)}
+func (f fetcher) fetch(ctx context.Context) state.SiteAnswer {
 	if f.Scheme != "" || f.TLSPort == 0 {
 		return f.get(ctx, cmp.Or(f.Scheme, "http"))
 	}
@@ -75,6 +134,7 @@ func fetch(ctx context.Context, addr netip.Addr, request reconcile.SiteRequest) 
 	if f.Port == 0 || !isUnserved(secure) && secure != state.AnswerNoRoute {
 		return secure
 	}
+	f.certificate.Store(nil)
 	plain := f.get(ctx, "http")
 	if !isUnserved(plain) || secure == state.AnswerRefused && plain == state.AnswerDropped {
 		return plain
@@ -107,12 +167,7 @@ func (f fetcher) RoundTrip(in *http.Request) (*http.Response, error) {
 	if f.Scheme != "" {
 		out.Header.Set("X-Forwarded-Proto", f.Scheme)
 	}
-	// Answers are compared, and nothing secret is sent, so a private authority or a pending certificate does not matter.
-	config := &tls.Config{ServerName: in.URL.Hostname(), InsecureSkipVerify: true}
-	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		f.wantsCertificate.Store(true)
-		return new(tls.Certificate), nil
-	}
+	config := f.tlsConfig(in.URL.Hostname())
 	transport := outbound.NewTransport(outbound.Options{TLS: config, Direct: true, Dial: network.DialCheck})
 	transport.MaxResponseHeaderBytes = maxHeader
 	if f.H2C {
@@ -142,8 +197,7 @@ func (f fetcher) get(ctx context.Context, scheme string) state.SiteAnswer {
 	if err != nil {
 		return state.AnswerInvalid
 	}
-	jar, _ := cookiejar.New(nil) // it never fails; some sites redirect until they get their cookie back
-	response, err := (&http.Client{Transport: f, CheckRedirect: f.checkRedirect, Jar: jar}).Do(request)
+	response, err := (&http.Client{Transport: f, CheckRedirect: f.checkRedirect, Jar: f.jar}).Do(request)
 	switch {
 	case err == nil:
 		defer response.Body.Close()

@@ -6,8 +6,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"sync/atomic"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -59,7 +61,7 @@ func TestFetch(t *testing.T) {
 	} {
 		request.Host = "a.test"
 		request.Port = plain
-		if got := fetch(t.Context(), netip.MustParseAddr("127.0.0.1"), request); got != want {
+		if got := sendProbe(t.Context(), netip.MustParseAddr("127.0.0.1"), api.SiteProbe{Request: request}, nil, nil).Answer; got != want {
 			t.Errorf("%+v: got %s, want %s", request, got, want)
 		}
 	}
@@ -83,8 +85,39 @@ func TestFetchAsClient(t *testing.T) {
 		{"a.test", []string{"192.0.2.2"}, "400"},
 	} {
 		request := reconcile.SiteRequest{Host: c.host, Path: "/", Port: at.Port()}
-		if got := fetchAsClient(t.Context(), at.Addr(), request, c.own); got != c.want {
+		if got := sendProbe(t.Context(), at.Addr(), api.SiteProbe{Request: request}, c.own, nil).Answer; got != c.want {
 			t.Errorf("host %q on %v: got %s, want %s", c.host, c.own, got, c.want)
+		}
+	}
+}
+
+func TestModes(t *testing.T) {
+	var sessions atomic.Int32
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if len(r.Cookies()) == 0 {
+			sessions.Add(1)
+		}
+		if len(r.Cookies()) > maxCookies {
+			t.Errorf("got %d cookies", len(r.Cookies()))
+		}
+		for i := range 2 * maxCookies {
+			http.SetCookie(w, &http.Cookie{Name: fmt.Sprint("session", i), Value: "1"})
+		}
+	}))
+	defer server.Close()
+	at := netip.MustParseAddrPort(server.Listener.Addr().String())
+	own := server.Certificate().DNSNames[0]
+	for mode, want := range map[reconcile.SiteMode]int32{"": 3, reconcile.SitePoll: 2, reconcile.SiteHandshake: 0} {
+		var jars cookieJars
+		for _, host := range []string{own, "other.test", own} {
+			probe := api.SiteProbe{Request: reconcile.SiteRequest{Host: host, Path: "/", TLSPort: at.Port()}, Mode: mode}
+			got := sendProbe(t.Context(), at.Addr(), probe, nil, &jars).Certificate
+			if got == nil || got.MatchesHost != (host == own) || !got.NotAfter.Equal(server.Certificate().NotAfter) {
+				t.Errorf("%+v: got the certificate %+v", probe, got)
+			}
+		}
+		if got := sessions.Swap(0); got != want {
+			t.Errorf("mode %q: got %d sessions, want %d", mode, got, want)
 		}
 	}
 }

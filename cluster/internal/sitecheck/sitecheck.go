@@ -36,7 +36,8 @@ const (
 
 type service struct {
 	feature.Host
-	events chan func(*reconcile.SiteChecker) // for the leader's loop
+	events  chan func(*reconcile.SiteChecker) // for the leader's loop
+	cookies cookieJars
 }
 
 // New returns the feature.
@@ -47,7 +48,10 @@ func New(host feature.Host) feature.Feature {
 		Operations:  []feature.Operation{feature.On(api.CheckSites, s.check)},
 		Routes: []api.Route{
 			api.RequestSite.Handle(func(ctx context.Context, _ api.Reader, r reconcile.SiteRequest) (state.SiteAnswer, error) {
-				return s.send(ctx, r), nil
+				return s.send(ctx, api.SiteProbe{Request: r}).Answer, nil
+			}),
+			api.ProbeSite.Handle(func(ctx context.Context, _ api.Reader, p api.SiteProbe) (api.SiteProbeResult, error) {
+				return s.send(ctx, p), nil
 			}),
 		},
 		Metrics: s.emitMetrics,
@@ -78,9 +82,12 @@ func (s *service) run(ctx context.Context, leader control.Leader) error {
 			}
 			requests.Go(func() {
 				slots <- struct{}{}
-				answer := s.ask(ctx, v, request)
+				result := s.ask(ctx, v, api.SiteProbe{Request: request, Mode: step.Modes[id]})
 				<-slots
-				s.post(ctx, func(c *reconcile.SiteChecker) { c.Receive(id, answer) })
+				s.post(ctx, func(c *reconcile.SiteChecker) {
+					c.Receive(id, result.Answer)
+					c.ReceiveCertificate(id, result.Certificate)
+				})
 			})
 		}
 		if err := control.ProposeAll(ctx, leader, "site-checks", step.Items); err != nil {
@@ -122,44 +129,55 @@ func (s *service) drain(checker *reconcile.SiteChecker) {
 }
 
 // ask has the node of a task send a request.
-func (s *service) ask(ctx context.Context, v *state.View, request reconcile.SiteRequest) state.SiteAnswer {
+func (s *service) ask(ctx context.Context, v *state.View, probe api.SiteProbe) api.SiteProbeResult {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	task, _ := v.Tasks.Get(request.Task)
-	local := func() (state.SiteAnswer, error) { return s.send(ctx, request), nil }
-	answer := peer.Ask(ctx, s.Peers, v, []string{task.Value.Node}, api.RequestSite, request, local)[0]
-	if answer.Err != nil || !validAnswer.MatchString(string(answer.Value)) {
-		return state.AnswerUnknown
+	task, _ := v.Tasks.Get(probe.Request.Task)
+	node := []string{task.Value.Node}
+	var result api.SiteProbeResult
+	if v.Format >= state.PollingFormat {
+		local := func() (api.SiteProbeResult, error) { return s.send(ctx, probe), nil }
+		if answer := peer.Ask(ctx, s.Peers, v, node, api.ProbeSite, probe, local)[0]; answer.Err == nil {
+			result = answer.Value
+		}
+	} else {
+		local := func() (state.SiteAnswer, error) { return s.send(ctx, probe).Answer, nil }
+		if answer := peer.Ask(ctx, s.Peers, v, node, api.RequestSite, probe.Request, local)[0]; answer.Err == nil {
+			result.Answer = answer.Value
+		}
 	}
-	return answer.Value
+	if !validAnswer.MatchString(string(result.Answer)) {
+		return api.SiteProbeResult{Answer: state.AnswerUnknown}
+	}
+	return result
 }
 
 var validAnswer = regexp.MustCompile(`^(\d{3}|[a-z-]{1,16})$`)
 
 // send requests a task of this node.
-func (s *service) send(ctx context.Context, request reconcile.SiteRequest) state.SiteAnswer {
+func (s *service) send(ctx context.Context, probe api.SiteProbe) api.SiteProbeResult {
 	v := s.View()
-	task, _ := v.Tasks.Get(request.Task)
+	task, _ := v.Tasks.Get(probe.Request.Task)
 	spec := v.FindSpec(task.Value.Spec)
 	if task.Value.Node != s.ID || spec == nil {
-		return state.AnswerUnknown
+		return api.SiteProbeResult{Answer: state.AnswerUnknown}
 	}
-	if strings.Contains(request.Host, "{$") {
-		if request.Host = s.Worker.ExpandVariables(spec, request.Host); !manifest.IsRouteHost(request.Host) {
-			return state.AnswerIdle
+	if host := &probe.Request.Host; strings.Contains(*host, "{$") {
+		if *host = s.Worker.ExpandVariables(spec, *host); !manifest.IsRouteHost(*host) {
+			return api.SiteProbeResult{Answer: state.AnswerIdle}
 		}
 	}
 	node, _ := v.Nodes.Get(s.ID)
 	if spec.NetworkMode == "host" {
-		return fetchAsClient(ctx, netip.MustParseAddr("127.0.0.1"), request, node.Value.Addresses)
+		return sendProbe(ctx, netip.MustParseAddr("127.0.0.1"), probe, node.Value.Addresses, &s.cookies)
 	}
 	for _, at := range spec.Networks {
 		network, _ := v.Networks.Get(at.Network)
 		if addr, err := netip.ParseAddr(task.Value.Addrs[at.Network]); err == nil && network.Value.On(s.ID).Macvlan == nil {
-			return fetchAsClient(ctx, addr, request, node.Value.Addresses)
+			return sendProbe(ctx, addr, probe, node.Value.Addresses, &s.cookies)
 		}
 	}
-	return state.AnswerIdle // a host cannot reach its own macvlan addresses
+	return api.SiteProbeResult{Answer: state.AnswerIdle} // a host cannot reach its own macvlan addresses
 }
 
 // check requests sites now, and returns once their answers are stored.

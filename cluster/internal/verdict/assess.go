@@ -30,6 +30,7 @@ func Concerns(e Evidence) []Concern {
 		stacks[e.Stacks[i].Name] = &e.Stacks[i]
 		all = append(all, stackConcerns(&e.Stacks[i], e.Sources)...)
 	}
+	all = append(all, certificateConcerns(stacks)...)
 	for _, n := range e.Notices {
 		all = append(all, n.concern())
 	}

@@ -194,7 +194,7 @@ func (c *Concern) addFailure(s *reconcile.StackStatus, all []reconcile.StackStat
 // findOwnFailure returns the update that a concern is about. One that follows from another concern has none.
 func (c *Concern) findOwnFailure(s *reconcile.StackStatus) (failure, bool) {
 	isStall := c.Kind == ConcernDeployment && s.Outcome.Kind == state.Stalled && c.Reason == s.Outcome.Reason.ID
-	isOutage := c.Kind == ConcernService && isError(*c) && !c.isDependent
+	isOutage := c.Kind == ConcernService && isError(*c) && !c.isDependent && !c.isUnrelatedOutage(s)
 	if c.follows != "" || !isStall && !isOutage && c.Kind != ConcernRollback {
 		return failure{}, false
 	}

@@ -9,6 +9,9 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
+// ReasonSiteCertificate is given for a certificate that no longer matches its site, has expired, or is about to.
+const ReasonSiteCertificate = "site.certificate"
+
 // siteConcerns returns the outage of a stack's sites, a warning for the first that is not known to work, and a note for
 // those whose upstream outside is off.
 func siteConcerns(s *reconcile.StackStatus) (all []Concern) {
@@ -25,6 +28,9 @@ func siteConcerns(s *reconcile.StackStatus) (all []Concern) {
 		c := concern(site, SeverityWarning, site.Describe())
 		c.Action = "correct that, and run `gitopsctl check " + s.Name + "`"
 		switch {
+		case site.Grade == state.SiteDoubted && (site.DropsLocalhost || site.Answer == "404"): // no commit has caused it
+			c.Message += " (before: " + string(site.Good) + ")"
+			c.Action = "if that is intended, run `gitopsctl check " + s.Name + " --accept`; otherwise see `gitopsctl logs " + s.Name + "`"
 		case site.Grade == state.SiteDoubted && site.Good != "":
 			c.Message += " (before: " + string(site.Good) + ")"
 			c.Action = "if that is intended, run `gitopsctl check " + s.Name + " --accept`; otherwise revert the commit, or run " +
@@ -53,9 +59,55 @@ func siteOutage(s *reconcile.StackStatus) Concern {
 	if s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == why.ID {
 		c.quote(c.Subject+": ", s.Outcome.Reason)
 	} else if why.ID != reconcile.ReasonErrorsRose {
-		c.Action = state.TraitsOf(why.ID).Next(s.Name)
+		c.Action = adviseOnOutage(s)
 	}
 	return c
+}
+
+// adviseOnOutage names the logs of the task at fault, and the way to keep an answer such as a maintenance page.
+func adviseOnOutage(s *reconcile.StackStatus) string {
+	stack, _, _ := strings.Cut(s.Down.Cause.Task, "/")
+	advice := state.TraitsOf(s.Down.ID).Next(cmp.Or(stack, s.Name))
+	mayBeIntended := func(site state.Site) bool {
+		return site.URL == s.Down.Cause.Site && slices.Contains([]state.SiteAnswer{"503", "404", state.AnswerDropped}, site.Answer)
+	}
+	if slices.ContainsFunc(s.Sites, mayBeIntended) {
+		advice += "; if that answer is intended, run `gitopsctl check " + s.Name + " --accept`"
+	}
+	return advice
+}
+
+// isUnrelatedOutage reports whether a concern is about a site whose failure no deployment has caused.
+func (c *Concern) isUnrelatedOutage(s *reconcile.StackStatus) bool {
+	return s.Outcome.Kind != state.Stalled && slices.ContainsFunc(s.Sites, func(site state.Site) bool {
+		return site.URL == c.site && site.IsUnrelated
+	})
+}
+
+// certificateConcerns returns one warning for each service that presents bad certificates. If the stack of a proxy is
+// not among the stacks, its sites get the warning.
+func certificateConcerns(stacks map[string]*reconcile.StackStatus) (all []Concern) {
+	warnings := map[string][]string{}
+	for _, stack := range state.Keys(stacks) {
+		for _, site := range stacks[stack].Sites {
+			subject := site.Proxy
+			name, _, _ := strings.Cut(subject, "/")
+			if stacks[name] == nil {
+				subject = state.ServiceKey(stack, site.Service)
+			}
+			if warning := site.CertificateWarning(); warning != "" {
+				warnings[subject] = append(warnings[subject], site.URL+" "+warning)
+			}
+		}
+	}
+	for _, subject := range state.Keys(warnings) {
+		message := state.ListSome(slices.Compact(slices.Sorted(slices.Values(warnings[subject]))))
+		c := newStackConcern(ConcernFeature, subject, SeverityWarning, state.Reason{ID: ReasonSiteCertificate, Message: message})
+		c.Action = "see `gitopsctl logs " + subject + "`, and renew the certificate or correct its path; if it is intended, " +
+			"run `gitopsctl check " + c.Stack + " --accept`"
+		all = append(all, c)
+	}
+	return all
 }
 
 func describeSites(sites []state.Site) string {

@@ -7,10 +7,13 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -58,6 +61,7 @@ func CheckPorts(s Service) PortResult {
 		if len(s.Target.Ports)+len(s.Target.Routes) > 0 {
 			s.checkEntrances(&out, &c)
 		}
+		s.checkNewSites(&out)
 		if why := findUnpublished(s.View, s.Key, svc); why.ID != "" {
 			out.Down = why
 			out.Failure = cmp.Or(out.Failure, s.asFailure(why))
@@ -73,23 +77,31 @@ func (s *Service) asFailure(why state.Reason) state.Reason {
 	return plan.OfService(s.Name, why.Restate("%s: %s", s.Key, why.Message))
 }
 
-// checkUpdate handles a service that has served, and whose rollout leaves it without a ready task.
-func (s *Service) checkUpdate(out *PortResult, c *clock) {
-	var newest *rollout.Task
+// findAwaitedTask returns the newest task of a service that has no ready one, or nil.
+func (s *Service) findAwaitedTask() (newest *rollout.Task) {
 	for _, slot := range s.Slots {
 		for i := range slot.Tasks {
 			t := &slot.Tasks[i]
 			isServing := t.Desired == state.DesiredRun && t.Report.Ready()
 			isLeaving := t.Desired == state.DesiredStop && !t.Report.HasEnded()
 			if isServing || isLeaving && s.DownSince.IsZero() {
-				return
+				return nil
 			}
 			if t.Desired != state.DesiredStop {
 				newest = t
 			}
 		}
 	}
-	if serves, _ := ServesUnchecked(s.View, s.Key); serves || newest == nil {
+	if serves, _ := ServesUnchecked(s.View, s.Key); serves {
+		return nil
+	}
+	return newest
+}
+
+// checkUpdate handles a service that has served, and whose rollout leaves it without a ready task.
+func (s *Service) checkUpdate(out *PortResult, c *clock) {
+	newest := s.findAwaitedTask()
+	if newest == nil {
 		return
 	}
 	out.DownSince = cmp.Or(s.DownSince, s.Now)
@@ -116,44 +128,26 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 		s.checkUnproven(out)
 		return
 	}
-	all, sockets := converge.Entrances(s.Target, &newest.Value), newest.Value.Sockets
-	if len(open) > 0 && isBetweenDeployments(s.View, s.Key, s.Planned) {
-		out.Baseline = withoutClosed(out.Baseline, all, open)
-	}
-	if lacksBaseline := out.Baseline == nil || len(out.Baseline.Entrances) == 0; lacksBaseline && len(open) > 0 {
-		out.Baseline = Baseline(s.View, s.Key) // it has served
-	}
-	served := func(e converge.Entrance) bool { return out.Baseline != nil && out.Baseline.Entrances[e.Name] != "" }
-	isNewlyOpen := func(e converge.Entrance) bool { return open[e.Name] && !e.InRange && !served(e) }
-	isClosedAgain := func(e converge.Entrance) bool { return !open[e.Name] && served(e) }
-	isStarting := s.uptimeAt(newest) < startTime(s.Target) // it may open its ports one after another
-	if isStarting && slices.ContainsFunc(all, isNewlyOpen) && !slices.ContainsFunc(all, isClosedAgain) {
-		out.Baseline = Baseline(s.View, s.Key)
-	}
-	closed := slices.DeleteFunc(findClosed(s.Target, all, open), func(e converge.Entrance) bool {
-		return len(open) > 0 && !e.IsRoute && !served(e) && slices.Contains(s.Planned.AcceptedPorts, e.Port)
-	})
-	if len(closed) == 0 {
+	all := converge.Entrances(s.Target, &newest.Value)
+	out.Baseline = s.nextBaseline(all, open, newest)
+	e, isClosed := s.findWorstClosed(out.Baseline, all, open)
+	if !isClosed {
 		return
 	}
-	e := closed[max(0, slices.IndexFunc(closed, served))]
-	if route := slices.IndexFunc(closed, func(e converge.Entrance) bool { return e.IsRoute }); route >= 0 {
-		e = closed[route]
-	}
-	hasServed := served(e)
+	sockets := newest.Value.Sockets
 	isNewPort := func(port string) bool { return !slices.Contains(out.Baseline.Open, port) }
-	hasMoved := hasServed && slices.ContainsFunc(sockets.Open, isNewPort)
+	hasMoved := hasServed(out.Baseline, e) && slices.ContainsFunc(sockets.Open, isNewPort)
 	isElsewhere := len(unusedPorts(all, sockets)) > 0 || hasWrongAddress(sockets, e.Port)
+	mayOpenLate := converge.MayOpenLate(e.Port, out.Baseline, &newest.Value)
 	grace := startTime(s.Target)
 	if isElsewhere {
-		grace = max(firstUseGrace, grace-normalStartTime)
+		grace = max(firstUseGrace, grace-deployment.NormalStart)
 	}
-	if !hasMoved && converge.MayOpenLate(e.Port, out.Baseline, &newest.Value) {
+	if !hasMoved && mayOpenLate {
 		grace = max(grace, s.Target.Update.Deadline.Std()-s.uptimeAt(newest))
 	}
 	isDue := c.hasPassed(newest.At.Add(grace))
-	isAwaited := isElsewhere || converge.MayOpenLate(e.Port, out.Baseline, &newest.Value)
-	isOutage := e.IsRoute || hasServed || len(open) == 0 && isAwaited
+	isOutage := e.IsRoute || hasServed(out.Baseline, e) || len(open) == 0 && (isElsewhere || mayOpenLate)
 	why := describeClosed(e, sockets)
 	switch {
 	case !isOutage:
@@ -169,6 +163,44 @@ func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	if isDue && !e.IsRoute { // the nodes probe routes, and report them
 		out.Down = why
 	}
+}
+
+func hasServed(b *state.Baseline, e converge.Entrance) bool {
+	return b != nil && b.Entrances[e.Name] != ""
+}
+
+// nextBaseline updates the baseline of a service outside a rollout by the entrances that are open now.
+func (s *Service) nextBaseline(all []converge.Entrance, open map[string]bool, newest *state.Entry[state.Report]) *state.Baseline {
+	b := s.Planned.Baseline
+	if len(open) == 0 {
+		return b
+	}
+	if isBetweenDeployments(s.View, s.Key, s.Planned) {
+		b = withoutClosed(b, all, open)
+	}
+	isFirst := b == nil || len(b.Entrances) == 0
+	isNewlyOpen := func(e converge.Entrance) bool { return open[e.Name] && !e.InRange && !hasServed(b, e) }
+	isClosedAgain := func(e converge.Entrance) bool { return !open[e.Name] && hasServed(b, e) }
+	isStarting := s.uptimeAt(newest) < startTime(s.Target) // it may open its ports one after another
+	if isFirst || isStarting && slices.ContainsFunc(all, isNewlyOpen) && !slices.ContainsFunc(all, isClosedAgain) {
+		return Baseline(s.View, s.Key)
+	}
+	return b
+}
+
+// findWorstClosed returns a closed entrance that was not accepted: a route, or else one that has served, or else any.
+func (s *Service) findWorstClosed(b *state.Baseline, all []converge.Entrance, open map[string]bool) (converge.Entrance, bool) {
+	served := func(e converge.Entrance) bool { return hasServed(b, e) }
+	closed := slices.DeleteFunc(findClosed(s.Target, all, open), func(e converge.Entrance) bool {
+		return len(open) > 0 && !e.IsRoute && !served(e) && slices.Contains(s.Planned.AcceptedPorts, e.Port)
+	})
+	if len(closed) == 0 {
+		return converge.Entrance{}, false
+	}
+	if route := slices.IndexFunc(closed, func(e converge.Entrance) bool { return e.IsRoute }); route >= 0 {
+		return closed[route], true
+	}
+	return closed[max(0, slices.IndexFunc(closed, served))], true
 }
 
 // checkUnproven handles a service that is without a ready task before any of its entrances has worked.
@@ -188,6 +220,23 @@ func (s *Service) checkUnproven(out *PortResult) {
 			return
 		}
 		out.IsPending = true
+	}
+}
+
+// checkNewSites handles a service that crashes before its new site has worked. Such a site has no grade.
+func (s *Service) checkNewSites(out *PortResult) {
+	isNew := func(site state.Site) bool { return site.Service == s.Name && site.AddedBy == site.Stack }
+	for id, t := range s.View.TasksOf(s.Key) {
+		r := lookup.Report(s.View, id)
+		hasCrashed := t.Value.Desired == state.DesiredRun && r.Failures > 0 && !r.Running() && !nodes.IsAbsent(s.View, t.Value.Node)
+		switch {
+		case !hasCrashed || isServing(s.View, s.Key, nil) || !slices.ContainsFunc(sites.Of(s.View, t.Value.Stack), isNew):
+		case change.StableSpec(s.View, lookup.Stack(s.View, t.Value.Stack), s.Name) == s.Planned.Target:
+		case r.Reason.ID == converge.ReasonCrashLoop || r.HasFinished():
+			out.Failure = cmp.Or(out.Failure, s.asFailure(cmp.Or(r.Reason, r.Ended)))
+		default:
+			out.IsPending = true
+		}
 	}
 }
 

@@ -1,7 +1,6 @@
 package answers
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -48,8 +47,7 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time, databasesOf Data
 	c := siteCheck{Groups: g, clock: clock{now: now}, stack: s, databasesOf: databasesOf}
 	var own, others []*state.Site
 	for _, site := range g.SitesOf(s.Name) {
-		isOwn := c.ownerOf(site) == s.Name || site.AddedBy == s.Name && site.Good == ""
-		isOwn = isOwn && (site.Answer != state.AnswerErrors || !site.IsUnrelated) // a single page that broke earlier
+		isOwn := c.isOwn(site)
 		mayHaveBroken := c.mayHaveBroken(site)
 		switch {
 		case site.IsOutside, !isOwn && !mayHaveBroken:
@@ -69,13 +67,19 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time, databasesOf Data
 	for _, site := range own {
 		c.fail(site, nil)
 	}
-	if !slices.ContainsFunc(own, func(site *state.Site) bool { return !c.isOlder(site) }) {
+	if !slices.ContainsFunc(own, func(site *state.Site) bool { return !wasFailing(g, s, site) }) {
 		for _, site := range others {
 			c.checkOther(site)
 		}
 	}
 	c.out.Wake = c.wake
 	return c.out
+}
+
+func (c *siteCheck) isOwn(site *state.Site) bool {
+	isOlderPage := site.Answer == state.AnswerErrors && site.IsUnrelated // a single one that broke earlier
+	isAdded := site.AddedBy == c.stack.Name && site.Good == ""
+	return !isOlderPage && (isAdded || c.ownerOf(site) == c.stack.Name)
 }
 
 // ownerOf returns the stack that goes back first for a site: its own, or that of a proxy which is being deployed, if the
@@ -89,7 +93,7 @@ func (c *siteCheck) ownerOf(site *state.Site) string {
 	}
 	own := lookup.Stack(c.View, site.Stack)
 	latest, _ := deployment.Latest(own)
-	isRetried := latest.IsRetry && deployment.IsOpen(own) && (own.Settled.IsZero() || !c.hasGoneBack(own))
+	isRetried := latest.IsRetry && deployment.IsOpen(own) && !c.hasFinishedRollback(own)
 	if site.Answer == state.AnswerNoTask || !isRetried && slices.ContainsFunc(c.SitesOf(site.Stack), answersDirectly) {
 		return proxy.Name
 	}
@@ -107,7 +111,7 @@ func (c *siteCheck) awaitsOthers(site *state.Site) bool {
 			return hasLostSuccessor && (isUnchecked || lookup.HasService(c.View, other.Name, isReturning))
 		}
 		isUnchecked := other.Settled.IsZero() || !site.Asked.After(other.Settled)
-		return other.Name != c.stack.Name && deployment.IsOpen(other) && isUnchecked && (deployment.WentBack(*other) || c.hasRolledBack(other))
+		return other.Name != c.stack.Name && deployment.IsOpen(other) && isUnchecked && deployment.HasRolledBackAny(c.View, other)
 	}
 	return deployment.IsOpen(c.stack) && !deployment.WentBack(*c.stack) && slices.ContainsFunc(c.ActiveStacksOf(site), isGoingBack)
 }
@@ -121,10 +125,10 @@ func (c *siteCheck) wait() bool {
 
 // mayHaveBroken reports whether a site worked before the deployment, or before one that has stalled for it.
 func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
-	if site.Good == "" {
+	if site.Good == "" || site.Grade == state.SiteFailing && wasFailing(c.Groups, c.stack, site) {
 		return false
 	}
-	isChanging := c.stack.Removing || deployment.IsOpen(c.stack) && !c.hadFailedBefore(site)
+	isChanging := c.stack.Removing || deployment.IsOpen(c.stack)
 	if site.Grade != state.SiteFailing || !site.IsUnrelated && isChanging {
 		return true
 	}
@@ -139,62 +143,15 @@ func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
 	return false
 }
 
-// hadFailedBefore reports whether a site of another stack was failing when this deployment began, too long after the
-// start of its own deployment for an ordinary restart, or after that had failed.
-func (c *siteCheck) hadFailedBefore(site *state.Site) bool {
-	owner := lookup.Stack(c.View, site.Stack)
-	if owner.Outcome.Kind == state.Deployed || !deployment.StartOf(owner).Before(deployment.StartOf(c.stack)) {
-		return false
-	}
-	began := c.firstRollout(c.stack)
-	undone := c.firstRollback(owner)
-	isOverdue := c.firstRollout(owner).Add(normalStartTime).Before(began) || !undone.IsZero() && undone.Before(began)
-	return isOverdue && site.FailingSince.Before(began.Add(undoTime))
-}
-
-// firstRollback returns when a deployment began to go back, or zero.
-func (c *siteCheck) firstRollback(s *state.Stack) (first time.Time) {
-	if deployment.WentBack(*s) {
-		return s.Outcome.Started
-	}
-	for _, e := range c.View.Services.Below(s.Name + "/") {
-		if deployment.HasJustFailed(s, &e.Value) {
-			first = plan.Earlier(first, e.Value.Started)
-		}
-	}
-	return first
-}
-
-// firstRollout returns when a deployment began to change a service.
-func (c *siteCheck) firstRollout(s *state.Stack) (first time.Time) {
-	for _, e := range c.View.Services.Below(s.Name + "/") {
-		if at := e.Value.Started; at.After(s.Outcome.Started) {
-			first = plan.Earlier(first, at)
-		}
-	}
-	return cmp.Or(first, s.Outcome.Started)
-}
-
 func isStalledBySite(o *state.Outcome) bool {
 	return o.Kind == state.Stalled && o.Reason.ID == plan.ReasonRouteErrors
-}
-
-// isOlder reports whether a site was failing before this deployment, and not because an earlier one of the stack stalled.
-func (c *siteCheck) isOlder(site *state.Site) bool {
-	hasStalled := c.stack.Outcome.Kind == state.Stalled || deployment.IsUnrestored(c.stack) || site.AddedBy == c.stack.Name
-	for _, o := range c.stack.History {
-		if hasStalled = hasStalled || o.Kind == state.Stalled; o.Kind == state.Deployed {
-			break
-		}
-	}
-	return site.IsUnrelated && !hasStalled && site.FailingSince.Before(c.firstRollout(c.stack).Add(undoTime))
 }
 
 // fail makes a site fail the deployment, once its failure is confirmed. With rivals, it is not undone.
 func (c *siteCheck) fail(site *state.Site, rivals []string) {
 	isNewer := func(s *state.Stack) bool { return deployment.IsOpen(s) && !site.Confirmed.After(s.Outcome.Started) }
 	isConfirmed := site.Confirmed.After(c.stack.Settled) && !slices.ContainsFunc(c.ActiveStacksOf(site), isNewer)
-	if !isConfirmed && c.wait() || c.isOlder(site) { // the deployment may be about to repair it
+	if !isConfirmed && c.wait() || wasFailing(c.Groups, c.stack, site) { // the deployment may be about to repair it
 		return
 	}
 	mustUndo := isConfirmed && len(rivals) == 0 && site.Good != "" && !site.IsUnrelated && deployment.IsOpen(c.stack)
@@ -207,69 +164,7 @@ func (c *siteCheck) fail(site *state.Site, rivals []string) {
 		c.out.IsPending = true
 		return
 	}
-	c.out.Failure = Describe(c.out.Site, c.stack.Name)
-}
-
-// checkOther handles a broken site of another stack, which has the first turn.
-func (c *siteCheck) checkOther(site *state.Site) {
-	if c.crashesByItself(lookup.Stack(c.View, site.Stack)) {
-		return
-	}
-	if site.IsUnrelated || !deployment.IsOpen(c.stack) { // it has stalled for this one, or is being removed
-		c.fail(site, nil)
-		return
-	}
-	var rivals []string
-	for _, other := range c.StacksOf(site) {
-		isOpen := deployment.IsOpen(other) && !change.IsKept(other)
-		hasStalled := other.Outcome.Kind == state.Stalled && !other.Outcome.Ended.Before(c.stack.Outcome.Started)
-		isBystander := other.Outcome.Reason.Cause.Code == state.CauseOtherStack
-		switch {
-		case other.Name == c.stack.Name:
-		case site.Stack != c.stack.Name && (c.awaitsFirstDeployment(other) || hasStalled && !isBystander && c.staysBroken(other, site)):
-			return
-		case isOpen && other.Name == c.ownerOf(site) && (other.Settled.IsZero() || !c.hasGoneBack(other)):
-			c.wait()
-			return
-		case c.hasGoneBack(other) || areTied(c.stack, other):
-		case c.stack.Outcome.IsRetry: // it has failed before, so it goes back whatever else has changed
-		case isOpen && deployment.HasBegun(c.View, other), hasStalled && isBystander:
-			rivals = append(rivals, other.Name)
-		}
-	}
-	c.fail(site, rivals)
-}
-
-// awaitsFirstDeployment reports whether another stack cannot be deployed before this new one.
-func (c *siteCheck) awaitsFirstDeployment(other *state.Stack) bool {
-	return c.stack.Stable == nil && slices.Contains(lookup.Applied(c.View, other.Name).Stack.DependsOn, c.stack.Name)
-}
-
-// staysBroken reports whether a stalled stack still runs the version that has broken a site, or one that does not serve.
-func (c *siteCheck) staysBroken(other *state.Stack, site *state.Site) bool {
-	if other.Name == site.Stack && isStalledBySite(&other.Outcome) {
-		return !c.hasGoneBack(other)
-	}
-	return slices.ContainsFunc(lookup.Applied(c.View, other.Name).Names(), func(name string) bool {
-		key := state.ServiceKey(other.Name, name)
-		svc := lookup.Service(c.View, key)
-		isNew := svc.Bad == "" && !deployment.WentBack(*other) && !c.View.ServiceSpec(svc.Target).Job()
-		return isNew && svc.Stable != "" && deployment.HasFailed(svc) && !isServing(c.View, key, svc.Failed)
-	})
-}
-
-// areTied reports whether two stacks are parts of one change, and go back together.
-func areTied(a, b *state.Stack) bool {
-	return slices.Contains(lookup.Ties(a).Follows, b.Name) || slices.Contains(lookup.Ties(b).Follows, a.Name)
-}
-
-// hasGoneBack reports whether all of a stack's deployment has been rolled back.
-func (c *siteCheck) hasGoneBack(s *state.Stack) bool {
-	return deployment.WentBack(*s) || s.Stable != nil && c.hasRolledBack(s) && len(deployment.StillNew(c.View, s)) == 0
-}
-
-func (c *siteCheck) hasRolledBack(s *state.Stack) bool {
-	return lookup.HasService(c.View, s.Name, func(svc *state.Service) bool { return deployment.HasJustFailed(s, svc) })
+	c.out.Failure = describeWithLog(c.View, c.out.Site, c.stack.Name)
 }
 
 // isServing reports whether a service has a ready task that gets traffic, other than some.
@@ -290,7 +185,7 @@ func Describe(site *state.Site, stack string) state.Reason {
 	} else if site.Good != "" {
 		why.Message += " (before: " + string(site.Good) + ")"
 	}
-	if site.Answer == state.AnswerNoRoute && site.Proxy != "" {
+	if isRefusedByProxy(site) {
 		why.Message += ", for a reason that " + site.Proxy + " may have logged"
 	}
 	if site.Stack != stack {
@@ -302,12 +197,30 @@ func Describe(site *state.Site, stack string) state.Reason {
 	return why
 }
 
+func isRefusedByProxy(site *state.Site) bool {
+	return site.Answer == state.AnswerNoRoute && site.Proxy != ""
+}
+
+// describeWithLog is like [Describe], but blames the proxy's task if the request has not passed it.
+func describeWithLog(v *state.View, site *state.Site, stack string) state.Reason {
+	why := Describe(site, stack)
+	if !isRefusedByProxy(site) || site.Stack != stack {
+		return why
+	}
+	for id, t := range v.TasksOf(site.Proxy) {
+		if t.Value.Desired == state.DesiredRun {
+			why.Cause.Task = id
+		}
+	}
+	return why
+}
+
 // Outage returns why a site of a stack is down, and since when. A service without a task reports that itself.
 func Outage(v *state.View, stack string, all []state.Site) (why state.Reason, since time.Time) {
 	for _, site := range all {
 		isDown := site.IsDown && site.Grade == state.SiteFailing && site.Answer != state.AnswerNoTask
 		if isDown && isServing(v, state.ServiceKey(stack, site.Service), nil) {
-			return Describe(&site, stack), site.FailingSince
+			return describeWithLog(v, &site, stack), site.FailingSince
 		}
 	}
 	return why, since

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -17,7 +17,7 @@ const ReasonErrorsRose = "route.errors-rose"
 // trustedFaults returns the faults of a stack's routes.
 func trustedFaults(v *state.View, stack string) (all []state.Entry[state.RouteFault]) {
 	for id, node := range v.Nodes.All() {
-		if !sites.IsTrusted(&node.Value) {
+		if !discovery.IsTrusted(&node.Value) {
 			continue
 		}
 		for _, e := range state.RouteRegressions.OnNode(id).Below(v, stack+"/") {
@@ -44,7 +44,7 @@ func RegressionOf(v *state.View, s *state.Stack, rel *state.Release) state.Reaso
 		if fault.Path != "" {
 			why.Message += ", such as one for " + fault.Path
 		}
-		why = why.Advise("%s", deployment.AdviseOnErrors(s))
+		why = why.Advise("%s", deployment.AdviseOnErrors(s, why))
 		why.Cause.Service = fault.Service
 		why.Cause.Summary = fmt.Sprintf("%d of %d requests failed", fault.Failed, fault.Requests)
 		return why

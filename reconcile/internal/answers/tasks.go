@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -60,7 +61,7 @@ func requireListener(t *rollout.Task, svc *state.Service, target *manifest.Servi
 	if !isNew || !isReady || !isServer {
 		return
 	}
-	wait := normalStartTime
+	wait := deployment.NormalStart
 	switch sockets := t.Report.Sockets; {
 	case sockets == nil:
 	case len(sockets.Open) > 0:

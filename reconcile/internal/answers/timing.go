@@ -3,6 +3,7 @@ package answers
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -22,9 +23,6 @@ const (
 	remapGrace     = 3 * time.Second  // it has been running, and only the port or route changed
 	misplacedGrace = 10 * time.Second // the port or route worked before
 	firstUseGrace  = 30 * time.Second // it never worked, so there is nothing to compare with
-
-	// A service may be unreachable for this long during a normal start, unless its checks allow more.
-	normalStartTime = 45 * time.Second
 )
 
 // clock compares deadlines with the log time, and remembers the earliest one that has not passed.
@@ -40,7 +38,7 @@ func (c *clock) hasPassed(at time.Time) bool {
 
 // startTime returns how long a task of the spec may take to serve.
 func startTime(spec *manifest.Service) time.Duration {
-	longest := normalStartTime
+	longest := deployment.NormalStart
 	add := func(h manifest.Health, delay manifest.Duration) {
 		h = h.WithDefaults(nil)
 		longest = max(longest, (delay + h.StartPeriod + h.Interval*manifest.Duration(h.Retries)).Std())

@@ -32,20 +32,7 @@ func findEvidence(v *state.View, t *state.Task) (e evidence) {
 	}
 	spec := v.ServiceSpec(t.Spec)
 	e.hasOutage = len(spec.Routes) > 0 // they lead only to ready tasks
-	hasSite := false
-	for _, site := range sites.Of(v, t.Stack) {
-		if site.Service != t.Service || site.Grade == "" {
-			continue
-		}
-		hasSite = true
-		isCurrent := site.ServedBy == imagecheck.AttemptOf(v, t.ID)
-		isBeingRepeated := site.Grade == state.SiteWorking && site.Proxy == "" && r.Health == state.HealthUnhealthy
-		if isCurrent || isBeingRepeated {
-			e.works = site.Describe()
-		}
-		e.isCurrent = e.isCurrent || isCurrent
-		e.hasOutage = e.hasOutage || site.Grade == state.SiteFailing
-	}
+	hasSite := e.addSites(v, t)
 	isWaived := svc.WaivedCheck != ""
 	isSocketEnough := isWaived && !e.hasOutage || !hasSite && imagecheck.HasFailed(r)
 	if e.works != "" || !isSocketEnough || r.Sockets == nil {
@@ -58,6 +45,25 @@ func findEvidence(v *state.View, t *state.Task) (e evidence) {
 		}
 	}
 	return e
+}
+
+// addSites adds the graded sites of a task's service, and reports whether it has any.
+func (e *evidence) addSites(v *state.View, t *state.Task) (hasSite bool) {
+	isUnhealthy := lookup.Report(v, t.ID).Health == state.HealthUnhealthy
+	for _, site := range sites.Of(v, t.Stack) {
+		if site.Service != t.Service || site.Grade == "" {
+			continue
+		}
+		hasSite = true
+		isCurrent := site.ServedBy == imagecheck.AttemptOf(v, t.ID)
+		isBeingRepeated := site.Grade == state.SiteWorking && site.Proxy == "" && isUnhealthy
+		if isCurrent || isBeingRepeated {
+			e.works = site.Describe()
+		}
+		e.isCurrent = e.isCurrent || isCurrent
+		e.hasOutage = e.hasOutage || site.Grade == state.SiteFailing
+	}
+	return hasSite
 }
 
 // ServesUnchecked reports whether clients can use a service whose only task does not pass the check of its image. The

@@ -1,9 +1,11 @@
 package deployment
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -29,7 +31,7 @@ func NextStep(stack string, o state.Outcome) string {
 	case o.Trigger.IsValue():
 		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
 	case o.Reason.ID == plan.ReasonRouteErrors:
-		return traits.Next(stack) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(stack, o.Reason)
+		return AdviseLogs(stack, o.Reason) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(stack, o.Reason)
 	case traits.Fault == state.FaultChange && traits.EndedBy == state.ByOperator && traits.Next(stack) != "":
 		return traits.Next(stack) + " and " + retry + ", or push a fix"
 	case traits.Fault == state.FaultUnknown:
@@ -59,9 +61,14 @@ func correctionOf(stack string, t state.Trigger) string {
 	return "push a fix"
 }
 
+// AdviseLogs names the logs that explain the failure of a site: those of its stack, or of the proxy that has refused it.
+func AdviseLogs(stack string, why state.Reason) string {
+	return state.TraitsOf(plan.ReasonRouteErrors).Next(cmp.Or(lookup.StackName(why.Cause.Task), stack))
+}
+
 // AdviseOnErrors returns the next step for a deployment that keeps running although a route fails.
-func AdviseOnErrors(s *state.Stack) string {
-	advice := state.TraitsOf(plan.ReasonRouteErrors).Next(s.Name) + ", and " + correctionOf(s.Name, s.Outcome.Trigger)
+func AdviseOnErrors(s *state.Stack, why state.Reason) string {
+	advice := AdviseLogs(s.Name, why) + ", and " + correctionOf(s.Name, s.Outcome.Trigger)
 	if len(s.History) > 0 && s.Outcome.Trigger.Kind == "" && !WentBack(*s) {
 		advice += " or run `gitopsctl rollback " + s.Name + "`"
 	}

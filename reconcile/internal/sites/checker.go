@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -22,16 +23,17 @@ import (
 // Checker decides when sites are requested, and keeps their records. The leader has one for its term. The zero value is
 // ready to use.
 type Checker struct {
-	catalog  catalog
+	catalog  discovery.Catalog
 	watches  map[string]*watch    // by ID
 	demanded map[string]time.Time // by stack; "" stands for all
 }
 
 // Step is the result of [Checker.Next].
 type Step struct {
-	Items    []state.Item       // to propose before the next call
-	Requests map[string]Request // to send, by the ID to pass to [Checker.Receive]
-	Wake     time.Time          // when to call again at the latest, or zero
+	Items    []state.Item                 // to propose before the next call
+	Requests map[string]discovery.Request // to send, by the ID to pass to [Checker.Receive]
+	Modes    map[string]Mode              // of those requests
+	Wake     time.Time                    // when to call again at the latest, or zero
 }
 
 // watch is what is not worth a write. A new leader starts without it.
@@ -52,6 +54,14 @@ type watch struct {
 	attempt string // see [state.Site.ServedBy]
 	isEarly bool   // the task may still have been starting
 	isExtra bool   // only the task's health check has caused the request
+
+	mode         Mode
+	attempts     string       // see [state.Site.Attempts]
+	certificate  *Certificate // that came with the answer
+	contacted    time.Time    // the last request or handshake
+	nextPoll     time.Time
+	mustConfirm  bool // a poll has seen a change
+	isConfirming bool // the request follows such a poll
 }
 
 // Receive takes the answer to a request.
@@ -78,16 +88,18 @@ type round struct {
 	groups     Groups
 	sites      map[string]*state.Site // as they will be, by ID
 	activities map[[2]string]activity
-	targets    map[string]*target
+	targets    map[string]*discovery.Target
 	ids        []string             // of the targets and the stored records, sorted
 	errors     map[string]time.Time // by service, when its clients began to get errors
 }
 
 // Next grades the answers that have arrived, and returns the requests that are due. files reads mounted files.
 func (c *Checker) Next(v *state.View, now plan.Now, files func(manifest.Mount) map[string]string) Step {
-	r := round{Checker: c, v: v, now: now, groups: Groups{View: v}, Step: Step{Requests: map[string]Request{}}}
+	r := round{Checker: c, v: v, now: now, groups: Groups{View: v}}
+	r.Requests = map[string]discovery.Request{}
+	r.Modes = map[string]Mode{}
 	r.activities = map[[2]string]activity{}
-	targets := c.catalog.targets(v, files)
+	targets := c.catalog.Targets(v, files)
 	r.targets = targets
 	r.load(targets)
 	r.ids = state.Keys(c.watches)
@@ -105,7 +117,7 @@ func (c *Checker) Next(v *state.View, now plan.Now, files func(manifest.Mount) m
 }
 
 // load gives each record and each target a watch.
-func (r *round) load(targets map[string]*target) {
+func (r *round) load(targets map[string]*discovery.Target) {
 	old := r.watches
 	r.watches = map[string]*watch{}
 	r.sites = map[string]*state.Site{}
@@ -126,8 +138,8 @@ func (r *round) load(targets map[string]*target) {
 			r.watches[id] = cmp.Or(old[id], &watch{})
 			r.watches[id].Entry = state.Entry[state.Site]{}
 		}
-		if t := targets[id]; t.kind == kindClients {
-			r.errors[t.service] = t.fault.At.Add(-t.fault.Value.Lasted / 2) // ever more rarely
+		if t := targets[id]; t.Kind == discovery.KindClients {
+			r.errors[t.Service] = t.Fault.At.Add(-t.Fault.Value.Lasted / 2) // ever more rarely
 		}
 	}
 }
@@ -171,7 +183,7 @@ func (r *round) retire(id string) {
 	}
 }
 
-func (r *round) check(id string, t *target) {
+func (r *round) check(id string, t *discovery.Target) {
 	s := r.siteFor(id, t)
 	if s == nil {
 		delete(r.sites, id)
@@ -183,89 +195,119 @@ func (r *round) check(id string, t *target) {
 		w.busy = r.now.Log
 	}
 	if w.isOpen && w.answer != "" {
-		r.record(id, t)
+		r.receive(id, t)
 	}
 	if w.isOpen {
 		return
 	}
 	unready := r.findUnready(t)
 	w.isEarly = r.isEarly(t, unready)
-	w.isExtra = s.IsTrial && w.isEarly || !r.isDue(s, w)
-	if w.isExtra && !r.isDueUnready(t, w, unready) {
-		return
+	w.isExtra = s.IsTrial && w.isEarly || !r.isDue(s, w) && !r.isDueForTasks(t, s, w)
+	if !w.isExtra || r.isDueUnready(t, w, unready) {
+		r.request(id, t, unready)
 	}
+	if !w.isOpen {
+		r.poll(id, t)
+	}
+}
+
+// request asks a site for an answer that is stored. If no request is needed for that, it stores the answer at once.
+func (r *round) request(id string, t *discovery.Target, unready *state.Task) {
+	s, w := r.sites[id], r.watches[id]
 	request, answer := r.prepare(t, s)
-	w.attempt = ""
+	r.open(s, w, ModeCheck)
 	if unready != nil && request.Task == unready.ID {
 		w.attempt = imagecheck.AttemptOf(r.v, unready.ID)
 	}
-	if lacksPort := request.Port+request.TLSPort == 0; lacksPort { // its image does not tell
+	port := max(request.Port, request.TLSPort)
+	if port == 0 { // its image does not tell
 		answer = cmp.Or(answer, state.AnswerIdle)
-	}
-	if port := max(request.Port, request.TLSPort); port != 0 && t.proxy == "" && r.v.Format >= state.MachinesFormat {
+	} else if t.Proxy == "" && r.v.Format >= state.MachinesFormat {
 		s.Port = port
 	}
-	w.sent = r.now.Log
-	w.isOpen = true
-	w.isRetired = false
-	w.isChanging = r.isChanging(s)
-	w.wasBusy = r.activityOf(s).isBusy
-	w.answer = answer
 	if answer == "" {
 		r.Requests[id] = request
 		return
 	}
-	r.record(id, t)
+	w.answer = answer
+	r.receive(id, t)
 	r.isDue(s, w) // for the wake time
 	r.isDueUnready(t, w, unready)
 }
 
+// open notes the circumstances in which a request is sent.
+func (r *round) open(s *state.Site, w *watch, mode Mode) {
+	w.mode = mode
+	w.contacted = r.now.Log
+	w.isOpen = true
+	w.answer = ""
+	w.certificate = nil
+	if mode == ModeHandshake {
+		return
+	}
+	w.sent = r.now.Log
+	w.isRetired = false
+	w.isConfirming = w.mustConfirm
+	w.mustConfirm = false
+	w.isChanging = r.isChanging(s)
+	w.wasBusy = r.activityOf(s).isBusy
+	w.attempts = r.groups.tasksOf(s).attempts
+	w.attempt = ""
+}
+
 // siteFor returns the record of a target, or nil if it should have none.
-func (r *round) siteFor(id string, t *target) *state.Site {
+func (r *round) siteFor(id string, t *discovery.Target) *state.Site {
 	s := r.sites[id]
 	if s == nil {
 		s = &state.Site{}
-		for _, key := range []string{t.proxy, t.service} {
+		for _, key := range []string{t.Proxy, t.Service} {
 			if e := r.v.Stacks.Ref(lookup.StackName(key)); e != nil && deployment.IsOpen(&e.Value) {
 				s.AddedBy = e.Value.Name
 			}
 		}
 	}
-	s.URL = t.shownURL()
+	s.URL = t.ShownURL()
 	if r.v.Format >= state.MachinesFormat {
-		s.Link = t.shownLink()
-		s.UpstreamOf = t.upstreamOf
-		s.HostPort = t.unknown.portOnNode(r.v)
+		s.Link = t.ShownLink()
+		s.UpstreamOf = t.UpstreamOf
+		s.HostPort = t.Unknown.PortOnNode(r.v)
 	}
-	s.Stack, s.Service, _ = strings.Cut(t.service, "/")
-	s.Proxy = t.proxy
+	s.Stack, s.Service, _ = strings.Cut(t.Service, "/")
+	s.Proxy = t.Proxy
 	switch siteID, _, isTrial := strings.Cut(id, "@"); {
 	case isTrial:
-		site := r.sites[siteID]
-		isNeeded := t.kind != kindProxied && t.proxy == "" || r.groups.failsOwnTrial(t.Task) || s.Grade == state.SiteWorking
-		if site == nil || !isNeeded || !isBaseline(site) || !r.canAnswer(t) {
-			return nil
-		}
-		s.IsTrial = true
-		s.Task = t.Task
-		if s.Grade != state.SiteWorking {
-			s.Good = site.Good
-			s.Accepted = site.Accepted
-			s.WarmUp = site.WarmUp
-		}
-		s.AcceptedUpstream = site.AcceptedUpstream
-		if s.Asked.IsZero() && site.Grade == state.SiteDoubted {
-			s.Grade = site.Grade
-			s.Answer = site.Answer
-		}
-	case t.kind == kindClients && !r.haveClientsErrors(t, s), r.v.Format < state.MachinesFormat && r.isOnlyForTrials(t):
+		return r.trialFor(t, s, r.sites[siteID])
+	case t.Kind == discovery.KindClients && !r.haveClientsErrors(t, s), r.v.Format < state.MachinesFormat && r.isOnlyForTrials(t):
 		return nil
 	}
 	return s
 }
 
+// trialFor gives the record of a trial what its site has answered. It returns nil if the trial is not due.
+func (r *round) trialFor(t *discovery.Target, trial, site *state.Site) *state.Site {
+	isOfTask := t.Kind != discovery.KindProxied && t.Proxy == ""
+	isNeeded := isOfTask || r.groups.failsOwnTrial(t.Task) || trial.Grade == state.SiteWorking
+	if site == nil || !isNeeded || !isBaseline(site) || !r.canAnswer(t) {
+		return nil
+	}
+	trial.IsTrial = true
+	trial.Task = t.Task
+	if trial.Grade != state.SiteWorking {
+		trial.Good = site.Good
+		trial.Accepted = site.Accepted
+		trial.WarmUp = site.WarmUp
+		trial.DropsLocalhost = site.DropsLocalhost
+	}
+	trial.AcceptedUpstream = site.AcceptedUpstream
+	if trial.Asked.IsZero() && site.Grade == state.SiteDoubted {
+		trial.Grade = site.Grade
+		trial.Answer = site.Answer
+	}
+	return trial
+}
+
 // canAnswer reports whether the task of a trial is due, and has opened its port as far as that is known.
-func (r *round) canAnswer(t *target) bool {
+func (r *round) canAnswer(t *discovery.Target) bool {
 	task, _ := r.v.Tasks.Get(t.Task)
 	_, isClosed := r.requestTo(t, &task.Value)
 	isDue := IsDueForTrial(lookup.Service(r.v, task.Value.Key()), lookup.Report(r.v, t.Task))
@@ -280,9 +322,8 @@ func IsDueForTrial(svc *state.Service, r *state.Report) bool {
 	return r.Running() && (r.Ready() || isWaived || svc.Migrated && r.Reason.Cause.Code == state.CauseNeverPassed)
 }
 
-// askAfter returns the time after which a deployment, a restart or a user needs an answer of a site.
-func (r *round) askAfter(s *state.Site) time.Time {
-	at := r.groups.recheckAfter(s)
+// askAfter returns the time after which a deployment or a user needs an answer of a site.
+func (r *round) askAfter(s *state.Site) (at time.Time) {
 	for _, stack := range r.groups.StacksOf(s) {
 		at = plan.Later(at, plan.Later(stack.Settled, KeptSince(r.v, stack)))
 		if stack.Outcome.Kind == state.Stalled && stack.Settled.IsZero() { // it ended without a check
@@ -313,7 +354,7 @@ func (r *round) isDue(s *state.Site, w *watch) bool {
 	switch {
 	case !w.unknown.IsZero():
 		return r.isAfter(w.sent.Add(time.Second))
-	case s.Asked.IsZero() && !isBeingAdded, w.isRetired:
+	case s.Asked.IsZero() && !isBeingAdded, w.isRetired, w.mustConfirm:
 		return true
 	case !after.IsZero() && !s.Asked.After(after) && !s.IsTrial:
 		return r.isAfter(after)
@@ -357,45 +398,45 @@ func (r *round) activityOf(s *state.Site) activity {
 }
 
 // prepare returns the request for a site, or its answer if none is to be sent.
-func (r *round) prepare(t *target, s *state.Site) (Request, state.SiteAnswer) {
+func (r *round) prepare(t *discovery.Target, s *state.Site) (discovery.Request, state.SiteAnswer) {
 	if s.IsTrial {
 		request, _ := r.requestTo(t, &r.v.Tasks.Ref(t.Task).Value)
 		return request, ""
 	}
-	if t.kind == kindClients {
-		return Request{}, state.AnswerErrors
+	if t.Kind == discovery.KindClients {
+		return discovery.Request{}, state.AnswerErrors
 	}
-	own := endpoints.Find(r.v, endpoints.Observer{}, t.service)
-	receiver := endpoints.Find(r.v, endpoints.Observer{}, t.receiver())
+	own := endpoints.Find(r.v, endpoints.Observer{}, t.Service)
+	receiver := endpoints.Find(r.v, endpoints.Observer{}, t.Receiver())
 	if isOff(own) || isOff(receiver) {
-		return Request{}, state.AnswerIdle
+		return discovery.Request{}, state.AnswerIdle
 	}
-	if t.isHidden {
-		return Request{}, state.AnswerCutOff
+	if t.IsHidden {
+		return discovery.Request{}, state.AnswerCutOff
 	}
 	byAge := func(a, b endpoints.Task) int { return a.Gen - b.Gen }
 	if len(own.Tasks) > 0 {
 		s.Task = slices.MaxFunc(own.Tasks, byAge).ID
 	}
 	ready := endpoints.Ready(receiver.Tasks)
-	if unready := imagecheck.FindUnpassed(r.v, t.receiver()); unready != nil && t.route == nil { // a route needs readiness
+	if unready := imagecheck.FindUnpassed(r.v, t.Receiver()); unready != nil && t.Route == nil { // a route needs readiness
 		isKnownToFail := receiver.WaivedCheck != "" || imagecheck.HasFailed(lookup.Report(r.v, unready.ID))
 		isReachable := !slices.Contains(receiver.Withheld, unready.Gen) && !nodes.IsAbsent(r.v, unready.Node)
-		if isReachable && (t.proxy == "" || isKnownToFail) {
+		if isReachable && (t.Proxy == "" || isKnownToFail) {
 			ready = []endpoints.Task{{Task: unready}}
 		}
 	}
 	if len(ready) == 0 {
-		return Request{}, state.AnswerNoTask
+		return discovery.Request{}, state.AnswerNoTask
 	}
-	isBesideSite := func(task endpoints.Task) bool { return slices.Contains(r.catalog.nodes[t.service], task.Node) }
+	isBesideSite := func(task endpoints.Task) bool { return slices.Contains(r.catalog.NodesOf(t.Service), task.Node) }
 	if local := endpoints.Filter(ready, isBesideSite); len(local) > 0 {
 		ready = local
 	}
 	task := slices.MaxFunc(ready, byAge)
 	request, isClosed := r.requestTo(t, task.Task)
 	if isClosed {
-		return Request{}, state.AnswerIdle
+		return discovery.Request{}, state.AnswerIdle
 	}
 	return request, ""
 }
@@ -406,31 +447,31 @@ func isOff(s endpoints.Service) bool {
 }
 
 // requestTo returns the request for a task. isClosed is set if the check of its sockets reports that it cannot succeed.
-func (r *round) requestTo(t *target, task *state.Task) (request Request, isClosed bool) {
+func (r *round) requestTo(t *discovery.Target, task *state.Task) (request discovery.Request, isClosed bool) {
 	report, _ := r.v.Reports.Get(task.ID)
 	to := *t
 	to.Task = task.ID
-	if spec := r.v.FindSpec(task.Spec); t.route != nil && spec != nil {
-		to.setPort(converge.RoutePort(t.route, spec, &report.Value), t.route.HTTPS)
+	if spec := r.v.FindSpec(task.Spec); t.Route != nil && spec != nil {
+		to.SetPort(converge.RoutePort(t.Route, spec, &report.Value), t.Route.HTTPS)
 	}
-	if t.exposedScheme != "" {
-		to.setPort(lowestExposedPort(r.v, task, &report.Value), t.exposedScheme == "https")
+	if t.ExposedScheme != "" {
+		to.SetPort(discovery.LowestExposedPort(r.v, task, &report.Value), t.ExposedScheme == "https")
 	}
 	sockets := report.Value.Sockets
 	isOpen := sockets == nil || slices.Contains(sockets.Open, fmt.Sprint(max(to.Port, to.TLSPort), "/tcp"))
-	isImagePort := t.route != nil && to.Port != 0
-	return to.Request, (t.kind == kindEntrance || isImagePort) && !isOpen
+	isImagePort := t.Route != nil && to.Port != 0
+	return to.Request, (t.Kind == discovery.KindEntrance || isImagePort) && !isOpen
 }
 
 // isOnlyForTrials reports whether a target is an upstream whose proxy shows its errors. It is requested to learn what a new
 // task must answer. A direct request may fail where the proxy's does not.
-func (r *round) isOnlyForTrials(t *target) bool {
-	return t.upstreamOf != "" && !mayBeLogin(r.twinOf(t, kindProxied).Good)
+func (r *round) isOnlyForTrials(t *discovery.Target) bool {
+	return t.UpstreamOf != "" && !mayBeLogin(r.twinOf(t, discovery.KindProxied).Good)
 }
 
 // twinOf returns the record of the same host at the proxy or at the task. It is zero if there is none.
-func (r *round) twinOf(t *target, of kind) *state.Site {
-	stack, _ := r.v.Stacks.Get(lookup.StackName(t.service))
-	twin := &target{kind: of, url: t.url, service: t.service}
-	return cmp.Or(r.sites[idAmong(r.sites, twin, stack.Value.Source)], &state.Site{})
+func (r *round) twinOf(t *discovery.Target, of discovery.Kind) *state.Site {
+	stack, _ := r.v.Stacks.Get(lookup.StackName(t.Service))
+	twin := &discovery.Target{Kind: of, URL: t.URL, Service: t.Service}
+	return cmp.Or(r.sites[discovery.IDAmong(r.sites, twin, stack.Value.Source)], &state.Site{})
 }

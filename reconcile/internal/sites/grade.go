@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -14,10 +16,10 @@ const (
 	// A failure is confirmed when it has lasted this long while nothing changed:
 	errorGrace   = 10 * time.Second // the program itself answers
 	gatewayGrace = 20 * time.Second // a proxy may not have noticed a task; Traefik polls Swarm every 15 seconds
-	normalStart  = 45 * time.Second // there is no earlier start to compare with
 
-	restartTime = 20 * time.Second // after a change of a node or of the leader, tasks may be starting again
-	unknownWait = 30 * time.Second // for a node that the leader does not reach
+	restartTime  = 20 * time.Second // after a change of a node or of the leader, tasks may be starting again
+	longestPause = 30 * time.Minute // of polls, for a deployment or a backup
+	unknownWait  = 30 * time.Second // for a node that the leader does not reach
 
 	// The errors of clients count if they are this many, and this recent.
 	minClientErrors = 5
@@ -25,10 +27,12 @@ const (
 )
 
 const (
-	badRequest  state.SiteAnswer = "400"
-	notFound    state.SiteAnswer = "404"
-	serverError state.SiteAnswer = "500"
-	unavailable state.SiteAnswer = "503"
+	badRequest      state.SiteAnswer = "400"
+	notFound        state.SiteAnswer = "404"
+	tooManyRequests state.SiteAnswer = "429"
+	badGateway      state.SiteAnswer = "502"
+	serverError     state.SiteAnswer = "500"
+	unavailable     state.SiteAnswer = "503"
 )
 
 // statusOf returns 0 for an answer that is not a status.
@@ -37,11 +41,17 @@ func statusOf(answer state.SiteAnswer) int {
 	return status
 }
 
-// circumstances is what a grade depends on besides a site and its answer.
-type circumstances struct {
-	isChanging   bool // a deployment may have caused the answer
-	mayBeClosed  bool // the proxy has new settings, or has dropped the last request too
-	hasOtherHost bool // a host of the same proxy tells more
+// evidence is what a grade depends on. The site has its new answer, and its previous grade.
+type evidence struct {
+	*state.Site
+	target *discovery.Target
+
+	isChanging      bool // a deployment may have caused the answer
+	isPolled        bool // a poll has found it, and no deployment has begun since
+	wasDoubted      bool // it was the last answer too, and got a warning
+	isReconfigured  bool // the proxy has new settings
+	hasOtherHost    bool // a host of the same proxy tells more
+	isDroppedByTask bool // the task behind the proxy drops a direct request
 }
 
 // isSame also matches the answer "invalid" of 0.7.0 with those that it included.
@@ -50,44 +60,90 @@ func isSame(answer, stored state.SiteAnswer) bool {
 	return answer == stored || isClosed && stored == state.AnswerInvalid
 }
 
-// grade compares the answer of a site with its earlier ones.
-func (t *target) grade(s *state.Site, c circumstances) state.SiteGrade {
-	status := statusOf(s.Answer)
-	isError := status == 0 || status >= 500
-	hasWorked := s.Good != ""
-	mayBeRewritten := t.kind == kindBehind && t.Path != "/"
-	hasLostPage := s.Answer == notFound && hasWorked && !mayBeRewritten && (c.isChanging || s.Grade == state.SiteFailing)
-	isNotUp := status >= 500 || s.Answer == state.AnswerTimeout || s.Answer == state.AnswerRefused && t.kind == kindBehind
-	mayNotBeHTTP := t.isGuessed && s.Answer == state.AnswerTimeout
-	isNotUp = isNotUp && !mayNotBeHTTP || s.Answer == state.AnswerCutOff
-	switch {
-	case s.Answer == state.AnswerIdle, s.Answer == state.AnswerUnknown, s.Answer == state.AnswerNoTask && !hasWorked:
-		return ""
-	case isSame(s.Answer, s.Good), isSame(s.Answer, s.Accepted):
-		return state.SiteWorking
-	case t.kind == kindDeclared && status != 0 && (status == t.status || t.status == 0 && status < 400):
-		return state.SiteWorking
-	case t.kind == kindDeclared, t.kind == kindClients:
-		return state.SiteFailing
-	case c.hasOtherHost && (isError || hasLostPage || s.Answer == badRequest):
-		return ""
-	case s.IsOutside, t.mayBeMeant(s.Answer, c), t.isDisabled && (isError || hasLostPage):
-		return state.SiteDoubted
-	case hasLostPage:
-		return state.SiteFailing
-	case !isError:
-		return state.SiteWorking
-	case hasWorked, isNotUp && s.AddedBy != "":
-		return state.SiteFailing
+// gradeRules compare the answer of a site with its earlier ones. The first that applies decides.
+var gradeRules = []struct {
+	applies func(*evidence) bool
+	grade   state.SiteGrade
+}{
+	{(*evidence).isUnobserved, ""},
+	{(*evidence).isExpected, state.SiteWorking},
+	{(*evidence).isStrict, state.SiteFailing},
+	{(*evidence).isOfDefaultHost, ""},
+	{(*evidence).mayBeIntended, state.SiteDoubted},
+	{(*evidence).mayRefuseOnlyAgent, state.SiteDoubted},
+	{(*evidence).hasLostPageByItself, state.SiteDoubted},
+	{(*evidence).hasLostPageByChange, state.SiteFailing},
+	{(*evidence).isAnswered, state.SiteWorking},
+	{(*evidence).hasWorked, state.SiteFailing},
+	{(*evidence).mayServeOtherProtocol, state.SiteDoubted},
+	{(*evidence).isNewAndDown, state.SiteFailing},
+}
+
+func (e *evidence) grade() state.SiteGrade {
+	for _, rule := range gradeRules {
+		if rule.applies(e) {
+			return rule.grade
+		}
 	}
 	return state.SiteDoubted
 }
 
-// mayBeMeant reports whether an answer refuses the agent, and perhaps nobody else.
-func (t *target) mayBeMeant(answer state.SiteAnswer, c circumstances) bool {
-	isDropped := answer == state.AnswerDropped && c.mayBeClosed
-	isExcluded := answer == state.AnswerNoRoute && t.isRestricted
-	return answer == badRequest || answer == state.AnswerCertificate || isDropped || isExcluded
+func (e *evidence) hasWorked() bool { return e.Good != "" }
+
+func (e *evidence) isAnswered() bool { return statusOf(e.Answer) != 0 && statusOf(e.Answer) < 500 }
+
+func (e *evidence) isBroken() bool { return !e.isAnswered() || e.hasLostPageByChange() }
+
+func (e *evidence) isUnobserved() bool {
+	return e.Answer == state.AnswerIdle || e.Answer == state.AnswerUnknown || e.Answer == state.AnswerNoTask && !e.hasWorked()
+}
+
+func (e *evidence) isExpected() bool {
+	status, declared := statusOf(e.Answer), e.target.Status
+	isAsDeclared := e.target.Kind == discovery.KindDeclared && status != 0 && (status == declared || declared == 0 && status < 400)
+	return isAsDeclared || isSame(e.Answer, e.Good) || isSame(e.Answer, e.Accepted)
+}
+
+func (e *evidence) isStrict() bool {
+	return e.target.Kind == discovery.KindDeclared || e.target.Kind == discovery.KindClients
+}
+
+// isOfDefaultHost reports whether a proxy only refuses a request without one of its host names.
+func (e *evidence) isOfDefaultHost() bool {
+	return e.hasOtherHost && (e.isBroken() || e.hasLostPageByItself() || e.Answer == badRequest)
+}
+
+func (e *evidence) mayBeIntended() bool { return e.IsOutside || e.target.IsDisabled && e.isBroken() }
+
+func (e *evidence) mayRefuseOnlyAgent() bool {
+	isClosed := e.Answer == state.AnswerDropped && (e.wasDoubted || e.isReconfigured || e.DropsLocalhost)
+	isExcluded := e.Answer == state.AnswerNoRoute && e.target.IsRestricted
+	return e.Answer == badRequest || e.Answer == state.AnswerCertificate || isClosed || isExcluded
+}
+
+func (e *evidence) hasLostPage() bool {
+	mayBeRewritten := e.target.Kind == discovery.KindBehind && e.target.Path != "/"
+	return e.Answer == notFound && e.hasWorked() && !mayBeRewritten
+}
+
+// hasLostPageByItself reports whether a page has vanished between deployments. Its owner may have removed it.
+func (e *evidence) hasLostPageByItself() bool {
+	return e.hasLostPage() && !e.isChanging && e.isPolled
+}
+
+func (e *evidence) hasLostPageByChange() bool {
+	return e.hasLostPage() && (e.isChanging || e.Grade == state.SiteFailing)
+}
+
+// mayServeOtherProtocol reports whether a site may not be meant for a plain GET, like one with only WebSockets.
+func (e *evidence) mayServeOtherProtocol() bool {
+	return e.target.IsGuessed && e.Answer == state.AnswerTimeout || e.isDroppedByTask
+}
+
+func (e *evidence) isNewAndDown() bool {
+	isRefused := e.Answer == state.AnswerRefused && e.target.Kind == discovery.KindBehind
+	isDown := statusOf(e.Answer) >= 500 || e.Answer == state.AnswerTimeout || e.Answer == state.AnswerCutOff || isRefused
+	return isDown && e.AddedBy != ""
 }
 
 // mayBeStarting reports whether programs or their proxies give an answer during a normal start.
@@ -101,15 +157,15 @@ func mayBeStarting(answer state.SiteAnswer) bool {
 func graceOf(s *state.Site, hasNewImage, mayMigrate bool) time.Duration {
 	switch {
 	case s.Answer == notFound && hasNewImage: // some programs answer so between their migrations and their readiness
-		return normalStart
+		return deployment.NormalStart
 	case s.Answer == serverError && hasNewImage && mayMigrate: // its tables may not exist yet
-		return normalStart
+		return deployment.NormalStart
 	case !mayBeStarting(s.Answer):
 		return errorGrace
 	case s.IsDown: // it has had its time before a rollback
 		return max(errorGrace, 2*s.WarmUp)
 	case s.Good == "":
-		return normalStart
+		return deployment.NormalStart
 	}
 	return max(gatewayGrace, 2*s.WarmUp)
 }
@@ -117,12 +173,14 @@ func graceOf(s *state.Site, hasNewImage, mayMigrate bool) time.Duration {
 // retryDelay returns the time between the requests for a site that has not worked for some time.
 func retryDelay(s *state.Site, lasted time.Duration, isAwaited bool) time.Duration {
 	switch {
+	case s.Grade == state.SiteDoubted && (s.Answer == notFound || s.DropsLocalhost):
+		return min(max(lasted/2, time.Second), problemPeriod)
 	case s.Grade == state.SiteDoubted:
 		return min(max(lasted/2, time.Second), time.Hour)
 	case isAwaited:
 		return min(max(lasted/5, 100*time.Millisecond), time.Second)
 	}
-	return min(max(lasted/20, time.Second), time.Minute)
+	return min(max(lasted/20, time.Second), problemPeriod)
 }
 
 // mayBeLogin reports whether a proxy can give an answer without asking the task behind it.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
@@ -25,6 +26,8 @@ type Groups struct {
 	sites    map[string][]*state.Site
 	off      map[*state.Site][]string // see offStacks
 	byID     map[string]*state.Site
+	ids      map[*state.Site]string
+	tasks    map[[2]string]taskSet    // by stack and proxy
 	trials   map[string][]*state.Site // by task
 
 	upstreams map[string][]string // the IDs of the sites that the files of proxies give a service
@@ -166,6 +169,7 @@ func (g *Groups) readSites() {
 		return
 	}
 	g.byID = map[string]*state.Site{}
+	g.ids = map[*state.Site]string{}
 	g.sites = map[string][]*state.Site{}
 	g.trials = map[string][]*state.Site{}
 	g.upstreams = map[string][]string{}
@@ -173,6 +177,7 @@ func (g *Groups) readSites() {
 	absent := absentNodes(g.View)
 	for name, e := range state.Sites.All(g.View) {
 		g.byID[idOf(name)] = &e.Value
+		g.ids[&e.Value] = idOf(name)
 		if e.Value.IsTrial {
 			g.trials[e.Value.Task] = append(g.trials[e.Value.Task], &e.Value)
 			continue
@@ -211,35 +216,38 @@ func (g *Groups) SitesOf(stack string) []*state.Site {
 	})
 }
 
+// IDOf returns the ID of a site that [Groups.SitesOf] has returned.
+func (g *Groups) IDOf(s *state.Site) string { return g.ids[s] }
+
 // Trials returns a record for each request that a new task must answer because its predecessors have. It is empty if
 // the task has not been asked yet.
 func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string) (all []state.Site) {
 	if g.readSites(); len(g.byID) == 0 {
 		return nil
 	}
-	for _, t := range ownTargets(state.ServiceKey(stack.Name, spec.Name), spec) {
-		id := idAmong(g.byID, &t, stack.Source)
-		if site := g.byID[id]; site == nil || !isBaseline(site) || t.wasClosed(g.View, site) {
+	for _, t := range discovery.OwnTargets(state.ServiceKey(stack.Name, spec.Name), spec) {
+		id := discovery.IDAmong(g.byID, &t, stack.Source)
+		if site := g.byID[id]; site == nil || !isBaseline(site) || wasClosed(g.View, &t, site) {
 			continue
 		}
-		all = append(all, *cmp.Or(g.byID[trialID(id, task)], &state.Site{URL: t.shownURL()}))
+		all = append(all, *cmp.Or(g.byID[discovery.TrialID(id, task)], &state.Site{URL: t.ShownURL()}))
 	}
-	if !isChecked(spec) {
+	if !discovery.IsChecked(spec) {
 		return all
 	}
 	ids := g.upstreams[state.ServiceKey(stack.Name, spec.Name)]
-	for _, id := range ids[:min(len(ids), maxPerService)] {
+	for _, id := range ids[:min(len(ids), discovery.MaxPerService)] {
 		if site := g.byID[id]; isBaseline(site) && isUnchanged(g.View, site.UpstreamOf) { // otherwise the port may be moving
-			all = append(all, *cmp.Or(g.byID[trialID(id, task)], &state.Site{URL: site.URL}))
+			all = append(all, *cmp.Or(g.byID[discovery.TrialID(id, task)], &state.Site{URL: site.URL}))
 		}
 	}
 	return all
 }
 
 // wasClosed reports whether the published port of a site was closed before the update, while another one worked.
-func (t *target) wasClosed(v *state.View, site *state.Site) bool {
-	before := lookup.Service(v, t.service).Baseline
-	isPort := t.kind == kindEntrance && t.route == nil && site.Port != 0
+func wasClosed(v *state.View, t *discovery.Target, site *state.Site) bool {
+	before := lookup.Service(v, t.Service).Baseline
+	isPort := t.Kind == discovery.KindEntrance && t.Route == nil && site.Port != 0
 	if !isPort || site.Grade == state.SiteWorking || before == nil || len(before.Entrances) == 0 {
 		return false
 	}
@@ -268,8 +276,6 @@ func (g *Groups) failsOwnTrial(task string) bool {
 
 // isBaseline reports whether a site worked before the open deployments.
 func isBaseline(s *state.Site) bool { return s.Good != "" && !s.IsUnrelated && !s.IsOutside }
-
-func trialID(id, task string) string { return id + "@" + task }
 
 func idOf(recordName string) string {
 	_, id, _ := strings.Cut(recordName, "/")

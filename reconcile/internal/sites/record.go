@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -20,38 +20,69 @@ import (
 
 // This file writes an answer into the record of its site.
 
-func (r *round) record(id string, t *target) {
+func (r *round) record(id string, t *discovery.Target) {
 	s, w := r.sites[id], r.watches[id]
-	w.isOpen = false
-	if r.discardsEarly(t, s, w) {
+	if r.discardsEarly(t, s, w) || r.awaitsNode(w) {
 		return
 	}
+	before := *s
+	s.Answer = r.interpret(t, w.answer)
+	if t.Kind != discovery.KindClients {
+		s.Detail = cmp.Or(r.describeRefusal(t, s), r.describeDistance(t, s))
+	}
+	r.recordGrade(t, s, &before, w)
+	mayBeLeaving := t.Unknown.LooksLikeService && r.hasLeavingService(s)
+	recordUpstream(s, t.Unknown, mayBeLeaving || w.isChanging && !r.hasSettled(t.Receiver()))
+	siteID, _, _ := strings.Cut(id, "@")
+	s.ServedBy = ""
+	switch s.Grade {
+	case state.SiteWorking:
+		r.recordSuccess(id, t, &before)
+	case "":
+		clearFailure(s)
+	default:
+		r.recordFailure(t, s, w)
+		r.recordRejection(t, s, r.sites[siteID])
+	}
+	if mayRecover := s.Grade == state.SiteFailing && !s.IsDown; !mayRecover && !s.IsTrial {
+		s.Attempts = cmp.Or(w.attempts, s.Attempts)
+	}
+	if *s != before || !s.Asked.After(r.askAfter(s)) { // the same answer again is no news
+		s.Asked = w.sent
+	}
+}
+
+// awaitsNode reports whether a node that has not answered gets more time.
+func (r *round) awaitsNode(w *watch) bool {
 	if w.answer == state.AnswerUnknown {
 		w.unknown = plan.Earlier(w.unknown, w.sent)
 		if r.now.Log.Before(w.unknown.Add(unknownWait)) {
-			return
+			return true
 		}
 	}
 	w.unknown = time.Time{}
-	before := *s
-	s.Answer = w.answer
-	if s.Answer == state.AnswerNoRoute && !r.isFromProxy(t) {
-		s.Answer = notFound
+	return false
+}
+
+// interpret corrects an answer by what is known about the site's proxy.
+func (r *round) interpret(t *discovery.Target, answer state.SiteAnswer) state.SiteAnswer {
+	isOfProxy := mayBeLogin(answer) || answer == state.AnswerTimeout || answer == badGateway || answer == "504"
+	switch {
+	case answer == state.AnswerNoRoute && !r.isFromProxy(t):
+		return notFound
+	case t.IsCutOff && isOfProxy:
+		return state.AnswerCutOff
 	}
-	isOfProxy := mayBeLogin(s.Answer) || s.Answer == state.AnswerTimeout || s.Answer == "502" || s.Answer == "504"
-	if t.isCutOff && isOfProxy {
-		s.Answer = state.AnswerCutOff
+	return answer
+}
+
+func (r *round) recordGrade(t *discovery.Target, s, before *state.Site, w *watch) {
+	isWithoutHost := t.Kind == discovery.KindEntrance && t.Host == ""
+	if isWithoutHost && s.Answer == state.AnswerDropped && before.Grade == state.SiteWorking && !w.isChanging {
+		s.DropsLocalhost = true
 	}
-	if t.kind != kindClients {
-		s.Detail = cmp.Or(r.describeRefusal(t, s), r.describeDistance(t, s))
-	}
-	s.IsOutside = t.kind == kindProxied && t.unknown.explains(s) && !r.mayBeServedInside(s, t.unknown)
-	wasClosed := before.Grade == state.SiteDoubted && before.Answer == s.Answer
-	s.Grade = t.grade(s, circumstances{
-		isChanging:   w.isChanging,
-		mayBeClosed:  s.Answer == state.AnswerDropped && (wasClosed || r.isReconfigured(t)),
-		hasOtherHost: t.isOfProxy && r.hasTellingHost(t, s),
-	})
+	s.IsOutside = t.Kind == discovery.KindProxied && isUpstreamDown(s, t.Unknown) && r.leadsOutside(t, s)
+	s.Grade = r.gatherEvidence(t, s, before, w).grade()
 	if s.Grade != state.SiteWorking && !s.IsTrial && r.isOnlyForTrials(t) {
 		s.Grade = ""
 	}
@@ -59,45 +90,70 @@ func (r *round) record(id string, t *target) {
 	if before.Grade != state.SiteDoubted || s.Grade != state.SiteDoubted {
 		s.ChangedBy = r.findChangedProxy(s)
 	}
-	mayBeLeaving := t.unknown.looksLikeService && r.hasLeavingService(s)
-	t.unknown.record(s, mayBeLeaving || w.isChanging && !r.hasSettled(t.receiver()))
+}
+
+func (r *round) gatherEvidence(t *discovery.Target, s, before *state.Site, w *watch) *evidence {
+	wasDoubted := before.Grade == state.SiteDoubted && before.Answer == s.Answer
+	return &evidence{
+		Site:            s,
+		target:          t,
+		isChanging:      w.isChanging,
+		isPolled:        (w.isConfirming || wasDoubted) && r.activityOf(s).opened.IsZero(),
+		wasDoubted:      wasDoubted,
+		isReconfigured:  s.Answer == state.AnswerDropped && r.isReconfigured(t),
+		hasOtherHost:    t.IsOfProxy && r.hasTellingHost(t, s),
+		isDroppedByTask: s.Answer == badGateway && r.directOf(t, s).Answer == state.AnswerDropped,
+	}
+}
+
+// directOf returns the record of the request that a site's task gets without the proxy, or a zero one. Hosts with the
+// same port share that request.
+func (r *round) directOf(t *discovery.Target, s *state.Site) *state.Site {
+	if t.Proxy == "" {
+		return s
+	}
+	direct := r.twinOf(t, discovery.KindBehind)
+	for i := 0; i < len(r.ids) && direct.URL == ""; i++ {
+		other, site := r.targets[r.ids[i]], r.sites[r.ids[i]]
+		if other != nil && site != nil && other.Kind == discovery.KindBehind && other.Service == t.Service {
+			direct = site
+		}
+	}
+	return direct
+}
+
+func (r *round) recordSuccess(id string, t *discovery.Target, before *state.Site) {
+	s, w := r.sites[id], r.watches[id]
 	siteID, _, _ := strings.Cut(id, "@")
 	site := r.sites[siteID]
-	if t.proxy != "" { // the trial of a proxy says nothing about the task behind it
+	if t.Proxy != "" { // the trial of a proxy says nothing about the task behind it
 		site = s
 	}
-	s.ServedBy = ""
-	switch s.Grade {
-	case state.SiteWorking:
-		s.ServedBy = w.attempt
-		if s.IsTrial || s.AddedBy != "" {
-			site.WarmUp = r.warmUpOf(&before, w)
-		}
-		if isSame(s.Answer, s.Accepted) || !s.IsTrial && r.hasSettled(t.service) {
-			s.Accepted = ""
-		}
-		if before.Grade == state.SiteFailing && !s.IsTrial {
-			r.doubtClientErrors(s, w.sent)
-		}
-		s.Good = s.Answer
-		s.AddedBy = ""
-		clearFailure(s)
-	case "":
-		clearFailure(s)
-	default:
-		r.recordFailure(t, s, w)
-		isRejected := s.Grade == state.SiteFailing && (s.IsTrial || !s.Confirmed.IsZero() && !s.IsUnrelated)
-		own := r.sites[siteID]
-		isOfHalfCommit := !s.IsTrial && own.Rejected != "" && (r.isUndone(t.service) || r.isUndone(t.proxy))
-		if isRejected && s.Answer != state.AnswerNoTask && !isOfHalfCommit {
-			own.Rejected = s.Answer
-		}
+	if s.IsTrial || s.AddedBy != "" {
+		site.WarmUp = r.warmUpOf(before, w)
 	}
-	if s.Grade == state.SiteWorking && r.isOfNewAttempt(s) {
+	if isSame(s.Answer, s.Accepted) || !s.IsTrial && r.hasSettled(t.Service) {
+		s.Accepted = ""
+	}
+	if before.Grade == state.SiteFailing && !s.IsTrial {
+		r.doubtClientErrors(s, w.sent)
+	}
+	if r.isOfNewAttempt(s) {
 		site.Rejected = ""
 	}
-	if *s != before || !s.Asked.After(r.askAfter(s)) { // the same answer again is no news
-		s.Asked = w.sent
+	s.ServedBy = w.attempt
+	s.Good = s.Answer
+	s.AddedBy = ""
+	s.DropsLocalhost = false
+	clearFailure(s)
+}
+
+// recordRejection keeps the answer that fails a deployment in its site, so that it can be accepted after the rollback.
+func (r *round) recordRejection(t *discovery.Target, s, site *state.Site) {
+	isRejected := s.Grade == state.SiteFailing && (s.IsTrial || !s.Confirmed.IsZero() && !s.IsUnrelated)
+	isOfHalfCommit := !s.IsTrial && site.Rejected != "" && (!r.followsGit(t.Service) || !r.followsGit(t.Proxy))
+	if isRejected && s.Answer != state.AnswerNoTask && !isOfHalfCommit {
+		site.Rejected = s.Answer
 	}
 }
 
@@ -124,18 +180,17 @@ func (r *round) hasLeavingService(s *state.Site) bool {
 
 // hasSettled reports whether the stack of a service runs its new version, and awaits the last answers.
 func (r *round) hasSettled(service string) bool {
-	return !lookup.Stack(r.v, lookup.StackName(service)).Settled.IsZero() && !r.isUndone(service)
+	return !lookup.Stack(r.v, lookup.StackName(service)).Settled.IsZero() && r.followsGit(service)
 }
 
-// isUndone reports whether any of the stack of a service has gone back.
-func (r *round) isUndone(service string) bool {
+// followsGit reports whether the stack of a service is neither pinned nor partly rolled back.
+func (r *round) followsGit(service string) bool {
 	stack := lookup.Stack(r.v, lookup.StackName(service))
-	isRolledBack := func(svc *state.Service) bool { return deployment.HasJustFailed(stack, svc) }
-	return stack.Pinned != nil || lookup.HasService(r.v, stack.Name, isRolledBack)
+	return stack.Pinned == nil && !deployment.HasRolledBackAny(r.v, stack)
 }
 
 // isReconfigured reports whether an open deployment changes more than the image of a site's proxy, or its labels.
-func (r *round) isReconfigured(t *target) bool {
+func (r *round) isReconfigured(t *discovery.Target) bool {
 	differs := func(key string, aspect func(manifest.Container) any) bool {
 		name, service, _ := strings.Cut(key, "/")
 		stack := lookup.Stack(r.v, name)
@@ -149,16 +204,16 @@ func (r *round) isReconfigured(t *target) bool {
 		return c
 	}
 	labels := func(c manifest.Container) any { return c.Labels }
-	return (t.kind == kindProxied || t.isOfProxy) && (differs(t.receiver(), settings) || differs(t.service, labels))
+	return (t.Kind == discovery.KindProxied || t.IsOfProxy) && (differs(t.Receiver(), settings) || differs(t.Service, labels))
 }
 
 // hasTellingHost reports whether the proxy of a port has a host that works, or whose own failure would count. A new task
 // must have served one.
-func (r *round) hasTellingHost(port *target, s *state.Site) bool {
+func (r *round) hasTellingHost(port *discovery.Target, s *state.Site) bool {
 	for _, id := range r.ids {
 		t := r.targets[id]
 		other := r.sites[id]
-		if t == nil || other == nil || !t.isNamedHost() || t.receiver() != port.service || t.Task != port.Task || other.Asked.IsZero() {
+		if t == nil || other == nil || !t.IsNamedHost() || t.Receiver() != port.Service || t.Task != port.Task || other.Asked.IsZero() {
 			continue
 		}
 		if other.Good != "" && (!s.IsTrial || other.Grade == state.SiteWorking || other.Grade == state.SiteDoubted) {
@@ -178,15 +233,15 @@ func (r *round) isOfNewAttempt(s *state.Site) bool {
 }
 
 // isFromProxy tells Traefik's 404 page from that of any other program in Go.
-func (r *round) isFromProxy(t *target) bool {
-	return t.kind == kindProxied && t.proxy != "" && r.twinOf(t, kindBehind).Answer != notFound
+func (r *round) isFromProxy(t *discovery.Target) bool {
+	return t.Kind == discovery.KindProxied && t.Proxy != "" && r.twinOf(t, discovery.KindBehind).Answer != notFound
 }
 
 // describeRefusal names the ports of a task that has refused a request for another one, or returns "".
-func (r *round) describeRefusal(t *target, s *state.Site) string {
+func (r *round) describeRefusal(t *discovery.Target, s *state.Site) string {
 	task := r.v.Tasks.Ref(s.Task)
 	report, _ := r.v.Reports.Get(s.Task)
-	if s.Answer != state.AnswerRefused || t.proxy != "" || task == nil || report.Value.Sockets == nil {
+	if s.Answer != state.AnswerRefused || t.Proxy != "" || task == nil || report.Value.Sockets == nil {
 		return ""
 	}
 	request, _ := r.requestTo(t, &task.Value)
@@ -200,15 +255,15 @@ func (r *round) describeRefusal(t *target, s *state.Site) string {
 
 // describeDistance names the nodes if a proxy fails to reach a task on the host network of another node, or returns "".
 // A proxy calls such a task at an address of its own node. It also explains a site that is hidden from its proxy.
-func (r *round) describeDistance(t *target, s *state.Site) string {
-	spec := r.v.FindSpec(lookup.Service(r.v, t.service).Target)
-	if t.isHidden && s.Answer == state.AnswerCutOff && spec != nil {
+func (r *round) describeDistance(t *discovery.Target, s *state.Site) string {
+	spec := r.v.FindSpec(lookup.Service(r.v, t.Service).Target)
+	if t.IsHidden && s.Answer == state.AnswerCutOff && spec != nil {
 		return "is unreachable, because its stack is listed for " + spec.Machine() + ", and the proxy for another node"
 	}
-	own, other := r.catalog.nodes[t.service], r.catalog.nodes[t.proxy]
-	isApart := len(own) > 0 && len(other) > 0 && !overlap(own, other)
+	own, other := r.catalog.NodesOf(t.Service), r.catalog.NodesOf(t.Proxy)
+	isApart := len(own) > 0 && len(other) > 0 && !discovery.Overlap(own, other)
 	isUnreached := statusOf(s.Answer) >= 502 || s.Answer == state.AnswerTimeout
-	if t.kind != kindProxied || !isUnreached || !isApart || spec == nil || spec.NetworkMode != "host" {
+	if t.Kind != discovery.KindProxied || !isUnreached || !isApart || spec == nil || spec.NetworkMode != "host" {
 		return ""
 	}
 	answer := strings.TrimPrefix(state.Site{Answer: s.Answer}.Describe(), " ")
@@ -224,99 +279,4 @@ func (r *round) warmUpOf(before *state.Site, w *watch) time.Duration {
 	}
 	quiet := plan.Later(plan.Later(before.FailingSince, w.busy), r.activityOf(before).changed)
 	return min(max(w.sent.Sub(quiet), 0), longest).Truncate(time.Second)
-}
-
-func clearFailure(s *state.Site) {
-	s.FailingSince = time.Time{}
-	s.Confirmed = time.Time{}
-	s.IsDown = false
-	s.IsUnrelated = false
-}
-
-func (r *round) recordFailure(t *target, s *state.Site, w *watch) {
-	now := r.now.Log
-	a := r.activityOf(s)
-	s.FailingSince = plan.Earlier(s.FailingSince, w.sent)
-	if a.isBusy {
-		w.busy = now
-	}
-	if own := endpoints.Find(r.v, endpoints.Observer{}, t.service); len(endpoints.Ready(own.Tasks)) == 0 {
-		w.unserved = now // the service reports that itself
-	}
-	quiet := plan.Later(plan.Later(s.FailingSince, w.busy), a.changed)
-	failed := now
-	isStarting := s.Answer == unavailable || s.Answer == state.AnswerTimeout && r.hasNewImage(s)
-	if t.kind == kindClients {
-		failed = t.fault.At
-		isStarting = t.fault.Value.IsUnavailable
-		if t.fault.Value.Failed < minClientErrors {
-			return
-		}
-	}
-	grace := graceOf(s, r.hasNewImage(s), lookup.Service(r.v, t.service).MayMigrate)
-	isLasting := w.sent.After(quiet) && !failed.Before(quiet.Add(grace))
-	mayBeRestarting := a.opened.IsZero() && mayBeStarting(s.Answer) && now.Before(lastRestart(r.v, s).Add(normalStart))
-	isExcused := isStarting && now.Before(a.deadline) && !s.IsUnrelated || mayBeRestarting
-	if isLasting && !isExcused {
-		s.Confirmed = plan.Earlier(s.Confirmed, now)
-	} else {
-		s.Confirmed = time.Time{}
-	}
-	isConfirmed := !s.Confirmed.IsZero()
-	s.IsDown = s.IsDown || isConfirmed || s.Good != "" && failed.Sub(plan.Later(s.FailingSince, w.unserved)) >= normalStart
-	isOlder := !w.isChanging && !w.wasBusy && t.kind != kindClients
-	s.IsUnrelated = s.IsUnrelated || isOlder || isConfirmed && (a.hasOutage || !w.isChanging)
-	if a.hasRestart && !a.hasOutage && !s.IsDown && a.isDuring(s.FailingSince) { // that explains the first failure
-		s.IsUnrelated = false
-	}
-}
-
-// hasNewImage reports whether a site's service tries an image that may take longer to start than the stable one.
-func (r *round) hasNewImage(s *state.Site) bool {
-	svc, _ := r.v.Services.Get(state.ServiceKey(s.Stack, s.Service))
-	stable := lookup.Stack(r.v, s.Stack).Stable
-	if stable == nil {
-		return s.Good == ""
-	}
-	old, next := r.v.FindSpec(lookup.Release(r.v, stable).Services[s.Service]), r.v.FindSpec(svc.Value.Target)
-	return old != nil && next != nil && old.Main().Image != next.Main().Image
-}
-
-// doubtClientErrors ends the alarm for the errors of clients when a site of their service recovers, because the counts
-// of the ingress lag behind. Errors that go on raise it again.
-func (r *round) doubtClientErrors(recovered *state.Site, at time.Time) {
-	for _, id := range state.Keys(r.sites) {
-		s := r.sites[id]
-		isOfService := s.Stack == recovered.Stack && s.Service == recovered.Service
-		if isOfService && s.Answer == state.AnswerErrors && s.IsDown {
-			s.FailingSince = at
-			s.Confirmed = time.Time{}
-			s.IsDown = false
-		}
-	}
-}
-
-// haveClientsErrors reports whether the errors that the ingress has counted make a site fail, and describes them.
-func (r *round) haveClientsErrors(t *target, s *state.Site) bool {
-	fault := &t.fault.Value
-	a := r.activityOf(s)
-	isOutdated := t.fault.At.Before(a.changed)
-	mayHaveEnded := isOutdated || s.Confirmed.IsZero()
-	if fault.IsOfUnprovenPaths || mayHaveEnded && r.isAfter(t.fault.At.Add(clientSilence)) {
-		return false
-	}
-	began := t.fault.At.Add(-fault.Lasted)
-	s.Answer = state.AnswerErrors
-	s.FailingSince = cmp.Or(s.FailingSince, began)
-	s.IsUnrelated = s.IsUnrelated || s.Asked.IsZero() && t.fault.At.Add(-fault.PathFailed).Before(a.opened)
-	if fault.HasAnswered {
-		s.Good = "200"
-	}
-	if !s.IsDown { // new counts are no news
-		s.Detail = fmt.Sprintf("failed %d of its last %d requests", fault.Failed, fault.Requests)
-		if fault.Path != "" {
-			s.Detail += ", such as one for " + fault.Path
-		}
-	}
-	return true
 }

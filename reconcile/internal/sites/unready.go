@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -18,12 +19,12 @@ import (
 const unreadyInterval = 15 * time.Second
 
 // findUnready returns that task of a target's service, or nil. A withheld one gets only its trials.
-func (r *round) findUnready(t *target) *state.Task {
-	task := imagecheck.FindUnpassed(r.v, t.service)
-	if task == nil || t.kind == kindClients || nodes.IsAbsent(r.v, task.Node) {
+func (r *round) findUnready(t *discovery.Target) *state.Task {
+	task := imagecheck.FindUnpassed(r.v, t.Service)
+	if task == nil || t.Kind == discovery.KindClients || nodes.IsAbsent(r.v, task.Node) {
 		return nil
 	}
-	isWithheld := slices.Contains(lookup.Service(r.v, t.service).Withheld, task.Gen)
+	isWithheld := slices.Contains(lookup.Service(r.v, t.Service).Withheld, task.Gen)
 	if isTrial := t.Task != ""; isTrial && t.Task != task.ID || !isTrial && isWithheld {
 		return nil
 	}
@@ -31,24 +32,24 @@ func (r *round) findUnready(t *target) *state.Task {
 }
 
 // isEarly reports whether the request for a target goes to a task that may still be starting.
-func (r *round) isEarly(t *target, unready *state.Task) bool {
-	if unready == nil || t.proxy != "" {
+func (r *round) isEarly(t *discovery.Target, unready *state.Task) bool {
+	if unready == nil || t.Proxy != "" {
 		return false
 	}
 	report := lookup.Report(r.v, unready.ID)
 	if isTrial := t.Task != ""; isTrial {
-		return !IsDueForTrial(lookup.Service(r.v, t.service), report)
+		return !IsDueForTrial(lookup.Service(r.v, t.Service), report)
 	}
 	return !imagecheck.HasFailed(report)
 }
 
 // isDueUnready reports whether a site is requested because its task is not ready.
-func (r *round) isDueUnready(t *target, w *watch, unready *state.Task) bool {
+func (r *round) isDueUnready(t *discovery.Target, w *watch, unready *state.Task) bool {
 	if unready == nil {
 		return false
 	}
 	report := r.v.Reports.Ref(unready.ID)
-	isDirect := t.proxy == "" && (t.route == nil || t.Task != "")
+	isDirect := t.Proxy == "" && (t.Route == nil || t.Task != "")
 	if !isDirect && !imagecheck.HasFailed(&report.Value) {
 		return false
 	}
@@ -60,19 +61,19 @@ func (r *round) isDueUnready(t *target, w *watch, unready *state.Task) bool {
 
 // discardsEarly reports whether the answer to an early request leaves the record as it is. Another one that does not
 // work only says that no task is ready.
-func (r *round) discardsEarly(t *target, s *state.Site, w *watch) bool {
+func (r *round) discardsEarly(t *discovery.Target, s *state.Site, w *watch) bool {
 	tried := *s
 	tried.Answer = w.answer
 	if tried.Answer == state.AnswerNoRoute {
 		tried.Answer = notFound
 	}
 	switch {
-	case !w.isEarly, t.grade(&tried, circumstances{isChanging: true}) == state.SiteWorking:
+	case !w.isEarly, (&evidence{Site: &tried, target: t, isChanging: true}).grade() == state.SiteWorking:
 		return false
 	case s.IsTrial, w.isExtra && (w.attempt == "" || s.ServedBy != w.attempt):
 		return true
 	}
-	if own := endpoints.Find(r.v, endpoints.Observer{}, t.service); own.WaivedCheck == "" && !isOff(own) {
+	if own := endpoints.Find(r.v, endpoints.Observer{}, t.Service); own.WaivedCheck == "" && !isOff(own) {
 		w.answer = state.AnswerNoTask
 	}
 	return false

@@ -1,9 +1,8 @@
 package ties
 
 import (
-	"time"
-
 	"slices"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -18,7 +17,7 @@ import (
 // This file orders a commit: on each network, new services start before the updates.
 
 // listenWait is how long an update waits for a new service to listen. It may have no port.
-const listenWait = 45 * time.Second
+const listenWait = deployment.NormalStart
 
 // AwaitedNewcomer returns the key of a new service that is starting on a network of an updated one, or "".
 func (c *Checker) AwaitedNewcomer(s *state.Stack, updated *manifest.Service, now time.Time) string {

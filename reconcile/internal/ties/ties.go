@@ -237,7 +237,7 @@ func (c *Checker) classifyDeployment(s *state.Stack) standing {
 		return stopped
 	case o.Kind == state.Stalled && !c.hasService(s, deployment.HasFailed):
 		return stuck
-	case o.Kind != "", c.hasRolledBack(s):
+	case o.Kind != "", c.hasGivenUpRelease(s):
 		return failed
 	case isReady, !s.Settled.IsZero() && s.Delay.ID == plan.ReasonWaiting:
 		return ready
@@ -255,8 +255,8 @@ func (c *Checker) hasService(s *state.Stack, matches func(*state.Service) bool) 
 	})
 }
 
-// hasRolledBack reports whether a service has given up the applied release, although others may still be rolling out.
-func (c *Checker) hasRolledBack(s *state.Stack) bool {
+// hasGivenUpRelease reports whether a service has given up the applied release, although others may still be rolling out.
+func (c *Checker) hasGivenUpRelease(s *state.Stack) bool {
 	applied := c.View.AppliedRelease(s)
 	return c.hasService(s, func(svc *state.Service) bool {
 		return deployment.HasJustFailed(s, svc) && svc.Bad == applied.Services[c.View.ServiceSpec(svc.Target).Name]

@@ -13,9 +13,8 @@ import (
 // isUndoneBySite reports whether the version that Git wants of a stack was rolled back for the answer of a site.
 func isUndoneBySite(v *state.View, s *state.Stack) bool {
 	last, _ := deployment.Latest(s)
-	isRolledBack := func(svc *state.Service) bool { return deployment.HasJustFailed(s, svc) }
 	hasEnded := last.Kind == state.RolledBack || last.Kind == state.Stalled
-	isUndone := deployment.WentBack(*s) || last.Kind == state.RolledBack || lookup.HasService(v, s.Name, isRolledBack)
+	isUndone := last.Kind == state.RolledBack || deployment.HasRolledBackAny(v, s)
 	isForSite := last.Reason.ID == plan.ReasonRouteErrors || last.Reason.Cause.Site != "" // a 503 lasts until the deadline
 	return hasEnded && isUndone && isForSite
 }

@@ -1,0 +1,51 @@
+package sites
+
+import (
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file compares the certificate of a site with its earlier ones. That only causes warnings.
+
+// Certificate is what a TLS handshake has shown.
+type Certificate struct {
+	MatchesHost bool      `json:"matchesHost"`
+	NotBefore   time.Time `json:"notBefore"`
+	NotAfter    time.Time `json:"notAfter"`
+}
+
+// ReceiveCertificate takes the certificate that came with an answer, or nil.
+func (c *Checker) ReceiveCertificate(id string, certificate *Certificate) {
+	if w := c.watches[id]; w != nil {
+		w.certificate = certificate
+	}
+}
+
+func (r *round) recordCertificate(s *state.Site, w *watch) {
+	switch {
+	case s.IsTrial, w.answer == state.AnswerNoRoute && s.Answer != notFound: // the proxy may still be loading its settings
+	case w.certificate != nil:
+		s.Certificate = w.certificate.compare(s.Certificate, r.now.Wall)
+	case statusOf(w.answer) != 0 && s.Grade == state.SiteWorking && !w.mustConfirm: // it works without TLS now
+		s.Certificate = state.SiteCertificate{}
+	}
+}
+
+func (c *Certificate) compare(before state.SiteCertificate, now time.Time) (next state.SiteCertificate) {
+	hasMatched := before.Status != "" && before.Status != state.CertificateNeverMatched
+	switch {
+	case !c.MatchesHost && hasMatched:
+		next.Status = state.CertificateMismatched
+	case !c.MatchesHost:
+		next.Status = state.CertificateNeverMatched
+	case now.After(c.NotAfter):
+		next = state.SiteCertificate{Status: state.CertificateExpired, Expires: c.NotAfter.UTC()}
+	case state.IsCertificateExpiring(c.NotBefore, c.NotAfter, now):
+		next = state.SiteCertificate{Status: state.CertificateExpiring, Expires: c.NotAfter.UTC()}
+	default:
+		next.Status = state.CertificateValid
+	}
+	next.IsAccepted = before.IsAccepted && next.Status == before.Status
+	return next
+}

@@ -1,0 +1,135 @@
+package sites
+
+import (
+	"strconv"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file requests sites between deployments. A poll that sees no change writes nothing.
+
+const (
+	pollPeriod = 5 * time.Minute
+	// pollSlot spreads the polls of a period over ten batches, so that an idle leader wakes only for those.
+	pollSlot = pollPeriod / 10
+	// problemPeriod is the longest time until the end of a reported problem is noticed.
+	problemPeriod = time.Minute
+)
+
+// Mode says how a request is sent.
+type Mode string
+
+// The modes.
+const (
+	ModeCheck     Mode = ""          // as a new visitor
+	ModePoll      Mode = "poll"      // with the cookies of the last poll, so that it starts no further session
+	ModeHandshake Mode = "handshake" // only the TLS handshake, which is no failed login and reaches no upstream
+)
+
+// nextSlot returns when the sites of a service are polled next.
+func nextSlot(service string, now time.Time) time.Time {
+	hash, _ := strconv.ParseUint(manifest.Hash(service)[:4], 16, 16)
+	offset := time.Duration(hash) * pollSlot % pollPeriod
+	return now.Add(-offset).Truncate(pollPeriod).Add(pollPeriod + offset)
+}
+
+// poll sends the periodic request of a site, if that is due.
+func (r *round) poll(id string, t *discovery.Target) {
+	s, w := r.sites[id], r.watches[id]
+	if s.IsTrial || t.Kind == discovery.KindClients || s.Asked.IsZero() {
+		return
+	}
+	if w.nextPoll.IsZero() {
+		w.nextPoll = nextSlot(t.Service, r.now.Log.Add(pollSlot)) // a new leader first learns which nodes have booted
+	}
+	mode := ModeHandshake
+	isDue := s.CertificateWarning() != "" && r.isAfter(w.contacted.Add(problemPeriod))
+	if r.isAfter(w.nextPoll) {
+		w.nextPoll = nextSlot(t.Service, r.now.Log)
+		switch periodic, isPolled := r.pollModeOf(t, s); {
+		case !isPolled:
+		case r.isDisturbed(t, s):
+			w.nextPoll = r.now.Log.Truncate(pollSlot).Add(pollSlot)
+		default:
+			mode = periodic
+			isDue = true
+		}
+		r.isAfter(w.nextPoll) // for the wake time
+	}
+	if !isDue {
+		return
+	}
+	if request, answer := r.prepare(t, s); answer == "" && max(request.Port, request.TLSPort) != 0 {
+		r.open(s, w, mode)
+		r.Requests[id] = request
+		r.Modes[id] = mode
+	}
+}
+
+// pollModeOf returns what a site gets in each period, if anything.
+func (r *round) pollModeOf(t *discovery.Target, s *state.Site) (mode Mode, isPolled bool) {
+	switch {
+	case r.v.ServiceSpec(lookup.Service(r.v, t.Service).Target).SkipsPolling:
+		return "", false
+	case !s.FailingSince.IsZero(), r.findUnready(t) != nil: // it is being requested already
+	case t.Kind == discovery.KindDeclared:
+		return ModePoll, true
+	case t.Kind == discovery.KindBehind && statusOf(r.twinOf(t, discovery.KindProxied).Answer)/100 == 2: // that reaches it
+	case hasPage(s.Good) && !r.leadsOutside(t, s):
+		return ModePoll, true
+	}
+	return ModeHandshake, s.Certificate.Status != ""
+}
+
+func hasPage(answer state.SiteAnswer) bool { return statusOf(answer) >= 200 && statusOf(answer) < 400 }
+
+// leadsOutside reports whether the upstream of a site is another machine.
+func (r *round) leadsOutside(t *discovery.Target, s *state.Site) bool {
+	u := t.Unknown
+	return u.Address != "" && !u.IsLoopback && !r.mayBeServedInside(s, unknownUpstream{Upstream: u})
+}
+
+// isDisturbed reports whether a poll could fail for a reason that is intended, or that is reported elsewhere.
+func (r *round) isDisturbed(t *discovery.Target, s *state.Site) bool {
+	a := r.activityOf(s)
+	isBeingDeployed := a.isBusy && r.now.Log.Before(a.changed.Add(longestPause)) && !a.opened.IsZero()
+	if isBeingDeployed || a.isInterrupted || len(offStacks(r.v, s, absentNodes(r.v))) > 0 {
+		return true
+	}
+	return !r.isSteady(t.Service) || !r.isSteady(t.Receiver())
+}
+
+// isSteady reports whether a service has a running task that is neither new nor on a node that has just booted.
+func (r *round) isSteady(service string) bool {
+	for _, t := range r.v.TasksOf(service) {
+		node, _ := r.v.Nodes.Get(t.Value.Node)
+		report := imagecheck.ReportOf(r.v, &t.Value)
+		isNew := r.now.Wall.Sub(time.Unix(report.StartedUnix, 0)).Abs() < deployment.NormalStart
+		if report.Running() && report.Ready() && !isNew && !node.Value.HasJustBooted(r.now.Log) {
+			return true
+		}
+	}
+	return false
+}
+
+// receive handles the answer to a request. A change that a poll has seen counts once a request without cookies sees it.
+func (r *round) receive(id string, t *discovery.Target) {
+	s, w := r.sites[id], r.watches[id]
+	w.isOpen = false
+	switch {
+	case w.mode == ModeCheck, w.mode == ModePoll && w.answer == state.AnswerTimeout: // a repeat would take too long
+		r.record(id, t)
+	case w.answer == state.AnswerUnknown, w.answer == tooManyRequests: // neither says anything about the site
+	case w.mode == ModeHandshake:
+		w.mustConfirm = w.certificate == nil && s.FailingSince.IsZero() && !r.leadsOutside(t, s)
+	default:
+		w.mustConfirm = r.interpret(t, w.answer) != s.Answer
+	}
+	r.recordCertificate(s, w)
+}
