@@ -19,6 +19,27 @@ func DatabasesOf(v *state.View, stack string, client *manifest.Service) []string
 	return migration.DatabasesOf(v, stack, client)
 }
 
+// ForeignClients returns the keys of the services of other stacks that use a service as their database.
+func ForeignClients(v *state.View, database string) []string {
+	return migration.ForeignClients(v, database)
+}
+
+// IsPlainProxy reports whether a service is a proxy that rolls back without its data.
+func IsPlainProxy(spec *manifest.Service) bool { return migration.IsPlainProxy(spec) }
+
+// CheckpointLacks describes what keeps some parts from undoing the updates of some services of a stack.
+func CheckpointLacks(v *state.View, stack string, updated []*manifest.Service, parts []state.Copy) []string {
+	return migration.Lacks(v, stack, updated, parts)
+}
+
+// DeployedBefore returns the deployment whose images last wrote the data of a checkpoint.
+func DeployedBefore(v *state.View, c *state.Copy) (state.Outcome, bool) {
+	return migration.DeployedBefore(v, c)
+}
+
+// ReasonCheckpointSkipped is the note of a deployment that has started a new image on data without a checkpoint.
+const ReasonCheckpointSkipped = migration.ReasonSkipped
+
 // HasStarted reports whether a container of a task has ever run.
 func HasStarted(v *state.View, t state.Task) bool { return migration.HasStarted(v, t) }
 
@@ -77,7 +98,7 @@ func (s *serviceRun) rollBackAfterUndo(svc *state.Service) bool {
 	}
 	svc.Reason = undo.Why.Restate("%s; no client had written to the new version, so its data went back too, "+
 		"and what it wrote is set aside for 7 days as copy %s", undo.Why.Message, undo.SetAside)
-	svc.Reason.Message += migration.WarnOfOtherWriters(s.v, s.name, undo)
+	svc.Reason.Message += migration.DescribeSetAside(s.v, s.name, undo) + migration.MentionSkipped(s.v, s.name)
 	svc.Reason.Message += migration.ExplainUndone(s.v, s.name, s.v.ServiceSpec(svc.Target))
 	s.rollback(svc)
 	return true

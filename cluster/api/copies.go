@@ -50,6 +50,11 @@ type DataCopy struct {
 	Path    string         `json:"path,omitempty"`
 	// Skipped says why a checkpoint lacks this data.
 	Skipped string `json:"skipped,omitempty"`
+	// Warnings name what else its restore loses: the writes of other stacks, or unlogged tables.
+	Warnings []string `json:"warnings,omitempty"`
+	// FileList is where its node lists the new and changed host files in replaced data, if there are any. Each name is
+	// relative to Path, and ends with a NUL.
+	FileList string `json:"fileList,omitempty"`
 	// Returning is set while the files of a container wait for its restart. Problem says why they last failed to return.
 	Returning bool   `json:"returning,omitempty"`
 	Problem   string `json:"problem,omitempty"`

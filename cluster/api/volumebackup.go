@@ -394,6 +394,8 @@ type VolumeOperation struct {
 	OldData  bool              `json:"oldData,omitempty"` // replaced data is kept; see DiscardOldData
 	// SetAside is set if the old data is a [DataCopy] with the ID of the operation.
 	SetAside bool `json:"setAside,omitempty"`
+	// HostFiles counts the new and changed files of host paths in that copy.
+	HostFiles int `json:"hostFiles,omitempty"`
 	// OldPaths says where on its node a restore keeps the replaced files of host paths.
 	OldPaths string `json:"oldPaths,omitempty"`
 	// Kept names the host paths whose files a recovery has used instead of the snapshot.
@@ -434,6 +436,8 @@ type DataRollback struct {
 	Untouched []string          `json:"untouched,omitempty"` // the stack's other volumes
 	// Lacks describes the databases and the deleted parts of a checkpoint that are not restored.
 	Lacks []string `json:"lacks,omitempty"`
+	// Warnings name what else is lost: the writes of other stacks, or unlogged tables.
+	Warnings []string `json:"warnings,omitempty"`
 	// From is the revision to which another rollback with data can return, if there is one.
 	From manifest.Revision `json:"from,omitzero"`
 }

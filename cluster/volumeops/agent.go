@@ -79,6 +79,9 @@ func (j *job) Run(ctx context.Context) {
 	r := workflow.Report{Done: true, Snapshots: j.snapshots, Sizes: j.sizes, IsRefusal: errors.Is(err, errNoCheck)}
 	if err != nil && ctx.Err() == nil {
 		j.Logger.Warn("volume operation failed", "operation", j.op.ID, "phase", string(j.op.Phase), "err", err)
+		if j.op.Undoes != "" && j.op.Phase != workflow.Reverting { // the refusal becomes a part of the outcome
+			err = withoutFileName(err)
+		}
 		r.Error = fmt.Sprintf("%.1000s", err)
 		r.Done = j.op.Phase != workflow.Reverting // no service may start on half-swapped data
 	}
@@ -180,8 +183,9 @@ func (j *job) perform(ctx context.Context) (err error) {
 		return err
 	}
 	if j.op.Phase == workflow.Swapping { // a refusal must come before the first change
-		for _, part := range j.ownParts() {
-			if err := j.eachPlace(part, func(p *place) error { return j.saveChanges(ctx, p) }); err != nil {
+		for i, part := range j.ownParts() {
+			save := func(p *place) error { return cmp.Or(j.saveChanges(ctx, p), j.listHostFiles(i, part, p)) }
+			if err := j.eachPlace(part, save); err != nil {
 				return err
 			}
 		}

@@ -80,6 +80,8 @@ type draft struct {
 	mirror filetree.Mirror
 	// hadSocket is set if the old version served on a Unix socket in it, whose clients cannot be observed.
 	hadSocket bool
+	// isUnlogged is [state.Copy.HasUnloggedTables] in any log format.
+	isUnlogged bool
 }
 
 func (k *keeper) lockOf(stack string) *sync.Mutex {
@@ -177,8 +179,11 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 
 	stopped, running := k.splitByWriters(drafts)
 	var unit []*database
-	if isFirst { // before their pause, so that no write is both missing from the copy and unnoticed
+	var host *hostWatch
+	if isFirst { // before the last pass, so that no write is both missing from the copy and unnoticed
 		unit = k.watchDatabases(request.Task, targets, drafts)
+		host = k.watchHost(request.Task, stopped, unit)
+		defer k.endUnusedWatch(request.Task, host)
 	}
 	k.finishPaused(ctx, running)
 	for _, d := range stopped {
@@ -192,8 +197,12 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 			d.fail(withPlaces([]*place{d.place}, func() error { return d.mirror.Sync(d.data) }))
 		}
 	}
+	for _, d := range running {
+		d.isUnlogged = d.Skipped == "" && hasUnloggedTables(context.WithoutCancel(ctx), d.Path)
+		d.HasUnloggedTables = d.isUnlogged && k.View().Format >= unloggedFormat
+	}
 	if isFirst {
-		k.beginWatch(request.Task, drafts, stopped, unit)
+		k.beginWatch(request.Task, drafts, stopped, unit, host)
 	}
 	return k.commit(ctx, drafts)
 }
@@ -327,7 +336,7 @@ func (d *draft) fail(err error) {
 	case errors.Is(err, context.DeadlineExceeded):
 		d.Skipped = "could not be copied in time"
 	default:
-		d.Skipped = fmt.Sprintf("could not be copied: %.200s", err)
+		d.Skipped = fmt.Sprintf("could not be copied: %.200s", withoutFileName(err))
 	}
 	if d.IsDiscarded = copies.RemoveData(&d.Copy) != nil; !d.IsDiscarded {
 		d.Path = ""
@@ -464,8 +473,15 @@ func findObstacles(ctx context.Context, host feature.Host, selection api.VolumeS
 		if err != nil {
 			continue
 		}
-		if _, why := findObstacle(ctx, p, root); ctx.Err() == nil {
+		_, why := findObstacle(ctx, p, root)
+		var ofOwnData, ofDatabase string
+		if why == "" {
+			ofOwnData, ofDatabase = forecastRefusals(ctx, v, root, p)
+		}
+		if ctx.Err() == nil {
 			obstacles[key] = why
+			obstacles[workflow.ObstacleOfOwnData+key] = ofOwnData
+			obstacles[workflow.ObstacleOfDatabase+key] = ofDatabase
 		}
 	}
 	return obstacles

@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -24,7 +25,7 @@ import (
 
 // Reasons of events.
 const (
-	ReasonCheckpointSkipped = "checkpoint.skipped"
+	ReasonCheckpointSkipped = reconcile.ReasonCheckpointSkipped
 	ReasonSetAside          = "copy.kept"
 	ReasonCopyEvicted       = "copy.evicted"
 )
@@ -219,6 +220,7 @@ func (s *service) listCopies(_ context.Context, r api.Reader, q api.StackQuery) 
 				ID: c.ID, Kind: c.Kind, Stack: c.Stack, Data: c.Volume.Name, Node: v.NodeName(c.Volume.Node),
 				Taken: c.Taken, Expires: c.Taken.Add(copies.Lifetime), Bytes: c.Bytes, Path: c.Path, Skipped: c.Skipped,
 				Images: slices.Compact(slices.Sorted(maps.Values(c.Images))), Returning: c.Wanted != c.Returned, Problem: c.Problem,
+				Warnings: workflow.RestoreWarnings(v, &c), FileList: fileListOf(&c),
 			})
 		}
 	}

@@ -26,7 +26,7 @@ func (k *keeper) recordLinks(ctx context.Context, spec *manifest.Service, stack 
 		real, err := filepath.EvalSymlinks(path)
 		stored, isStored := links.Get(v, path)
 		switch {
-		case err != nil || real == stored.Value || hostpath.IsSystem(real):
+		case err != nil || real == stored.Value || hostpath.IsUnsaved(real):
 		case real != path:
 			items = append(items, state.Item{links.Set(path, real)})
 		case isStored:

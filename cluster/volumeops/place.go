@@ -236,7 +236,7 @@ func (p *place) dropStaged() error {
 	}
 	names := []string{stagedName, scratchName, savedName, changesName, planName}
 	if !exists(p.file(replacedName)) { // the replaced data lacks the same paths
-		names = append(names, gapsName)
+		names = append(names, gapsName, fileListName)
 	}
 	var err error
 	for _, name := range names {

@@ -104,7 +104,7 @@ func (p *place) explainNoData(written string) (string, error) {
 		return "socket, pipe or device", nil
 	case hostpath.IsWithin(p.view, real):
 		return "contains the data directory of gitopsd", nil
-	case hostpath.IsSystem(real) && !hostpath.IsSystem(written):
+	case hostpath.IsUnsaved(real) && !hostpath.IsUnsaved(written):
 		return "link to a system path", nil
 	}
 	return "", nil
@@ -169,7 +169,7 @@ func (s *service) measureItems(ctx context.Context, items []workflow.DataItem) m
 			item.Part.HostPaths = map[string]string{item.Volume.Name: item.Volume.Name}
 		}
 		host := item.Part.HostPaths[item.Volume.Name]
-		isUnwanted := host != "" && item.Part.Policy.Repository == "" && (hostpath.IsSystem(host) || item.Part.Service == "")
+		isUnwanted := host != "" && item.Part.Policy.Repository == "" && (hostpath.IsUnsaved(host) || item.Part.Service == "")
 		if item.Volume.Node == s.ID && !item.Part.InPlace && !isUnwanted {
 			started[workflow.Key(item.Volume)] = s.startMeasurement(ctx, item)
 		}
@@ -226,7 +226,7 @@ func (s *service) listDataStatus(ctx context.Context, r api.Reader, q api.StackQ
 	for _, stack := range stacks {
 		for _, row := range workflow.UntrackedData(v, stack) {
 			at := slices.IndexFunc(rows, func(o api.DataStatus) bool {
-				isPartOfIt := o.Key != "" && row.State == api.DataExcluded && hostpath.IsWithin(row.Name, o.Name) && !hostpath.IsSystem(o.Name)
+				isPartOfIt := o.Key != "" && row.State == api.DataExcluded && hostpath.IsWithin(row.Name, o.Name) && !hostpath.IsUnsaved(o.Name)
 				return o.Name == row.Name || isPartOfIt
 			})
 			if at < 0 {

@@ -15,13 +15,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/internal/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file proves that restoring a failed task's checkpoints hides no write that anybody relies on. The evidence is in
@@ -46,8 +46,7 @@ type watch struct {
 	// others are the paths without a checkpoint of their own to which it can write. They must stay unchanged.
 	others []string
 	unit   []*database
-	// hostWrites are the watches of the file systems. One that the kernel has refused is nil.
-	hostWrites, otherWrites *os.File
+	host   *hostWatch
 
 	withholding sync.Mutex
 	withheld    string // describes the rules in force
@@ -110,11 +109,11 @@ func (k *keeper) watchDatabases(task string, targets []workflow.CheckpointTarget
 }
 
 // beginWatch marks the drafts that only a task and its unit use as exclusive, if all its other effects can be observed.
-func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*database) {
+func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*database, host *hostWatch) {
 	v, nets := k.View(), k.Worker.TaskNetwork()
 	e, _ := v.Tasks.Get(task)
 	spec := v.ServiceSpec(e.Value.Spec)
-	w := &watch{observed: observed{task: e.Value}, since: time.Now().Add(-clockTick)}
+	w := &watch{observed: observed{task: e.Value}, since: time.Now().Add(-clockTick), host: host}
 	isObservable := nets != nil && spec.NetworkMode != "host" && workflow.SharedStorageOf(v, e.Value.Stack, spec) == ""
 	if !w.sort(drafts, stopped) || !isObservable || spec.Job() {
 		return
@@ -130,48 +129,13 @@ func (k *keeper) beginWatch(task string, drafts, stopped []*draft, unit []*datab
 		k.Logger.Warn("cannot watch for clients; a failure will not be undone automatically", "task", task, "err", err)
 		return
 	}
-	k.watchHost(v, w)
 	if earlier, existed := k.watches.Swap(task, w); existed {
-		earlier.(*watch).endHostWatch()
+		earlier.(*watch).host.end()
 	}
 	k.withhold(v, w)
 	for _, d := range w.parts(true) {
 		d.IsExclusive = true
 	}
-}
-
-// watchHost objects to restoring the data of a unit once a program of the host has written to it.
-func (k *keeper) watchHost(v *state.View, w *watch) {
-	var dirs []string
-	for _, d := range w.parts(true) {
-		dir := d.place.outside(d.place.path)
-		resolved, _ := filepath.EvalSymlinks(dir) // otherwise the watch fails
-		dirs = append(dirs, cmp.Or(resolved, dir))
-	}
-	tasks := []state.Task{w.task}
-	for _, db := range w.unit {
-		tasks = append(tasks, db.task)
-	}
-	var mounts []manifest.Mount
-	for _, t := range tasks {
-		for _, c := range v.ServiceSpec(t.Spec).Containers {
-			mounts = append(mounts, c.Mounts...)
-		}
-	}
-	found := func(path string) { w.object("a program of the host has written " + path) }
-	var err error
-	if w.hostWrites, err = watchHostWrites(dirs, mounts, found); err != nil {
-		w.object("the node cannot tell whether a program of the host has written there: " + err.Error())
-	}
-	if w.otherWrites, err = watchOtherWrites(dirs, k.Worker.Cgroup(""), found); err != nil {
-		k.Logger.Warn("cannot watch for files that are moved in or written through other mounts; an undo would set them aside",
-			"task", w.task.ID, "err", err)
-	}
-}
-
-func (w *watch) endHostWatch() {
-	_ = w.hostWrites.Close() // nothing was written
-	_ = w.otherWrites.Close()
 }
 
 // sort divides the task's own drafts into those that can be restored and the others. It reports whether any can.
@@ -182,6 +146,7 @@ func (w *watch) sort(drafts, stopped []*draft) bool {
 		}
 		switch {
 		case d.IsIndirect: // a connection shows its use
+		case d.Skipped != "" && hostpath.IsCache(d.Part.HostPaths[d.Volume.Name]): // the outcome names it
 		case d.place == nil:
 			return false
 		case d.Skipped != "" || d.IsShared || !slices.Contains(stopped, d):
@@ -264,7 +229,7 @@ func (k *keeper) dropWatches(v *state.View) {
 		}
 		k.withhold(v, w)
 		k.watches.Delete(task)
-		w.endHostWatch()
+		w.host.end()
 		_ = k.Worker.TaskNetwork().EndWatch(w.task.ID) // the task may be gone
 		for _, db := range w.unit {
 			if k.databases.CompareAndDelete(db.task.ID, db) && k.watchOf(db.task.ID) == nil {
@@ -296,6 +261,11 @@ func (j *job) checkUndo(ctx context.Context) error {
 	if slices.ContainsFunc(parts, func(d *draft) bool { return mayHaveSocket(ctx, d.place) }) {
 		w.object(objectionSocket)
 	}
+	for _, d := range parts {
+		if why := w.host.objectionTo(d); why != "" {
+			w.object(why)
+		}
+	}
 	for _, path := range w.others {
 		if w.objection.Load() == nil && mayHaveChanged(ctx, path, w.since) {
 			w.object("it may have written to " + path + ", which is shared or has no checkpoint")
@@ -310,16 +280,23 @@ func (j *job) checkUndo(ctx context.Context) error {
 // checkContact returns an error unless nothing outside a task's unit has reached it, or it has changed no data.
 func (j *job) checkContact(ctx context.Context, w *watch, withDatabases bool) error {
 	hasStopped := j.op.Phase == workflow.Swapping
+	socket := findMountedSocket(ctx, j.View(), j.cfg.DataRoot, w.task)
 	switch contact := j.keeper.contactOf(&w.observed, hasStopped); {
-	case contact.Others:
-		mayHaveMigratedServer := contact.Servers && !workflow.IsProxy(j.View(), w.task)
+	case contact.Others || socket != "":
+		mayHaveMigratedServer := (contact.Servers || socket != "") && !workflow.IsProxy(j.View(), w.task)
 		if withDatabases || contact.Members || mayHaveMigratedServer || slices.ContainsFunc(w.drafts, hasChanged(ctx)) {
-			return errors.New(objectionContact)
+			return errors.New(cmp.Or(socket, objectionContact))
 		}
 	case contact.Members:
 		for _, db := range w.unit {
 			if why := db.objection.Load(); why != nil {
 				return errors.New("it has used its database, and " + *why)
+			}
+			if slices.ContainsFunc(db.drafts, func(d *draft) bool { return d.isUnlogged }) {
+				return errors.New("it has used its database " + db.task.Key() + ", whose unlogged tables a restore would empty")
+			}
+			if clients := reconcile.ForeignClients(j.View(), db.task.Key()); len(clients) > 0 { // since the checkpoint
+				return errors.New("it has used its database " + db.task.Key() + ", which " + clients[0] + " uses too")
 			}
 			if j.keeper.contactOf(&db.observed, hasStopped && withDatabases).Others || !hasStopped && j.keeper.hasIdleClient(db, w) {
 				return errors.New("it has used its database " + db.task.Key() + ", and so has another client")

@@ -320,6 +320,9 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 		out.text = cmp.Or(api.LabelOf(&s), activity(s.Outcome))
 	}
 	field("Outcome", out)
+	if s.Outcome.Reason.ID == reconcile.ReasonCheckpointSkipped {
+		field("Note", text(s.Outcome.Reason.Message))
+	}
 	field("Revision", text(runs(&s)))
 	if s.Revision.Commit != "" && s.Revision != s.Outcome.Revision {
 		field("In Git", text(revision(s.Revision)))

@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -17,18 +20,25 @@ import (
 )
 
 func (c *cli) volumeCopiesCmd() *cobra.Command {
-	return c.watchable(&cobra.Command{
+	var filesOf string
+	cmd := c.watchable(&cobra.Command{
 		Use:   "copies [STACK]",
 		Short: "List checkpoints and data that was set aside",
 		Long: `List the copies that nodes keep for seven days: checkpoints from before a new image started, and
 data that gitopsd has deleted or replaced. Bring one back with volume recover, or delete it with
 volume discard. With -o wide, also show where its files are.
 
+With --files, list the new and changed host files that an undo or a restore has set aside, by their
+paths in the copy. File names stay on the node, so run that there, as root.
+
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl volume copies shop",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 	}, func(ctx context.Context, args []string) error {
+		if filesOf != "" {
+			return c.listHostFiles(ctx, filesOf)
+		}
 		if err := c.only("wide", "name"); err != nil {
 			return err
 		}
@@ -47,6 +57,39 @@ Exit codes: 0 success, 2 error.`,
 		}
 		return c.print(&t, list(all))
 	})
+	cmd.Flags().StringVar(&filesOf, "files", "", "list the host files that were set aside as this `copy`")
+	return cmd
+}
+
+func (c *cli) listHostFiles(ctx context.Context, id string) error {
+	found, err := c.findCopies(ctx, api.CopyRef{ID: id})
+	if err = cmp.Or(c.only(), err); err != nil {
+		return err
+	}
+	if len(found) == 0 || found[0].FileList == "" {
+		return fmt.Errorf("there is no copy %q of replaced data: see `gitopsctl volume copies`", id)
+	}
+	var paths []string
+	var unread error
+	for _, d := range found {
+		names, err := os.ReadFile(d.FileList)
+		if errors.Is(err, fs.ErrNotExist) { // it has no such files, or is on another node
+			_, err = os.Lstat(d.Path)
+		}
+		if err != nil {
+			unread = fmt.Errorf("cannot list the files of %s: %w; run this on %s, as root", d.Data, err, d.Node)
+		}
+		for name := range strings.FieldsFuncSeq(string(names), func(r rune) bool { return r == 0 }) {
+			paths = append(paths, filepath.Join(d.Path, name))
+		}
+	}
+	if c.structured() {
+		return cmp.Or(c.printData(list(paths)), unread)
+	}
+	for _, path := range paths {
+		fmt.Fprintln(c.out, cleanLine(path))
+	}
+	return unread
 }
 
 func (c *cli) dataCopies(ctx context.Context, stack string) ([]api.DataCopy, error) {
@@ -105,6 +148,9 @@ func (c *cli) recoverCopy(ctx context.Context, ref api.CopyRef, yes bool) error 
 		namesOfCopies(found), first.Taken.UTC().Format(time.RFC3339))
 	if len(first.Images) > 0 {
 		loss += "; the copy was written by " + state.ListSome(first.Images) + ", and the code stays as it is"
+	}
+	for _, d := range found {
+		loss = strings.Join(append([]string{loss}, d.Warnings...), "; ")
 	}
 	if err := c.confirmDataLoss(ctx, loss, yes); err != nil {
 		return err

@@ -150,6 +150,7 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, parti
 	if len(plan.Untouched) > 0 {
 		loss += ", and does not restore " + strings.Join(plan.Untouched, ", ")
 	}
+	loss = strings.Join(append([]string{loss}, plan.Warnings...), "; ")
 	if err := c.confirmDataLoss(ctx, loss, yes); err != nil {
 		return err
 	}

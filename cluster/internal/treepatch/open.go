@@ -13,11 +13,11 @@ import (
 
 // CheckClosed returns an error if another process has open or has mapped one of some files of the live tree.
 func (p *Patch) CheckClosed(paths []string) error {
-	files := map[inode]string{}
+	files := map[inode]bool{}
 	numbers := map[string]bool{}
 	for _, name := range paths {
 		if e, err := lookUp(p.Live, name, true); err == nil && e.kind() != 0 && !e.isDir() {
-			files[e.inode()] = e.path
+			files[e.inode()] = true
 			numbers[strconv.FormatUint(e.Ino, 10)] = true
 		}
 	}
@@ -34,10 +34,9 @@ func (p *Patch) CheckClosed(paths []string) error {
 		}
 		dir := "/proc/" + process.Name()
 		for _, link := range slices.Concat(descriptorsOf(dir), mappingsOf(dir, numbers)) {
-			if name := files[inodeAt(link)]; name != "" {
+			if files[inodeAt(link)] {
 				command, _ := os.ReadFile(dir + "/comm") // it may have exited
-				return fmt.Errorf("%s has changed, and process %s (%q) has it open", name, process.Name(),
-					bytes.TrimSpace(command))
+				return fmt.Errorf("a file has changed, and process %s (%q) has it open", process.Name(), bytes.TrimSpace(command))
 			}
 		}
 	}

@@ -214,7 +214,7 @@ func TestCheckClosedFindsAnotherProcess(t *testing.T) {
 	must(t, reader.Start())
 	t.Cleanup(func() { _ = reader.Wait() })
 	must(t, p.CheckClosed([]string{".", "closed", "missing"}))
-	if err := p.CheckClosed([]string{"closed", "open"}); err == nil || !strings.Contains(err.Error(), "/open has changed") {
+	if err := p.CheckClosed([]string{"closed", "open"}); err == nil || !strings.Contains(err.Error(), `("sleep") has it open`) {
 		t.Errorf("got %v", err)
 	}
 }

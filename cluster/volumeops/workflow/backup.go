@@ -230,7 +230,7 @@ func describeOmissions(v *state.View, name string, part Part) string {
 		explained = append(explained, p.Volumes...)
 	}
 	for _, e := range v.Volumes.All() {
-		isSystem := spec.Backup.MaxSize > 0 && e.Value.Kind == manifest.MountBind && hostpath.IsSystem(e.Value.Name)
+		isSystem := spec.Backup.MaxSize > 0 && e.Value.Kind == manifest.MountBind && hostpath.IsUnsaved(e.Value.Name)
 		if isSystem || m.writes(e.Value) && c.isSavedByOther(m, e.Value) {
 			explained = append(explained, e.Value)
 		}

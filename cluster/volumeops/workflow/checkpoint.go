@@ -2,7 +2,6 @@ package workflow
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -18,6 +17,9 @@ import (
 
 // keptCheckpoints is how many checkpoints of working versions a volume has for each service that causes them.
 const keptCheckpoints = 2
+
+// skippedShared is why a database is left alone when one of its clients is updated.
+const skippedShared = "holds a database that another stack uses"
 
 // CheckpointTarget is one volume that a new image may migrate.
 type CheckpointTarget struct {
@@ -78,7 +80,8 @@ func hasNeverWorked(v *state.View, svc *state.Service) bool {
 
 func hasCheckpoints(v *state.View, stack *state.Stack, spec *manifest.Service) bool {
 	_, isPreview := state.ParentSource(stack.Source)
-	return v.Format >= state.CopiesFormat && !isPreview && !spec.SkipsCheckpoints && spec.Schedule == nil
+	return v.Format >= state.CopiesFormat && !isPreview && !spec.SkipsCheckpoints && spec.Schedule == nil &&
+		!reconcile.IsPlainProxy(spec)
 }
 
 func stableRelease(v *state.View, stack *state.Stack) *state.Release {
@@ -121,10 +124,12 @@ func CheckpointTargets(v *state.View, request api.CheckpointRequest) (targets []
 	t := e.Value
 	stack, _ := applied(v, t.Stack)
 	spec := v.ServiceSpec(t.Spec)
-	isInterim := request.IsInterim || reconcile.CheckpointLeftBy(v, t.Stack, spec) != nil
+	isInterim := request.IsInterim || downgradeTo(v, t.Stack, spec) != nil
+	isUpdatedDatabase := func(key string) bool { return isSharedDatabase(v, key) && isBeingUpdated(v, key) }
 	for _, target := range targetsOf(v, t.Stack, spec) {
 		isOwn := target.Volume.Node == t.Node && reconcile.MountsVolume(t, spec, target.Volume)
-		if !isOwn && !target.IsIndirect {
+		takesItsOwn := target.Skipped == skippedShared && slices.ContainsFunc(target.Writers, isUpdatedDatabase)
+		if !isOwn && !target.IsIndirect || takesItsOwn && target.IsIndirect {
 			continue
 		}
 		target.ID = manifest.Hash([]any{t.Stack, stack.Outcome.Started})[:12]
@@ -139,6 +144,33 @@ func CheckpointTargets(v *state.View, request api.CheckpointRequest) (targets []
 		targets = append(targets, target)
 	}
 	return targets
+}
+
+// downgradeTo returns the checkpoint of the images of a spec if they are older than the service's deployed ones, or nil.
+// They are newer if the service has left the deployed ones before it left them.
+func downgradeTo(v *state.View, stack string, spec *manifest.Service) *state.Copy {
+	svc, _ := v.Services.Get(state.ServiceKey(stack, spec.Name))
+	next := reconcile.CheckpointLeftBy(v, stack, spec)
+	deployed := imagesOf(v.ServiceSpec(svc.Value.Stable))
+	wasLeftEarlier := func(c state.Copy) bool {
+		return c.Kind == state.CopyCheckpoint && !c.IsInterim && c.Images[spec.Name] == deployed && c.Created.Before(next.Created)
+	}
+	if next == nil || deployed != imagesOf(spec) && slices.ContainsFunc(state.CopiesOf(v, stack), wasLeftEarlier) {
+		return nil
+	}
+	return next
+}
+
+func isSharedDatabase(v *state.View, key string) bool {
+	return len(reconcile.ForeignClients(v, key)) > 0
+}
+
+// isBeingUpdated reports whether a service has yet to finish its rollout to the applied release.
+func isBeingUpdated(v *state.View, key string) bool {
+	stack, name, _ := strings.Cut(key, "/")
+	_, rel := applied(v, stack)
+	svc, _ := v.Services.Get(key)
+	return svc.Value.Step != state.StepDone || svc.Value.Target != rel.Services[name] && svc.Value.Bad != rel.Services[name]
 }
 
 // lastImages returns the deployed images of some services of a stack, and of their clients.
@@ -169,6 +201,7 @@ func targetsOf(v *state.View, name string, spec *manifest.Service) (targets []Ch
 		}
 	}
 	c := &coverage{v: v}
+	mustKeepRunning := func(key string) bool { return key != members[0].key() && isSharedDatabase(v, key) }
 	for i, m := range members {
 		var written Group
 		for _, e := range v.Volumes.All() {
@@ -182,6 +215,9 @@ func targetsOf(v *state.View, name string, spec *manifest.Service) (targets []Ch
 			if !slices.ContainsFunc(written, isOuter) && !slices.ContainsFunc(targets, isListed) {
 				target := c.targetOf(m, vol)
 				target.IsIndirect = i > 0
+				if target.Skipped == "" && slices.ContainsFunc(target.Writers, mustKeepRunning) {
+					target.Skipped = skippedShared
+				}
 				targets = append(targets, target)
 			}
 		}
@@ -189,13 +225,14 @@ func targetsOf(v *state.View, name string, spec *manifest.Service) (targets []Ch
 	return targets
 }
 
-// mayMigrate reports whether a service writes to a volume that is more than logs or a cache.
+// mayMigrate reports whether a service writes to a volume that is more than logs.
 func (c *coverage) mayMigrate(m member, vol state.Volume) bool {
 	isOfImage := vol.Kind == manifest.MountAnonymous && vol.Stack == m.stack.Name && vol.Service == m.spec.Name
 	if !isOfImage && !m.writes(vol) || vol.Removing != nil || vol.Unwritten {
 		return false
 	}
-	isDisposable := hostpath.IsWithinAny(HostPathOf(c.v, vol), []string{"/var/log", "/var/cache"})
+	host := HostPathOf(c.v, vol)
+	isDisposable := hostpath.IsWithin(host, "/var/log") || host == "/var/cache"
 	return !isDisposable && c.usesCopy(m, vol)
 }
 
@@ -225,7 +262,7 @@ func (c *coverage) targetOf(m member, vol state.Volume) CheckpointTarget {
 	switch {
 	case strings.HasPrefix(host, "/tmp/"):
 		t.Skipped = "is in /tmp"
-	case host != "" && hostpath.IsSystem(host):
+	case host != "" && hostpath.IsUnsaved(host):
 		t.Skipped = state.SkippedSystemPath
 	case host == "" && !reconcile.IsPortable(&m.rel.Stack, vol):
 		t.Skipped = "is provided by a volume driver"
@@ -279,88 +316,6 @@ func ObsoleteCheckpoints(all []state.Copy) []state.Copy {
 	}
 	slices.SortStableFunc(all, func(a, b state.Copy) int { return cmp.Compare(rank(a), rank(b)) })
 	return all[:max(0, len(all)-keptCheckpoints+1)]
-}
-
-// UndoNotes says whether the new images of a revision can be undone with their data. findObstacles returns, by volume
-// key, why a node would take no checkpoint.
-func UndoNotes(
-	v *state.View, b *manifest.Bundle, steps []reconcile.Step, findObstacles func([]state.Volume) map[string]string,
-) (notes []string) {
-	specs, targets := map[string]*manifest.Service{}, map[string][]CheckpointTarget{}
-	var volumes []state.Volume
-	for _, step := range steps {
-		key := state.ServiceKey(step.Stack, step.Service)
-		if spec := bumpedSpec(v, b, step); spec != nil && specs[key] == nil {
-			specs[key] = spec
-			targets[key] = slices.DeleteFunc(targetsOf(v, step.Stack, spec), func(t CheckpointTarget) bool {
-				return t.Skipped == state.SkippedSystemPath
-			})
-			for _, t := range targets[key] {
-				if t.Skipped == "" {
-					volumes = append(volumes, t.Volume)
-				}
-			}
-		}
-	}
-	obstacles := findObstacles(volumes)
-	var covered []string
-	for _, key := range state.Keys(specs) {
-		stack, _, _ := strings.Cut(key, "/")
-		manual := manualReasons(v, stack, specs[key], targets[key])
-		switch gaps, old := checkpointGaps(v, stack, specs[key], targets[key], obstacles), reconcile.CheckpointLeftBy(v, stack, specs[key]); {
-		case old != nil:
-			notes = append(notes, fmt.Sprintf("%s returns to an older image, on data that a newer one has used. "+
-				"To take the data back too, first run `%s`.", key, rollbackCommandFor(v, old)))
-		case len(gaps) > 0:
-			notes = append(notes, fmt.Sprintf("No checkpoint can undo all changes of %s: %s.", key, state.ListSome(gaps)))
-		case len(targets[key]) == 0:
-		case specs[key].Replicas > 1 && !slices.ContainsFunc(targets[key], func(t CheckpointTarget) bool { return !t.IsIndirect }):
-			// Its other replicas keep writing to the database, so taking that back is no advice to give in advance.
-		case len(manual) > 0:
-			notes = append(notes, fmt.Sprintf("If %s fails, its data may need `gitopsctl rollback %s --with-data`: %s.",
-				key, stack, state.ListSome(manual)))
-		default:
-			covered = append(covered, key)
-		}
-	}
-	if len(covered) > 0 {
-		notes = append(notes, "These can go back by themselves, with their data: "+state.ListSome(covered)+".")
-	}
-	return notes
-}
-
-// bumpedSpec returns the next spec of a step's service if that has other images, or nil.
-func bumpedSpec(v *state.View, b *manifest.Bundle, step reconcile.Step) *manifest.Service {
-	at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == step.Stack })
-	svc, isKnown := v.Services.Get(state.ServiceKey(step.Stack, step.Service))
-	if at < 0 || !isKnown || step.Action != reconcile.ActReplace {
-		return nil
-	}
-	stack, _ := applied(v, step.Stack)
-	spec := b.Stacks[at].Service(step.Service)
-	if spec == nil || !hasCheckpoints(v, stack, spec) || imagesOf(spec) == imagesOf(v.ServiceSpec(svc.Value.Target)) {
-		return nil
-	}
-	return spec
-}
-
-func checkpointGaps(
-	v *state.View, stack string, spec *manifest.Service, targets []CheckpointTarget, obstacles map[string]string,
-) (gaps []string) {
-	for _, t := range targets {
-		if why := cmp.Or(t.Skipped, obstacles[Key(t.Volume)]); why != "" {
-			gaps = append(gaps, t.Volume.Name+" "+why)
-		}
-	}
-	for _, key := range reconcile.DatabasesOf(v, stack, spec) {
-		if !strings.HasPrefix(key, stack+"/") {
-			gaps = append(gaps, "its database "+key+" is in another stack")
-		}
-	}
-	if target := SharedStorageOf(v, stack, spec); target != "" {
-		gaps = append(gaps, target+" is on shared storage")
-	}
-	return gaps
 }
 
 // SharedStorageOf returns a container path at which a service writes to a file server, or "".

@@ -79,14 +79,29 @@ func recordUndo(v *state.View, op *Operation) (item state.Item) {
 		e.Value.Refusal = ""
 		e.Value.WithDatabases = true
 	}
+	svc, isKnown := v.Services.Get(op.Undoes)
+	// The migration ended with its task. The rollout would otherwise resume, and wait for the next task to fail.
+	hasStoppedMigration := !op.HeldAt.IsZero() && svc.Value.Reason.ID == rollout.ReasonMigrating
+	if hasStoppedMigration {
+		svc.Value.Reason = e.Value.Why
+	}
 	if op.Error == "" {
 		e.Value.SetAside = op.ID
-		if svc, ok := v.Services.Get(op.Undoes); ok {
-			svc.Value.Migrated = false
-			item = append(item, state.Put(op.Undoes, svc.Version, svc.Value))
-		}
+		e.Value.HostFiles = op.hostFiles()
+		svc.Value.Migrated = false
+	}
+	if isKnown && (op.Error == "" || hasStoppedMigration) {
+		item = append(item, state.Put(op.Undoes, svc.Version, svc.Value))
 	}
 	return append(item, state.Undos.Put(op.Undoes, e.Version, e.Value))
+}
+
+// hostFiles counts the new and changed files of host paths that a restore has set aside.
+func (op *Operation) hostFiles() (count int) {
+	for _, p := range op.Parts {
+		count += p.Snapshot.HostFiles
+	}
+	return count
 }
 
 // targetImages returns the images that the services of a stack have now.
@@ -147,31 +162,22 @@ func lastBump(v *state.View, stack *state.Stack) (state.Outcome, bool) {
 	if at < 0 || slices.ContainsFunc(sorted(v, points, stack.Name+"/"), isLater) {
 		return state.Outcome{}, false
 	}
-	return deployedBefore(v, &all[at])
+	return reconcile.DeployedBefore(v, &all[at])
 }
 
-func deployedBefore(v *state.View, c *state.Copy) (state.Outcome, bool) {
-	stack, _ := applied(v, c.Stack)
-	for _, o := range stack.History {
-		o.Release = o.WorkingRelease()
-		rel, exists := v.Releases.Get(o.Release)
-		ran := func(name string) bool { // a deployment leaves out a stopped service
-			hash := rel.Value.Services[name]
-			return hash == "" || strings.HasPrefix(c.Images[name], imagesOf(v.ServiceSpec(hash)))
-		}
-		service, _, _ := strings.Cut(strings.TrimPrefix(c.Task, c.Stack+"/"), ".")
-		if o.Started.Before(c.Created) && exists && (c.IsInterim || c.Images[service] == "" || ran(service)) {
-			return o, true
-		}
-	}
-	return state.Outcome{}, false
-}
-
+// rollbackCommandFor returns the command that restores a checkpoint, or "" if that would refuse.
 func rollbackCommandFor(v *state.View, c *state.Copy) string {
-	if o, found := deployedBefore(v, c); found {
-		return fmt.Sprintf("gitopsctl rollback %s %.8s --with-data", c.Stack, o.Revision.Commit)
+	o, found := reconcile.DeployedBefore(v, c)
+	if !found {
+		if len(LackingParts(v, c.ID)) > 0 {
+			return ""
+		}
+		return "gitopsctl volume recover " + c.ID
 	}
-	return "gitopsctl volume recover " + c.ID
+	if _, plan, err := PlanRollback(v, c.Stack, o.Revision.Commit); err != nil || len(plan.Lacks) > 0 {
+		return ""
+	}
+	return fmt.Sprintf("gitopsctl rollback %s %.8s --with-data", c.Stack, o.Revision.Commit)
 }
 
 // copiesFor returns, for each volume, the data that the images of an earlier deployment last wrote. It ignores copies
@@ -199,6 +205,11 @@ func copiesFor(v *state.View, stack *state.Stack, target state.Outcome) (found [
 			continue
 		}
 		seen[Key(c.Volume)] = true
+		// Another stack may have begun to use a database since a client's update copied it.
+		keepsImage := hasImages(v, &rel.Value, map[string]string{c.Service: current[c.Service]})
+		if c.IsIndirect && keepsImage && isSharedDatabase(v, state.ServiceKey(c.Stack, c.Service)) {
+			continue
+		}
 		if c.IsUsable() && !c.IsRestored && v.Volumes.Has(Key(c.Volume)) {
 			found = append(found, c)
 		}
@@ -257,8 +268,11 @@ func WarnOfNewerData(v *state.View, stack string, to state.Applied) string {
 	for _, name := range rel.Value.Names() {
 		spec := v.ServiceSpec(rel.Value.Services[name])
 		if c := reconcile.CheckpointLeftBy(v, stack, spec); c != nil && current[name] != imagesOf(spec) {
-			return fmt.Sprintf("; %s keeps the data that its newer image has used: `%s` takes that back too",
-				name, rollbackCommandFor(v, c))
+			warning := "; " + name + " keeps the data that its newer image has used"
+			if command := rollbackCommandFor(v, c); command != "" {
+				warning += ": `" + command + "` takes that back too"
+			}
+			return warning
 		}
 	}
 	return ""

@@ -142,7 +142,7 @@ func (c *coverage) selects(m member, vol state.Volume) bool {
 		isBackedUp := reconcile.IsBackedUp(&m.rel.Stack, m.spec, vol) && c.usesCopy(m, vol)
 		return isBackedUp && (!policy.Default || c.answersFor(m, vol))
 	}
-	isRequested := m.includes(vol) || policy.MaxSize > 0 && !hostpath.IsSystem(host)
+	isRequested := m.includes(vol) || policy.MaxSize > 0 && !hostpath.IsUnsaved(host)
 	if !isRequested || policy.Consistency == manifest.ConsistencyDump {
 		return false
 	}
@@ -334,7 +334,7 @@ func hostPathUsers(v *state.View, op *Operation, part Part, vol state.Volume) []
 			}
 			rel, isInside := hostpath.Inside(other, host)
 			isSaved := other == host || isInside && !hostpath.IsWithinAny(rel, part.LeftOut[vol.Name])
-			isAround := hostpath.IsWithin(host, other) && !hostpath.IsSystem(other) && (!sparesParents || declarations.Name == op.Stack)
+			isAround := hostpath.IsWithin(host, other) && !hostpath.IsUnsaved(other) && (!sparesParents || declarations.Name == op.Stack)
 			if isSaved && op.Kind == Restore || (isSaved || isAround) && !m.ReadOnly {
 				return true
 			}

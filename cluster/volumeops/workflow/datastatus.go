@@ -166,7 +166,7 @@ func (c *coverage) explainUncovered(item DataItem) (api.DataState, string) {
 	switch {
 	case !reconcile.IsVolumeUsed(c.v, vol):
 		return api.DataExcluded, "no service uses it"
-	case host != "" && hostpath.IsSystem(host):
+	case host != "" && hostpath.IsUnsaved(host):
 		return api.DataExcluded, "system path"
 	case len(writers) == 0:
 		return api.DataExcluded, "read-only"
@@ -205,7 +205,7 @@ func UntrackedData(v *state.View, stack string) (all []api.DataStatus) {
 			row := api.DataStatus{Name: reconcile.VolumeName(stack, container, 1, mount), Kind: mount.Kind, Stack: stack}
 			isShared := m.rel.Stack.KindOfMount(mount) == manifest.DataShared
 			writable := manifest.Mount{Kind: mount.Kind, Source: mount.Source}
-			isHostData := mount.Kind == manifest.MountBind && writable.Local() && !hostpath.IsSystem(mount.Source)
+			isHostData := mount.Kind == manifest.MountBind && writable.Local() && !hostpath.IsUnsaved(mount.Source)
 			switch {
 			case mount.ReadOnly && (isShared || isHostData):
 				row.State, row.Detail = api.DataExcluded, "read-only"

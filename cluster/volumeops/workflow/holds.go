@@ -98,11 +98,17 @@ func clientsOf(v *state.View, op *Operation) []string {
 		return nil
 	}
 	_, rel := applied(v, op.Stack)
-	if op.Phase != RollingBack {
-		return rel.Names()
+	names := rel.Names()
+	if op.Rollback == nil {
+		return names
 	}
 	old, _ := v.Releases.Get(op.Rollback.Release)
-	return append(rel.Names(), old.Value.Names()...)
+	if op.Phase == RollingBack {
+		names = append(names, old.Value.Names()...)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { // it still stops if its own data is restored
+		return rel.Services[name] == old.Value.Services[name] && isSharedDatabase(v, state.ServiceKey(op.Stack, name))
+	})
 }
 
 // loadingServices returns the keys of the services that must run so that dumps can be loaded.

@@ -80,6 +80,7 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 	oldest := slices.MinFunc(parts, func(a, b Part) int { return a.Snapshot.Time.Compare(b.Snapshot.Time) })
 	plan = api.DataRollback{Backup: cmp.Or(oldest.Copy, point.ID), Revision: target.Revision, Time: oldest.Snapshot.Time}
 	plan.Lacks = findLacks(v, &op, target)
+	plan.Warnings = warningsOf(v, &op)
 	changesImages := !hasImages(v, &v.Releases.Ref(target.Release).Value, op.Images)
 	runsApplied := hasImages(v, v.AppliedRelease(stack), op.Images)
 	if v.Format >= state.CopiesFormat && changesImages && runsApplied {

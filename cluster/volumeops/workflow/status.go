@@ -23,6 +23,7 @@ func (op *Operation) Status(v *state.View) api.VolumeOperation {
 	if op.Extract != "" {
 		st.Kind = string(Restore)
 	}
+	st.HostFiles = op.hostFiles()
 	st.SetAside = op.OldData && len(op.Lost) == 0 && slices.ContainsFunc(state.CopiesOf(v, op.Stack), op.hasSetAside)
 	if op.Phase != Queued && !op.IsDecided() {
 		st.Nodes = op.Nodes()

@@ -1,7 +1,6 @@
 package workflow
 
 import (
-	"fmt"
 	"net/netip"
 	"regexp"
 	"slices"
@@ -118,42 +117,4 @@ func IsProxy(v *state.View, t state.Task) bool {
 		}
 	}
 	return false
-}
-
-// manualReasons describes what keeps the data of a failed update from going back by itself, as far as a plan can tell.
-func manualReasons(v *state.View, stack string, spec *manifest.Service, targets []CheckpointTarget) (why []string) {
-	node := SoleTaskOf(v, state.ServiceKey(stack, spec.Name)).Node
-	for _, t := range targets {
-		for _, key := range t.sharers {
-			if !t.IsIndirect {
-				why = append(why, key+" can also write to "+t.Volume.Name)
-			}
-		}
-	}
-	hasOwnData := slices.ContainsFunc(targets, func(t CheckpointTarget) bool { return !t.IsIndirect })
-	for _, key := range reconcile.DatabasesOf(v, stack, spec) {
-		if obstacle := whyNotMember(v, key, node, targets); obstacle != "" {
-			why = append(why, fmt.Sprintf("its database %s %s", key, obstacle))
-		} else if others := otherClients(v, stack, spec.Name, key); len(others) > 0 {
-			why = append(why, fmt.Sprintf("%s also uses %s", others[0], key))
-		} else if !hasOwnData {
-			why = append(why, "its old task keeps writing to "+key)
-		}
-	}
-	if spec.NetworkMode == "host" {
-		why = append(why, "its clients on the host network cannot be observed")
-	}
-	if spec.Update.FailureAction != "" {
-		why = append(why, "it has a failure_action")
-	}
-	return why
-}
-
-func otherClients(v *state.View, stack, service, database string) (keys []string) {
-	for _, m := range membersOf(v, stack) {
-		if m.spec.Name != service && !m.spec.Job() && slices.Contains(reconcile.DatabasesOf(v, stack, m.spec), database) {
-			keys = append(keys, m.key())
-		}
-	}
-	return keys
 }

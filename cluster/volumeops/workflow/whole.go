@@ -1,12 +1,13 @@
 package workflow
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file treats the copies of one deployment as one checkpoint, which is kept, deleted and restored as a whole.
@@ -72,51 +73,87 @@ func IsSpareCheckpoint(v *state.View, c *state.Copy) bool {
 
 // LackingParts describes the databases and the deleted parts that a checkpoint does not have.
 func LackingParts(v *state.View, id string) (lacks []string) {
-	for _, c := range state.CopiesOf(v, "") {
-		if c.ID == id && c.IsEssentialGap() {
-			lacks = append(lacks, c.Volume.Name+" "+c.Skipped)
-		}
+	parts := slices.DeleteFunc(state.CopiesOf(v, ""), func(c state.Copy) bool { return c.ID != id })
+	if len(parts) == 0 {
+		return nil
 	}
-	return lacks
+	return reconcile.CheckpointLacks(v, parts[0].Stack, nil, parts)
 }
 
-// findLacks describes the data that newer images have used and that a rollback does not restore: databases, and what had
-// a checkpoint that is gone. Other data that got no checkpoint, such as a media library, does not count.
-func findLacks(v *state.View, op *Operation, target state.Outcome) (lacks []string) {
+// findLacks describes the data that newer images have used, and without which a rollback is incomplete.
+func findLacks(v *state.View, op *Operation, target state.Outcome) []string {
 	old, _ := v.Releases.Get(target.Release)
 	stack, _ := applied(v, op.Stack)
 	records := slices.DeleteFunc(state.CopiesOf(v, op.Stack), func(c state.Copy) bool {
 		return c.Kind != state.CopyCheckpoint || !hasImages(v, &old.Value, c.Images)
 	})
-	var databases []string
-	for _, m := range membersOf(v, op.Stack) {
-		databases = append(databases, reconcile.DatabasesOf(v, op.Stack, m.spec)...)
+	isRestored := func(vol state.Volume) bool {
+		return slices.ContainsFunc(op.Parts, func(p Part) bool { return p.has(vol) })
+	}
+	var updated []*manifest.Service
+	var parts []state.Copy
+	for _, p := range op.Parts {
+		parts = append(parts, state.Copy{Service: p.Service})
+		for _, c := range records {
+			if c.ID == p.Copy && (c.Skipped == "" || !isRestored(c.Volume)) {
+				parts = append(parts, c)
+			}
+		}
 	}
 	for _, name := range old.Value.Names() {
 		spec := v.ServiceSpec(old.Value.Services[name])
-		if current := op.Images[name]; current == "" || current == imagesOf(spec) {
+		if current := op.Images[name]; current == "" || current == imagesOf(spec) || reconcile.IsPlainProxy(spec) {
 			continue
 		}
-		for _, key := range reconcile.DatabasesOf(v, op.Stack, spec) {
-			if !strings.HasPrefix(key, op.Stack+"/") {
-				lacks = append(lacks, "the database "+key+" is in another stack")
-			}
-		}
+		updated = append(updated, spec)
 		for _, t := range targetsOf(v, op.Stack, spec) {
-			if slices.ContainsFunc(op.Parts, func(p Part) bool { return p.has(t.Volume) }) {
-				continue
-			}
-			record := state.Copy{Skipped: t.Skipped}
-			if at := slices.IndexFunc(records, func(c state.Copy) bool { return Key(c.Volume) == Key(t.Volume) }); at >= 0 {
-				record = records[at]
-			}
-			isDatabase := slices.Contains(databases, state.ServiceKey(op.Stack, t.Service))
-			hadCheckpoint := record.Skipped == state.SkippedEvicted || record.Skipped == "" && hasCheckpoints(v, stack, spec)
-			if !record.IsRestored && record.Skipped != state.SkippedSystemPath && (isDatabase || hadCheckpoint) {
-				lacks = append(lacks, t.Volume.Name+" "+cmp.Or(record.Skipped, "has no checkpoint of that revision"))
+			if !isRestored(t.Volume) {
+				parts = append(parts, unrestoredPart(t, records, hasCheckpoints(v, stack, spec)))
 			}
 		}
 	}
-	slices.Sort(lacks)
-	return slices.Compact(lacks)
+	return reconcile.CheckpointLacks(v, op.Stack, updated, parts)
+}
+
+// unrestoredPart says why a rollback leaves a volume as it is. wasDue is set if its service gets checkpoints.
+func unrestoredPart(t CheckpointTarget, records []state.Copy, wasDue bool) state.Copy {
+	part := t.Copy
+	at := slices.IndexFunc(records, func(c state.Copy) bool { return Key(c.Volume) == Key(t.Volume) })
+	if at >= 0 {
+		part.Skipped = records[at].Skipped
+	}
+	if part.Skipped != "" || at >= 0 && records[at].IsRestored {
+		return part
+	}
+	part.Skipped = "has no checkpoint of that revision"
+	// A lost part counts like a database. These may never have had one: up to 0.8.0, or while nothing was written.
+	mayBeNew := at < 0 && (hostpath.IsCache(t.Part.HostPaths[t.Volume.Name]) || t.Volume.Kind.IsWorkCopy())
+	part.IsIndirect = part.IsIndirect || wasDue && !mayBeNew
+	return part
+}
+
+// RestoreWarnings says what the restore of a copy costs, apart from the newer writes of its own stack.
+func RestoreWarnings(v *state.View, c *state.Copy) (warnings []string) {
+	key := state.ServiceKey(c.Stack, c.Service)
+	if clients := reconcile.ForeignClients(v, key); len(clients) > 0 && c.Kind != state.CopyContainer {
+		warnings = append(warnings, "this stops "+key+" and also sets aside the writes of "+state.ListSome(clients))
+	}
+	if c.HasUnloggedTables {
+		warnings = append(warnings, "the unlogged tables of "+key+" will be empty, because it was copied while it ran")
+	}
+	return warnings
+}
+
+// warningsOf returns the [RestoreWarnings] of all parts of a restore.
+func warningsOf(v *state.View, op *Operation) (warnings []string) {
+	all := state.CopiesOf(v, op.Stack)
+	for _, p := range op.Parts {
+		source := state.Copy{Stack: op.Stack, Service: p.Service} // a snapshot
+		if at := slices.IndexFunc(all, func(c state.Copy) bool { return c.ID == p.Copy && p.has(c.Volume) }); at >= 0 {
+			source = all[at]
+		}
+		warnings = append(warnings, RestoreWarnings(v, &source)...)
+	}
+	slices.Sort(warnings)
+	return slices.Compact(warnings)
 }

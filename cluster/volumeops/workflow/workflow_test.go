@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -23,6 +24,7 @@ type world struct {
 	policy       manifest.Backup
 	fails, hangs Phase
 	slowJobs     bool
+	checkpoints  bool            // the node takes them
 	sizes        map[string]Size // by volume key
 	rehearsed    string          // the snapshot of the last rehearsal
 	trace        []string        // starts of images, and phases that nodes worked on
@@ -128,6 +130,15 @@ func (w *world) runTasks() {
 			r.Phase = state.PhaseCreated
 		case spec.Job() && !w.slowJobs:
 			r.Phase = state.PhaseComplete
+		case strings.HasSuffix(spec.Main().Image, ":crash"):
+			r.Phase = state.PhaseFailed
+			r.Ended = state.Reason{ID: converge.ReasonExit, Message: "exit code 1"}
+			r.Failures = 1
+		case strings.HasSuffix(spec.Main().Image, ":slow"):
+			r.Health = state.HealthStarting
+		}
+		if w.checkpoints {
+			w.takeCheckpoint(e.Value)
 		}
 		if old, _ := w.view().Reports.Get(id); old.Value.Phase != r.Phase {
 			if w.apply(state.Item{state.Set(id, r)}); r.Ready() {

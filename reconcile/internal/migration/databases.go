@@ -39,15 +39,43 @@ func DatabasesOf(v *state.View, stack string, client *manifest.Service) (keys []
 		if key == state.ServiceKey(stack, server.Name) {
 			isUsed = refersTo(client, stack, server, false) || mayUse(client, server) && !hasReferrer(v, stack, server)
 		} else {
-			isShadowed := v.Services.Has(state.ServiceKey(stack, server.Name))
-			isUsed = change.SharesNetwork(client, server) && refersTo(client, lookup.StackName(key), server, isShadowed) &&
-				canSee(v, client, server)
+			isUsed = callsAcrossStacks(v, stack, client, key)
 		}
 		if isUsed {
 			keys = append(keys, key)
 		}
 	}
 	return keys
+}
+
+// callsAcrossStacks reports whether a service of a stack names a database of another one, and can reach it.
+func callsAcrossStacks(v *state.View, stack string, client *manifest.Service, database string) bool {
+	server := v.ServiceSpec(lookup.Service(v, database).Target)
+	isShadowed := v.Services.Has(state.ServiceKey(stack, server.Name))
+	return change.SharesNetwork(client, server) && refersTo(client, lookup.StackName(database), server, isShadowed) &&
+		canSee(v, client, server)
+}
+
+// ForeignClients returns the keys of the services of other stacks that use a service as their database.
+func ForeignClients(v *state.View, database string) (keys []string) {
+	if !isDatabase(v, database, v.ServiceSpec(lookup.Service(v, database).Target)) {
+		return nil
+	}
+	for key, e := range v.Services.All() {
+		stack, client := lookup.StackName(key), v.ServiceSpec(e.Value.Target)
+		if stack != lookup.StackName(database) && callsAcrossStacks(v, stack, client, database) && !isDatabase(v, key, client) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// MigratableDatabases returns the keys of the databases that a new image of a service may migrate.
+func MigratableDatabases(v *state.View, stack string, client *manifest.Service) []string {
+	if IsPlainProxy(client) {
+		return nil
+	}
+	return DatabasesOf(v, stack, client)
 }
 
 // canSee reports whether a service reaches another one with which it shares a network.
@@ -66,7 +94,7 @@ func DatabasesOfUndoneImages(v *state.View, s *state.Stack) (keys []string) {
 		svc, _ := v.Services.Get(state.ServiceKey(s.Name, name))
 		undone, current := v.FindSpec(release.Value.Services[name]), v.FindSpec(svc.Value.Target)
 		if undone != nil && current != nil && undone.Main().Image != current.Main().Image {
-			keys = append(keys, DatabasesOf(v, s.Name, undone)...)
+			keys = append(keys, MigratableDatabases(v, s.Name, undone)...)
 		}
 	}
 	slices.Sort(keys)

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -93,6 +92,9 @@ func ranNewImageOnData(v *state.View, t state.Task, old oldVersion) bool {
 	if spec == nil || r == nil || !mayRunUnseen && !hasStarted(&rollout.Task{Task: t, Report: r.Value}) {
 		return false
 	}
+	if IsPlainProxy(&spec.Value.Service) {
+		return false
+	}
 	for _, m := range data.Stored(v, data.StackOfTask(v, &t), &spec.Value.Service, r.Value.Volumes) {
 		if m.Kind.Has(manifest.GuardMigration) && hasNewImage(v, t, spec.Value.Service.Container(m.Container), old) {
 			return true
@@ -116,7 +118,7 @@ func hasNewImage(v *state.View, t state.Task, c *manifest.Container, old oldVers
 // than the stable version. The data is its own or that of a service that it may use.
 func dataAtRisk(v *state.View, t state.Task, stable string) string {
 	spec := v.FindSpec(t.Spec)
-	if spec == nil || t.Spec == stable {
+	if spec == nil || t.Spec == stable || IsPlainProxy(spec) {
 		return ""
 	}
 	old := v.ServiceSpec(stable)
@@ -203,7 +205,8 @@ func WarnOfChangedData(v *state.View, key string, svc *state.Service) string {
 	for _, t := range deployment.TasksOf(v, key) {
 		if t.Spec == svc.Target && hasStarted(&t) {
 			if what := dataAtRisk(v, t.Task, svc.Stable); what != "" {
-				return "; the new version ran and may have changed " + what + OfferData(v, t.Stack, t.Service)
+				return "; the new version ran and may have changed " + what + OfferData(v, t.Stack, t.Service) +
+					MentionSkipped(v, t.Stack)
 			}
 		}
 	}
@@ -223,6 +226,11 @@ func MustNotDowngrade(v *state.View, key string, svc *state.Service, target *man
 func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	why, target := svc.Reason, v.Specs.Ref(svc.Target)
 	undo := state.UndoOf(v, key, svc)
+	if deployment.HasFailed(svc) {
+		skipped := MentionSkipped(v, lookup.StackName(key))
+		why = why.Restate("%s%s", why.Message, skipped)
+		undo.Why = undo.Why.Restate("%s%s", undo.Why.Message, skipped)
+	}
 	failed := len(svc.Failed) > 0 || why.ID == rollout.ReasonDeadline || why.ID == rollout.ReasonAnalysis
 	switch {
 	case svc.Step != state.StepPaused || !failed || target == nil:
@@ -231,9 +239,9 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 		why = why.Restate("%s; its data returns to the checkpoint if no client has reached it", why.Message)
 	case undo.Refusal != "":
 		why = undo.Why.Restate("%s; not rolled back, because the new image may have migrated local data, and %s",
-			undo.Why.Message, undo.Refusal).Advise("%s", adviseRollback(rollbackCommand(v, key)))
+			undo.Why.Message, undo.Refusal).Advise("%s", adviseOnPause(v, key))
 	case why.ID == rollout.ReasonMigrating:
-		why = why.Advise("wait, %s", adviseRollback(rollbackCommand(v, key)))
+		why = why.Advise("wait, %s", adviseOnPause(v, key))
 	case svc.Bad != "":
 		cause := ""
 		if svc.BadReason.Message != "" {
@@ -247,52 +255,57 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 			svc.BadRevision, cause, why.Message).
 			Advise("run `gitopsctl retry %s` to deploy the update again, or push a fix", key)
 	case svc.Stable != svc.Target && MustNotDowngrade(v, key, svc, &target.Value.Service):
-		why = NotRolledBack(why, rollbackCommand(v, key))
+		why = notRolledBack(why, adviseOnPause(v, key))
 		if policy := target.Value.Service.Backup; policy != nil && len(policy.Dump) > 0 && volumes.HasSnapshot(v, key) {
 			why = why.Advise("if it cannot read the old files, as after a major upgrade, "+
 				"`gitopsctl volume restore %s` loads the last dump, without the writes since", key)
 		}
 	}
-	if !deployment.HasFailed(svc) || !canRestoreData(v, key) {
+	if !deployment.HasFailed(svc) {
+		return why
+	}
+	restore := restoreFor(v, key)
+	if !restore.exists() {
 		return why
 	}
 	why.Cause.Code = cmp.Or(why.Cause.Code, CauseMigrated)
-	if stack, _, _ := strings.Cut(key, "/"); svc.Bad != "" {
-		why = why.Advise("if it cannot read the newer data, run `gitopsctl rollback %s%s`", stack, withData)
+	switch {
+	case svc.Bad == "":
+		return why
+	case restore.IsComplete():
+		return why.Advise("if it cannot read the newer data, run %s", restore.command())
 	}
-	if gap := findGap(v, key, svc); gap != nil {
-		why = why.Advise("the checkpoint lacks %s, which %s", gap.Volume.Name, gap.Skipped)
-	}
-	return why
+	return why.Advise("if it cannot read the newer data, restore a backup: %s", restore.explainPartial())
 }
 
-// rollbackCommand returns the command that ends a service's paused rollout. A stack can return only to another commit
-// that it has deployed.
-func rollbackCommand(v *state.View, key string) string {
+// adviseOnPause says how to end a service's paused rollout. A stack can return only to another commit that it has
+// deployed.
+func adviseOnPause(v *state.View, key string) string {
 	name := lookup.StackName(key)
 	stack := lookup.Stack(v, name)
 	hasEarlierCommit := stack.Stable != nil && stack.Stable.Revision != stack.Outcome.Revision
-	if hasEarlierCommit && stack.Pinned == nil && stack.Outcome.Trigger.Kind == "" {
-		if canRestoreData(v, key) {
-			return "rollback " + name + withData
-		}
-		return "rollback " + name
+	if !hasEarlierCommit || stack.Pinned != nil || stack.Outcome.Trigger.Kind != "" {
+		return adviseRollback("abort " + key)
 	}
-	return "abort " + key
+	switch restore := restoreFor(v, key); {
+	case restore.IsComplete():
+		return "push a fix, or run " + restore.command() + " to take code and data back"
+	case restore.exists():
+		return "push a fix, or restore a backup: " + restore.explainPartial()
+	}
+	return adviseRollback("rollback " + name)
 }
 
-const withData = " --with-data"
-
 func adviseRollback(command string) string {
-	if strings.HasSuffix(command, withData) {
-		return "push a fix, or run `gitopsctl " + command + "` to take code and data back"
-	}
 	return "push a fix, or run `gitopsctl " + command + "` to roll back anyway"
 }
 
 // NotRolledBack adds why a failure was not rolled back, and the command that does it anyway.
 func NotRolledBack(why state.Reason, command string) state.Reason {
-	next := adviseRollback(command)
+	return notRolledBack(why, adviseRollback(command))
+}
+
+func notRolledBack(why state.Reason, next string) state.Reason {
 	if _, earlier := why.Split(); earlier == "" {
 		why.Next = next
 	}

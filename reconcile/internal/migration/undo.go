@@ -1,14 +1,14 @@
 package migration
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -83,43 +83,49 @@ func findErrorPage(v *state.View, t *state.Task) state.Reason {
 	return state.Reason{}
 }
 
-// HasCheckpoint reports whether `rollback --with-data` can undo a service's update since the stack was last deployed.
-// An empty service stands for any.
-func HasCheckpoint(v *state.View, stack, service string) bool {
-	history := lookup.Stack(v, stack).History
-	deployed := slices.IndexFunc(history, func(o state.Outcome) bool { return o.WorkingRelease() != "" })
-	return deployed >= 0 && slices.ContainsFunc(state.CopiesOf(v, stack), func(c state.Copy) bool {
-		isUnused := c.Kind == state.CopyCheckpoint && c.IsUsable() && !c.IsInterim && !c.IsRestored
-		return isUnused && c.Created.After(history[deployed].Started) && (service == "" || c.Images[service] != "")
-	})
+// lastWorking returns the newest earlier deployment of a stack that has worked, or the zero value.
+func lastWorking(v *state.View, stack string) state.Outcome {
+	for _, o := range lookup.Stack(v, stack).History {
+		if o.WorkingRelease() != "" {
+			return o
+		}
+	}
+	return state.Outcome{}
 }
 
-// canRestoreData reports whether a checkpoint or a beforeUpdate snapshot has the data from before a service's update.
-func canRestoreData(v *state.View, key string) bool {
+// checkpointOfUpdate returns the checkpoint of a service's update since the stack was last deployed, or nil. An empty
+// service stands for any.
+func checkpointOfUpdate(v *state.View, stack, service string) *state.Copy {
+	deployed := lastWorking(v, stack).Started
+	for _, c := range state.CopiesOf(v, stack) {
+		isUnused := c.Kind == state.CopyCheckpoint && c.IsUsable() && !c.IsInterim && !c.IsRestored
+		if isUnused && c.Created.After(deployed) && (service == "" || c.Images[service] != "") {
+			return &c
+		}
+	}
+	return nil
+}
+
+// restoreFor returns the restore of the checkpoint or beforeUpdate snapshot that a failed service needs.
+func restoreFor(v *state.View, key string) Restore {
 	stack, service, _ := strings.Cut(key, "/")
-	svc, _ := v.Services.Get(key)
-	policy := v.ServiceSpec(svc.Value.Target).Backup
-	hasSnapshot := policy != nil && policy.BeforeUpdate && volumes.HasSnapshot(v, key)
-	return hasSnapshot || HasCheckpoint(v, stack, service) || CheckpointLeftBy(v, stack, v.ServiceSpec(svc.Value.Target)) != nil
+	own := checkpointOfUpdate(v, stack, service)
+	if own == nil && hasSnapshot(v, key) {
+		return restoreTo(v, stack, lastWorking(v, stack))
+	}
+	return RestoreOf(v, cmp.Or(own, CheckpointLeftBy(v, stack, v.ServiceSpec(lookup.Service(v, key).Target))))
 }
 
 // OfferData returns the end of a message about old code that meets newer data, if a checkpoint can help.
 func OfferData(v *state.View, stack, service string) string {
-	if !HasCheckpoint(v, stack, service) {
-		return ""
-	}
-	return " (`gitopsctl rollback " + stack + " --with-data` restores the data from before)"
+	return RestoreOf(v, checkpointOfUpdate(v, stack, service)).offer("restores the data from before")
 }
 
 // CheckpointLeftBy returns the checkpoint with which a service left the images of a spec, unless it was restored, or
 // nil. Those images would thus start on data that newer ones have used.
 func CheckpointLeftBy(v *state.View, stack string, spec *manifest.Service) *state.Copy {
-	var images []string
-	for i := range spec.Containers {
-		images = append(images, spec.Containers[i].Image)
-	}
 	all := slices.DeleteFunc(state.CopiesOf(v, stack), func(c state.Copy) bool {
-		return c.Kind != state.CopyCheckpoint || c.IsInterim || c.Images[spec.Name] != strings.Join(images, " ")
+		return c.Kind != state.CopyCheckpoint || c.IsInterim || c.Images[spec.Name] != imagesOf(spec)
 	})
 	wasRestored := func(c state.Copy) bool { return c.ID == all[0].ID && c.IsRestored }
 	at := slices.IndexFunc(all, func(c state.Copy) bool { return c.ID == all[0].ID && c.IsUsable() })
@@ -129,55 +135,63 @@ func CheckpointLeftBy(v *state.View, stack string, spec *manifest.Service) *stat
 	return &all[at]
 }
 
-// RestorableSince returns when the checkpoint was taken with which a service left one of some specs, or zero if there
-// is none that has all its databases.
-func RestorableSince(v *state.View, stack string, specs ...*manifest.Service) time.Time {
-	isForeign := func(key string) bool { return lookup.StackName(key) != stack }
-	for _, spec := range specs {
-		c := CheckpointLeftBy(v, stack, spec)
-		if c == nil || slices.ContainsFunc(DatabasesOf(v, stack, spec), isForeign) {
-			continue
-		}
-		if !slices.ContainsFunc(state.CopiesOf(v, stack), func(o state.Copy) bool { return o.ID == c.ID && o.IsEssentialGap() }) {
-			return c.Taken
-		}
-	}
-	return time.Time{}
-}
-
 // ExplainUndone returns the end of the message about an undone spec that may be unable to read the data.
 func ExplainUndone(v *state.View, stack string, spec *manifest.Service) string {
-	switch {
-	case CheckpointLeftBy(v, stack, spec) != nil:
-		return "; this older image met newer data (`gitopsctl rollback " + stack + " --with-data` restores its own)"
+	switch c := CheckpointLeftBy(v, stack, spec); {
+	case c != nil && !hasLeftOlderImage(v, c):
+		return "; this older image met newer data" + RestoreOf(v, c).offer("restores its own")
 	case spec.Backup != nil && len(spec.Backup.Dump) > 0:
 		return " (a major upgrade by dump needs `x-gitops: {rollout: {checkpoint: false}}`)"
 	}
 	return ""
 }
 
-// WarnOfOtherWriters returns the end of the message about a task's undo, if that has restored host paths. The node stalls
-// for each other writer that it sees, but it does not see all of them on every system.
-func WarnOfOtherWriters(v *state.View, stack string, undo state.Undo) string {
-	var paths []string
-	for _, c := range state.CopiesOf(v, stack) {
-		wasRestored := c.Task == undo.Task && c.Skipped == "" && (!c.IsIndirect || undo.WithDatabases)
-		if wasRestored && c.Volume.Kind == manifest.MountBind {
-			paths = append(paths, c.Volume.Name)
-		}
-	}
-	if len(paths) == 0 {
-		return ""
-	}
-	return ", together with anything that another program wrote to " + state.ListSome(paths) + " during the update"
+// hasLeftOlderImage reports whether the current deployment is no downgrade for the service of an earlier checkpoint.
+func hasLeftOlderImage(v *state.View, earlier *state.Copy) bool {
+	return slices.ContainsFunc(currentCheckpoint(v, earlier.Stack), func(c state.Copy) bool {
+		return !c.IsInterim && c.Volume == earlier.Volume
+	})
 }
 
-// findGap returns data that had no checkpoint when a failed task of a paused service started, or nil.
-func findGap(v *state.View, key string, svc *state.Service) *state.Copy {
-	for _, c := range state.CopiesOf(v, lookup.StackName(key)) {
-		if c.IsGap() && slices.Contains(svc.Failed, c.Task) {
-			return &c
+// currentCheckpoint returns the parts of the checkpoint of a stack's current deployment.
+func currentCheckpoint(v *state.View, stack string) []state.Copy {
+	started := lookup.Stack(v, stack).Outcome.Started
+	return slices.DeleteFunc(state.CopiesOf(v, stack), func(c state.Copy) bool {
+		return c.Kind != state.CopyCheckpoint || !c.Created.Equal(started)
+	})
+}
+
+// DescribeSetAside returns the end of the message about an undo that has set files of host paths aside. Some may be
+// those of a writer that the node could not see.
+func DescribeSetAside(v *state.View, stack string, undo state.Undo) string {
+	copies := state.CopiesOf(v, stack)
+	at := slices.IndexFunc(copies, func(c state.Copy) bool { return c.Task == undo.Task && !c.IsIndirect })
+	if undo.HostFiles == 0 || at < 0 {
+		return ""
+	}
+	return fmt.Sprintf(", with %s (`gitopsctl volume copies --files %s` on %s lists them, and "+
+		"`gitopsctl volume recover %[2]s` brings the whole copy back)",
+		state.Count(undo.HostFiles, "host file"), undo.SetAside, v.NodeName(copies[at].Volume.Node))
+}
+
+// ReasonSkipped is the note of a deployment that has started a new image on data without a checkpoint.
+const ReasonSkipped = "checkpoint.skipped"
+
+// NoteSkipped returns that note for the current deployment of a stack, or the zero value.
+func NoteSkipped(v *state.View, stack string) state.Reason {
+	var gaps []string
+	for _, c := range currentCheckpoint(v, stack) {
+		if c.IsGap() {
+			gaps = append(gaps, c.Volume.Name+" (it "+c.Skipped+")")
 		}
 	}
-	return nil
+	if len(gaps) == 0 {
+		return state.Reason{}
+	}
+	return state.Reason{ID: ReasonSkipped, Message: "there is no checkpoint of " + state.ListSome(gaps)}
+}
+
+// MentionSkipped returns the same note as the end of a message, or "".
+func MentionSkipped(v *state.View, stack string) string {
+	return strings.TrimSuffix("; "+NoteSkipped(v, stack).Message, "; ")
 }

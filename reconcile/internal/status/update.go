@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -61,11 +62,20 @@ func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Updat
 		}
 		u.Revision = firstRevisionWith(v, s, name, to, u.Revision)
 		if u.From != u.To {
-			u.Checkpoint = migration.RestorableSince(v, s.Name, old, v.ServiceSpec(svc.Target))
+			u.addCheckpoint(v, s.Name, old, v.ServiceSpec(svc.Target))
 		}
 		all = append(all, u)
 	}
 	return all
+}
+
+// addCheckpoint names the checkpoint with which the service left its old spec, or after a downgrade its current one.
+func (u *Update) addCheckpoint(v *state.View, stack string, old, current *manifest.Service) {
+	c := cmp.Or(migration.CheckpointLeftBy(v, stack, old), migration.CheckpointLeftBy(v, stack, current))
+	if restore := migration.RestoreOf(v, c); restore.IsComplete() {
+		u.Checkpoint = c.Taken
+		u.Back = cmp.Or(restore.Commit, u.Back)
+	}
 }
 
 // classifyUpdate returns the specs before and after the latest change of a service that is not known to work.

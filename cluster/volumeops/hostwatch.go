@@ -1,0 +1,103 @@
+package volumeops
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file records in which data of a new task and its databases a program of the host has written.
+
+// hostWatch follows the directories of some drafts.
+type hostWatch struct {
+	// byName and byHandle are the watches of the file systems. One that the kernel has refused is nil.
+	byName, byHandle *os.File
+	refusal          error    // of byName
+	written          sync.Map // its keys are drafts
+}
+
+// watchHost begins to watch the drafts that the undo of a task may restore.
+func (k *keeper) watchHost(task string, stopped []*draft, unit []*database) *hostWatch {
+	v, h := k.View(), &hostWatch{}
+	drafts := slices.DeleteFunc(slices.Clone(stopped), func(d *draft) bool { return d.IsIndirect || d.IsShared })
+	if len(drafts) == 0 {
+		return h
+	}
+	e, _ := v.Tasks.Get(task)
+	containers := v.ServiceSpec(e.Value.Spec).Containers
+	for _, db := range unit {
+		drafts = append(drafts, db.drafts...)
+		containers = slices.Concat(containers, v.ServiceSpec(db.task.Spec).Containers)
+	}
+	drafts = slices.DeleteFunc(drafts, func(d *draft) bool { return d.Skipped != "" })
+	var dirs []string
+	for _, d := range drafts {
+		dirs = append(dirs, d.place.resolved())
+	}
+	var mounts []manifest.Mount
+	for i := range containers {
+		mounts = append(mounts, containers[i].Mounts...)
+	}
+	found := func(path string) {
+		for i, dir := range dirs {
+			if !hostpath.IsWithin(path, dir) {
+				continue
+			}
+			if _, isKnown := h.written.LoadOrStore(drafts[i], true); !isKnown {
+				k.Logger.Info("a program of the host has written to the data of a new task", "task", task, "file", path)
+			}
+		}
+	}
+	h.byName, h.refusal = watchHostWrites(dirs, mounts, found)
+	var err error
+	if h.byHandle, err = watchOtherWrites(dirs, k.Worker.Cgroup(""), found); err != nil {
+		k.Logger.Warn("cannot watch for moves, links, deletions and writes through other mounts; an undo would revert them",
+			"task", task, "err", err)
+	}
+	return h
+}
+
+// resolved returns the host's name of a place without symbolic links, as the kernel reports it.
+func (p *place) resolved() string {
+	dir := p.outside(p.path)
+	resolved, _ := filepath.EvalSymlinks(dir) // otherwise the watch fails
+	return cmp.Or(resolved, dir)
+}
+
+// isPlainVolume reports whether a place is a volume that binds no host directory, so that only containers use it.
+func (p *place) isPlainVolume() bool {
+	return !p.isForeign && (p.vol.Kind == manifest.MountVolume || p.vol.Kind == manifest.MountAnonymous)
+}
+
+// objectionTo returns why a draft must not be restored unattended, or "". It names no file.
+func (h *hostWatch) objectionTo(d *draft) string {
+	if _, isWritten := h.written.Load(d); isWritten {
+		return "a program of the host has written to " + d.Volume.Name
+	}
+	return explainRefusedWatch(d.place, h.refusal)
+}
+
+// explainRefusedWatch returns why the error of a watch prevents the unattended restore of a place, or "".
+func explainRefusedWatch(p *place, refusal error) string {
+	if refusal == nil || p.isPlainVolume() {
+		return ""
+	}
+	return "the node cannot watch " + p.vol.Name + " for other writers (" + refusal.Error() + ")"
+}
+
+// endUnusedWatch ends a watch unless its task can be undone.
+func (k *keeper) endUnusedWatch(task string, h *hostWatch) {
+	if w := k.watchOf(task); w == nil || w.host != h {
+		h.end()
+	}
+}
+
+func (h *hostWatch) end() {
+	_ = h.byName.Close() // nothing was written
+	_ = h.byHandle.Close()
+}

@@ -1,0 +1,207 @@
+package workflow
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/fixtures/scenario"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// newUndoWorld returns a world whose node takes checkpoints, and refuses to restore them unattended.
+func newUndoWorld(t *testing.T, text string) *world {
+	w := newWorld(t, manifest.Backup{}, text)
+	w.setNode(2, state.Paused)
+	w.checkpoints = true
+	w.fails = Preparing
+	return w
+}
+
+func (w *world) takeCheckpoint(t state.Task) {
+	request, isDue := CheckpointFor(w.view(), t, nil)
+	if !isDue || t.Desired == state.DesiredStop || reconcile.HasStarted(w.view(), t) {
+		return
+	}
+	for _, target := range CheckpointTargets(w.view(), request) {
+		if strings.Contains(target.Volume.Name, "large") {
+			target.Skipped = "is too large"
+		}
+		if target.Skipped == "" {
+			target.Path = "copy"
+			target.IsExclusive = true
+		}
+		target.Taken = w.now.Wall
+		records, name := state.Copies.OnNode(t.Node), t.Stack+"/"+target.ID+target.Volume.Name
+		if !w.view().Records.Has(records.Key(name)) {
+			w.apply(state.Item{records.Set(name, target.Copy)})
+		}
+	}
+}
+
+func (w *world) undoNotes(text string, obstacles map[string]string) string {
+	in, err := scenario.Intake("git", "f", text)
+	w.must(err)
+	var steps []reconcile.Step
+	for _, m := range membersOf(w.view(), "shop") {
+		steps = append(steps, reconcile.Step{Action: reconcile.ActReplace, Stack: "shop", Service: m.spec.Name})
+	}
+	return strings.Join(UndoNotes(w.view(), in.Bundle, steps, func([]state.Volume) map[string]string { return obstacles }), " ")
+}
+
+func (w *world) shopStatus() reconcile.StackStatus {
+	st, _ := reconcile.StatusOf(w.view(), "shop")
+	return st
+}
+
+func (w *world) expectText(got, want string) {
+	w.Helper()
+	if !strings.Contains(got, want) {
+		w.Errorf("got %q, want it to contain %q", got, want)
+	}
+}
+
+const (
+	clientOfPg = "shop\n  app app:TAG bind=/srv/app env.DB=pg external-net=back"
+	pg         = "\n  pg postgres:15 volume=rows external-net=back"
+	wikiOfPg   = "\nwiki\n  wiki wiki:1 env.DB=pg external-net=back"
+)
+
+func withTag(text, tag string) string { return strings.ReplaceAll(text, "TAG", tag) }
+
+func TestPlanAdviceAndCommandAgree(t *testing.T) {
+	printed := regexp.MustCompile("`gitopsctl rollback shop --with-data( --partial)?`")
+	for name, c := range map[string]struct{ text, lack string }{
+		"private database":   {clientOfPg + pg, ""},
+		"large library":      {clientOfPg + " volume=large:/media" + pg, ""},
+		"large database":     {clientOfPg + strings.Replace(pg, "rows", "large", 1), "shop_large is too large"},
+		"shared database":    {clientOfPg + pg + wikiOfPg, "the database shop/pg is also used by wiki/wiki"},
+		"database elsewhere": {clientOfPg + "\nwiki" + pg, "the database wiki/pg is in another stack"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newUndoWorld(t, withTag(c.text, "1"))
+			w.expectText(w.undoNotes(withTag(c.text, "crash"), map[string]string{"n1/volume/shop_large": "is too large"}), c.lack)
+			w.push("b", withTag(c.text, "crash"))
+			st := w.shopStatus()
+			_, next := st.Outcome.Reason.Split()
+			w.expectText(next, c.lack)
+			command, isPartial := printed.FindString(next), c.lack != ""
+			if command == "" || strings.Contains(command, "--partial") != isPartial || st.Updates[0].Checkpoint.IsZero() != isPartial {
+				t.Errorf("the advice is %q, with %+v", next, st.Updates)
+			}
+			if _, plan, err := PlanRollback(w.view(), "shop", ""); err != nil || strings.Join(plan.Lacks, "") != c.lack {
+				t.Errorf("the command finds %q, %v", plan.Lacks, err)
+			}
+		})
+	}
+}
+
+func TestClientsRollbackLeavesASharedDatabaseRunning(t *testing.T) {
+	for name, others := range map[string]string{"shared before": wikiOfPg, "shared since": ""} {
+		t.Run(name, func(t *testing.T) {
+			w := newUndoWorld(t, withTag(clientOfPg+pg+others, "1"))
+			w.push("b", withTag(clientOfPg+pg+others, "2"))
+			w.push("c", withTag(clientOfPg+pg+wikiOfPg, "2"))
+			op, plan, err := PlanRollback(w.view(), "shop", "")
+			if err != nil || fmt.Sprint(plan.Volumes) != "[/srv/app]" || len(plan.Lacks) != 1 {
+				t.Fatalf("got %+v, %v", plan, err)
+			}
+			w.fails = ""
+			w.trace = nil
+			w.start(op)
+			w.expect("preparing swapping app:1", reconcile.Healthy)
+		})
+	}
+}
+
+func TestSharedDatabaseKeepsItsOwnCheckpoint(t *testing.T) {
+	const text = clientOfPg + pg + wikiOfPg
+	for _, tag := range []string{"1", "2"} { // alone, and together with a client
+		w := newUndoWorld(t, withTag(text, "1"))
+		w.push("b", strings.Replace(withTag(text, tag), ":15", ":16", 1))
+		_, plan, err := PlanRollback(w.view(), "shop", "")
+		if err != nil || len(plan.Lacks) > 0 {
+			t.Fatalf("got %+v, %v", plan, err)
+		}
+		w.expectText(fmt.Sprint(plan.Volumes), "shop_rows")
+		w.expectText(fmt.Sprint(plan.Warnings), "the writes of wiki/wiki")
+	}
+}
+
+func TestUndoNotes(t *testing.T) {
+	obstacles := map[string]string{ObstacleOfOwnData + "n1/bind/srv/unwatched": "it cannot be watched"}
+	for services, want := range map[string]string{
+		"app app:TAG after=pg" + pg:        "If shop/app fails, its database shop/pg is not restored.",
+		"app app:TAG bind=/var/cache/ntfy": "These can go back by themselves, with their data: shop/app.",
+		"app app:TAG bind=/var/log/app":    "Checkpoints of shop/app leave out /var/log/app.",
+		"app app:TAG bind=/etc/localtime":  "",
+		"app app:TAG bind=/srv/unwatched":  "If shop/app fails, its data may need `gitopsctl rollback shop --with-data`: it cannot be watched.",
+	} {
+		text := "shop\n  " + services
+		if got := newUndoWorld(t, withTag(text, "1")).undoNotes(withTag(text, "2"), obstacles); got != want {
+			t.Errorf("%s: got %q, want %q", services, got, want)
+		}
+	}
+}
+
+func TestDefaultBackupHasADirectoryBelowVarCache(t *testing.T) {
+	w := newWorld(t, defaultPolicy, "shop\n  a a:1 bind=/var/cache/ntfy\n  b b:1 bind=/var/log/app")
+	w.start(Operation{Kind: Backup})
+	w.expectData("/var/cache/ntfy=saved /var/log/app=excluded")
+}
+
+func TestOnlyPlainProxiesRollBackWithoutTheirData(t *testing.T) {
+	for proxy, want := range map[string]state.OutcomeKind{
+		"traefik:TAG command=--providers.docker":     state.RolledBack,
+		"traefik:TAG content=traefik.yml":            state.RolledBack,
+		"caddy:TAG command=reverse-proxy":            state.RolledBack,
+		"caddy:TAG command=--resume":                 state.Stalled,
+		"nginx:TAG":                                  state.Stalled,
+		"nginx-proxy-manager:TAG content=nginx.conf": state.Stalled,
+	} {
+		text := "shop\n  proxy " + proxy + " volume=logs:/logs"
+		w := newUndoWorld(t, withTag(text, "1"))
+		w.push("b", withTag(text, "crash"))
+		if got := w.shopStatus().Outcome; got.Kind != want {
+			t.Errorf("%s: got %+v, want %s", proxy, got, want)
+		}
+	}
+}
+
+// The advice names the time of the checkpoint that its command restores, and that has the data of the wanted commit.
+func TestCheckpointAfterADowngrade(t *testing.T) {
+	const text = "shop\n  app app:TAG volume=data"
+	for tags, want := range map[string]string{"2 1": "a", "2 3 1": "a", "2 3 1 2": "c2", "2 1 2": "c1"} {
+		w := newUndoWorld(t, withTag(text, "1"))
+		all := strings.Fields(tags)
+		all[len(all)-1] += " monitor=1h" // its deployment stays open
+		for i, tag := range all {
+			w.push(fmt.Sprint("c", i), withTag(text, tag))
+		}
+		update := w.shopStatus().Updates[0]
+		_, plan, err := PlanRollback(w.view(), "shop", update.Back)
+		if err != nil || plan.Revision.Commit != scenario.Commit(want) || !plan.Time.Equal(update.Checkpoint) {
+			t.Errorf("after %s, the advice is %+v, and the command does %+v (%v); want commit %s", tags, update, plan, err, want)
+		}
+	}
+}
+
+// The failed task answered 500, and was stopped before the refusal. Its successor answers 503, as in a migration.
+func TestUndoThatIsRefusedAfterTheStopStaysPaused(t *testing.T) {
+	const text, key = "shop\n  app app:TAG volume=data check deadline=2m", "shop/app"
+	w := newUndoWorld(t, withTag(text, "1"))
+	w.fails = Swapping
+	w.push("b", withTag(text, "slow"))
+	w.run(time.Minute)
+	why := state.Reason{ID: reconcile.ReasonRouteErrors, Message: "it answers 500"}
+	w.apply(state.Item{state.Undos.Set(key, state.Undo{Task: SoleTaskOf(w.view(), key).ID, Why: why})})
+	w.run(0)
+	svc, _ := w.view().Services.Get(key)
+	if undo := state.UndoOf(w.view(), key, &svc.Value); undo.Refusal == "" || SoleTaskOf(w.view(), key).ID == "" {
+		t.Errorf("the service is %s, with the undo %+v, after %v", svc.Value.Step, undo, w.trace)
+	}
+}

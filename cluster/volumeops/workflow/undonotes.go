@@ -1,0 +1,227 @@
+package workflow
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file says in a plan what can be undone if a new image fails.
+
+// Prefixes of a volume's key under which a node reports why it would not restore a checkpoint unattended.
+const (
+	ObstacleOfOwnData  = "own:"
+	ObstacleOfDatabase = "database:"
+)
+
+// bump is a service that gets a new image.
+type bump struct {
+	stack   string
+	spec    *manifest.Service
+	targets []CheckpointTarget
+}
+
+func (b *bump) key() string { return state.ServiceKey(b.stack, b.spec.Name) }
+
+func (b *bump) hasOwnData() bool {
+	return slices.ContainsFunc(b.targets, func(t CheckpointTarget) bool { return !t.IsIndirect })
+}
+
+// undoForecast has the bumps of a plan, and what their nodes have found.
+type undoForecast struct {
+	v         *state.View
+	bumps     []*bump
+	obstacles map[string]string
+}
+
+// UndoNotes says whether the new images of a revision can be undone with their data. findObstacles returns, by volume
+// key, why a node would take no checkpoint. See also [ObstacleOfOwnData].
+func UndoNotes(
+	v *state.View, b *manifest.Bundle, steps []reconcile.Step, findObstacles func([]state.Volume) map[string]string,
+) (notes []string) {
+	f := undoForecast{v: v, bumps: findBumps(v, b, steps)}
+	var volumes []state.Volume
+	for _, next := range f.bumps {
+		for _, t := range next.targets {
+			if t.Skipped == "" {
+				volumes = append(volumes, t.Volume)
+			}
+		}
+	}
+	f.obstacles = findObstacles(volumes)
+	var covered []string
+	for _, next := range f.bumps {
+		if note := f.describe(next); note != "" {
+			notes = append(notes, note)
+		} else if next.hasOwnData() {
+			covered = append(covered, next.key())
+		}
+		if paths := leftOutPaths(v, next); len(paths) > 0 {
+			notes = append(notes, fmt.Sprintf("Checkpoints of %s leave out %s.", next.key(), state.ListSome(paths)))
+		}
+	}
+	if len(covered) > 0 {
+		notes = append(notes, "These can go back by themselves, with their data: "+state.ListSome(covered)+".")
+	}
+	return notes
+}
+
+func findBumps(v *state.View, b *manifest.Bundle, steps []reconcile.Step) (all []*bump) {
+	isOfSystem := func(t CheckpointTarget) bool { return t.Skipped == state.SkippedSystemPath }
+	for _, step := range steps {
+		isListed := func(o *bump) bool { return o.stack == step.Stack && o.spec.Name == step.Service }
+		if spec := bumpedSpec(v, b, step); spec != nil && !slices.ContainsFunc(all, isListed) {
+			all = append(all, &bump{step.Stack, spec, slices.DeleteFunc(targetsOf(v, step.Stack, spec), isOfSystem)})
+		}
+	}
+	slices.SortFunc(all, func(a, b *bump) int { return cmp.Compare(a.key(), b.key()) })
+	return all
+}
+
+// bumpedSpec returns the next spec of a step's service if that has other images, or nil.
+func bumpedSpec(v *state.View, b *manifest.Bundle, step reconcile.Step) *manifest.Service {
+	at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == step.Stack })
+	svc, isKnown := v.Services.Get(state.ServiceKey(step.Stack, step.Service))
+	if at < 0 || !isKnown || step.Action != reconcile.ActReplace {
+		return nil
+	}
+	stack, _ := applied(v, step.Stack)
+	spec := b.Stacks[at].Service(step.Service)
+	if spec == nil || !hasCheckpoints(v, stack, spec) || imagesOf(spec) == imagesOf(v.ServiceSpec(svc.Value.Target)) {
+		return nil
+	}
+	return spec
+}
+
+// describe returns the note of a bump, or "" if all the data that it has can roll back unattended.
+func (f *undoForecast) describe(b *bump) string {
+	databases := reconcile.DatabasesOf(f.v, b.stack, b.spec)
+	if !b.hasOwnData() && len(databases) > 0 && SharedStorageOf(f.v, b.stack, b.spec) == "" {
+		return fmt.Sprintf("If %s fails, its database %s is not restored.", b.key(), state.ListSome(databases))
+	}
+	if old := downgradeTo(f.v, b.stack, b.spec); old != nil {
+		note := b.key() + " returns to an older image, on data that a newer one has used."
+		if command := rollbackCommandFor(f.v, old); command != "" {
+			note += " To take the data back too, first run `" + command + "`."
+		}
+		return note
+	}
+	if gaps := f.gapsOf(b); len(gaps) > 0 {
+		return fmt.Sprintf("No checkpoint can undo all changes of %s: %s.", b.key(), state.ListSome(gaps))
+	}
+	manual := f.manualReasons(b)
+	if len(manual) == 0 || !b.hasOwnData() {
+		return ""
+	}
+	if lacks := f.lacksOf(f.bumpsOf(b.stack)...); len(lacks) > 0 { // the command is for the whole stack
+		return fmt.Sprintf("If %s fails, its data may need a backup: %s.", b.key(), state.ListSome(append(lacks, manual...)))
+	}
+	return fmt.Sprintf("If %s fails, its data may need `gitopsctl rollback %s --with-data`: %s.", b.key(), b.stack, state.ListSome(manual))
+}
+
+func (f *undoForecast) bumpsOf(stack string) []*bump {
+	return slices.DeleteFunc(slices.Clone(f.bumps), func(b *bump) bool { return b.stack != stack })
+}
+
+// partsOf returns the checkpoint that a bump would get.
+func (f *undoForecast) partsOf(b *bump) (parts []state.Copy) {
+	for _, t := range b.targets {
+		t.Skipped = cmp.Or(t.Skipped, f.obstacles[Key(t.Volume)])
+		parts = append(parts, t.Copy)
+	}
+	return parts
+}
+
+// lacksOf returns why the checkpoint of some bumps of one stack would be incomplete.
+func (f *undoForecast) lacksOf(bumps ...*bump) []string {
+	var specs []*manifest.Service
+	var parts []state.Copy
+	for _, b := range bumps {
+		specs = append(specs, b.spec)
+		parts = append(parts, f.partsOf(b)...)
+	}
+	return reconcile.CheckpointLacks(f.v, bumps[0].stack, specs, parts)
+}
+
+// gapsOf describes all data of a bump that would get no checkpoint, whether a restore needs it or not.
+func (f *undoForecast) gapsOf(b *bump) []string {
+	gaps := f.lacksOf(b)
+	for _, c := range f.partsOf(b) {
+		if gap := c.Volume.Name + " " + c.Skipped; c.Skipped != "" && !c.IsIndirect && !slices.Contains(gaps, gap) {
+			gaps = append(gaps, gap)
+		}
+	}
+	if target := SharedStorageOf(f.v, b.stack, b.spec); target != "" {
+		gaps = append(gaps, target+" is on shared storage")
+	}
+	return gaps
+}
+
+// manualReasons describes what keeps the data of a failed update from rolling back unattended, as far as a plan can tell.
+func (f *undoForecast) manualReasons(b *bump) (why []string) {
+	for _, t := range b.targets {
+		if t.IsIndirect {
+			why = append(why, f.obstacles[ObstacleOfDatabase+Key(t.Volume)])
+			continue
+		}
+		for _, key := range t.sharers {
+			why = append(why, key+" can also write to "+t.Volume.Name)
+		}
+		why = append(why, f.obstacles[ObstacleOfOwnData+Key(t.Volume)])
+	}
+	for _, key := range reconcile.DatabasesOf(f.v, b.stack, b.spec) {
+		why = append(why, f.whyNotUnit(b, key))
+	}
+	if b.spec.NetworkMode == "host" {
+		why = append(why, "its clients on the host network cannot be observed")
+	}
+	if b.spec.Update.FailureAction != "" {
+		why = append(why, "it has a failure_action")
+	}
+	if b.spec.Job() {
+		why = append(why, "it is a job")
+	}
+	return slices.Compact(slices.DeleteFunc(why, func(text string) bool { return text == "" }))
+}
+
+// whyNotUnit returns why a database would not roll back together with a bump, or "".
+func (f *undoForecast) whyNotUnit(b *bump, database string) string {
+	isBumped := func(key string) bool {
+		return slices.ContainsFunc(f.bumps, func(o *bump) bool { return o.key() == key })
+	}
+	if obstacle := whyNotMember(f.v, database, SoleTaskOf(f.v, b.key()).Node, b.targets); obstacle != "" {
+		return "its database " + database + " " + obstacle
+	}
+	if isBumped(database) {
+		return "its database " + database + " is updated too"
+	}
+	for _, m := range membersOf(f.v, b.stack) {
+		runs := !m.spec.Job() || isBumped(m.key())
+		if m.key() != b.key() && runs && slices.Contains(reconcile.DatabasesOf(f.v, b.stack, m.spec), database) {
+			return m.key() + " also uses " + database
+		}
+	}
+	return ""
+}
+
+// timeZoneFiles are often mounted without :ro, and no program writes them.
+var timeZoneFiles = []string{"/etc/localtime", "/etc/timezone", "/etc/TZ", "/usr/share/zoneinfo"}
+
+// leftOutPaths returns the system paths to which a service can write.
+func leftOutPaths(v *state.View, b *bump) (paths []string) {
+	_, rel := applied(v, b.stack)
+	for _, m := range mountsOf(b.spec) {
+		host := rel.Stack.HostPathOf(m.Kind, m.Source)
+		isWritten := m.Local() && !m.ReadOnly && !hostpath.IsWithinAny(host, timeZoneFiles)
+		isGap := slices.ContainsFunc(b.targets, func(t CheckpointTarget) bool { return t.Volume.Name == m.Source })
+		if isWritten && hostpath.IsUnsaved(host) && !isGap && !slices.Contains(paths, host) {
+			paths = append(paths, host)
+		}
+	}
+	return paths
+}
