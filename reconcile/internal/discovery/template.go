@@ -37,11 +37,11 @@ func parseTemplate(name, text string) (versions []settings) {
 
 // withoutActions returns the text of a template with the first or last branch of each condition, and each loop once.
 func withoutActions(text string, takesElse bool) string {
-	var outputs []string     // equal actions get equal marks
-	open := [][]string{{""}} // the branches of each action that has not ended
+	var outputs []string      // equal actions get equal marks
+	open := [][][]byte{{nil}} // the branches of each action that has not ended
 	write := func(part string) {
 		branches := open[len(open)-1]
-		branches[len(branches)-1] += part
+		branches[len(branches)-1] = append(branches[len(branches)-1], part...)
 	}
 	literals := templateAction.Split(text, -1)
 	for i, m := range templateAction.FindAllStringSubmatch(text, -1) {
@@ -50,18 +50,18 @@ func withoutActions(text string, takesElse bool) string {
 		last := len(open) - 1
 		switch {
 		case slices.Contains([]string{"if", "range", "with", "block", "define"}, keyword):
-			open = append(open, []string{""})
+			open = append(open, [][]byte{nil})
 		case keyword == "else":
-			open[last] = append(open[last], "")
+			open[last] = append(open[last], nil)
 		case keyword == "end" && last > 0:
 			branch := open[last][count(takesElse)*(len(open[last])-1)]
 			open = open[:last]
-			write(branch)
+			write(string(branch))
 		case keyword != "end" && !silentAction.MatchString(m[1]):
 			outputs = append(outputs, m[1])
 			write(outputMark + strconv.Itoa(slices.Index(outputs, m[1])))
 		}
 	}
 	write(literals[len(literals)-1])
-	return strings.Join(slices.Concat(open...), "")
+	return string(slices.Concat(slices.Concat(open...)...))
 }

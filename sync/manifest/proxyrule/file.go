@@ -24,7 +24,7 @@ func ParseFile(name, content string) (map[string]string, error) {
 	if path.Ext(name) == ".toml" {
 		err = toml.Unmarshal([]byte(content), &tree)
 	} else {
-		err = yaml.Unmarshal([]byte(content), &tree)
+		tree, err = parseYAML(content)
 	}
 	if located, isLocated := errors.AsType[*toml.DecodeError](err); isLocated {
 		line, _ := located.Position()
@@ -36,6 +36,35 @@ func ParseFile(name, content string) (map[string]string, error) {
 	settings := map[string]string{}
 	flattenMap(settings, "", tree)
 	return settings, nil
+}
+
+func parseYAML(content string) (tree map[string]any, err error) {
+	var root yaml.Node
+	if err := yaml.Unmarshal([]byte(content), &root); err != nil || root.IsZero() {
+		return nil, err
+	}
+	if err := checkUniqueKeys(&root); err != nil {
+		return nil, err
+	}
+	err = root.Load(&tree, yaml.WithUniqueKeys(false))
+	return tree, err
+}
+
+// checkUniqueKeys replaces the library's check, which allocates an error for each pair of equal keys.
+func checkUniqueKeys(node *yaml.Node) error {
+	isDefined := map[string]bool{}
+	for i, child := range node.Content {
+		if isKey := node.Kind == yaml.MappingNode && i%2 == 0; isKey {
+			if isDefined[child.Value] {
+				return fmt.Errorf("line %d: the key %.40q is repeated", child.Line, child.Value)
+			}
+			isDefined[child.Value] = true
+		}
+		if err := checkUniqueKeys(child); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // KeyOf returns the name of a router or service in a file as one part of a dotted key.
