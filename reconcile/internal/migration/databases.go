@@ -103,6 +103,10 @@ func DatabasesOfUndoneImages(v *state.View, s *state.Stack) (keys []string) {
 
 func isDatabase(v *state.View, key string, spec *manifest.Service) bool {
 	isDatabasePort := func(port string) bool { return slices.Contains(databasePorts, port) }
+	// A new version that crashes has no ports.
+	if before := lookup.Service(v, key).Baseline; before != nil && slices.ContainsFunc(before.Open, isDatabasePort) {
+		return true
+	}
 	for id := range v.TasksOf(key) {
 		if r, _ := v.Reports.Get(id); r.Value.Sockets != nil && slices.ContainsFunc(r.Value.Sockets.Open, isDatabasePort) {
 			return true
