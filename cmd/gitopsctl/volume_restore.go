@@ -161,7 +161,11 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, parti
 	}
 	c.note("%s stays pinned until you run `gitopsctl unpin %[1]s`", op.Stack)
 	if plan.From.Commit != "" {
-		c.note("to undo this rollback, run `gitopsctl rollback %s %.8s --with-data`", op.Stack, plan.From.Commit)
+		flags := "--with-data"
+		if len(plan.Lacks) > 0 { // the way back lacks the same data
+			flags += " --partial"
+		}
+		c.note("to undo this rollback, run `gitopsctl rollback %s %.8s %s`", op.Stack, plan.From.Commit, flags)
 	}
 	return nil
 }
