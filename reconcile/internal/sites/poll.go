@@ -92,7 +92,7 @@ func hasPage(answer state.SiteAnswer) bool { return statusOf(answer) >= 200 && s
 // leadsOutside reports whether the upstream of a site is another machine.
 func (r *round) leadsOutside(t *discovery.Target, s *state.Site) bool {
 	u := t.Unknown
-	return u.Address != "" && !u.IsLoopback && !r.mayBeServedInside(s, unknownUpstream{Upstream: u})
+	return u.Address != "" && !u.IsLoopback && !r.mayBeServedInside(s, u)
 }
 
 // isDisturbed reports whether a poll could fail for a reason that is intended, or that is reported elsewhere.

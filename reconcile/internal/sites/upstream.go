@@ -36,7 +36,7 @@ func isUpstreamDown(s *state.Site, u discovery.Upstream) bool {
 // mayBeServedInside reports whether a service may be behind an upstream, or was before its deployment. At the address of
 // a node, that is any which publishes the port or uses the host network. Another name may also lead to a node, so there
 // a neighbor's port counts, apart from those that each web server has.
-func (r *round) mayBeServedInside(s *state.Site, u unknownUpstream) bool {
+func (r *round) mayBeServedInside(s *state.Site, u discovery.Upstream) bool {
 	isOnNode := u.PortOnNode(r.v) != 0
 	port := cmp.Or(u.Port, 80)
 	serves := func(spec *manifest.Service) bool {
