@@ -196,7 +196,8 @@ func isRetriedByNode(why state.Reason) bool {
 // isReasonOutdated reports whether an outcome that keeps its kind should get the current reason.
 func isReasonOutdated(stored, current state.Reason, services serviceResults) bool {
 	hasRollbackFailed := services.stalled != nil && services.stalled.Bad != ""
-	hasNewCause := isRetriedByNode(stored) && current.ID != stored.ID ||
+	mayEndByItself := isRetriedByNode(stored) || stored.ID == rollout.ReasonMigrating
+	hasNewCause := mayEndByItself && current.ID != stored.ID ||
 		stored.ID == plan.ReasonTied || current.ID == plan.ReasonTied
 	return hasRollbackFailed || hasNewCause || stored.ID == rollout.ReasonAway || plan.AwaitsData(current)
 }
@@ -250,6 +251,9 @@ func (s *stackRun) rollbackResult(svc *state.Service) deployment.Result {
 // finish stores the result of the applied revision and emits its event.
 func (s *stackRun) finish(r deployment.Result) {
 	r.Working = s.storeWorkingRelease(r.Kind)
+	if r.Kind == state.Deployed {
+		r.Why = cmp.Or(r.Why, migration.NoteSkipped(s.v, s.name))
+	}
 	deployment.Transition(&s.next.Outcome, r, s.now.Log)
 	ended := s.next.Outcome
 	if r.Kind != state.Stalled {

@@ -240,5 +240,5 @@ func (s *stackRun) databasesOfWorkingImage(svc *state.Service, old, spec *manife
 	if old.Main().Image == spec.Main().Image || deployment.HasFailed(svc) || slices.ContainsFunc(sites.Of(s.v, s.name), failsItself) {
 		return ""
 	}
-	return strings.Join(migration.DatabasesOf(s.v, s.name, spec), ", ")
+	return strings.Join(migration.MigratableDatabases(s.v, s.name, spec), ", ")
 }

@@ -205,3 +205,14 @@ func TestUndoThatIsRefusedAfterTheStopStaysPaused(t *testing.T) {
 		t.Errorf("the service is %s, with the undo %+v, after %v", svc.Value.Step, undo, w.trace)
 	}
 }
+
+func TestMissingCheckpointIsANoteInTheOutcome(t *testing.T) {
+	const text = "shop\n  app app:TAG after=pg\n  pg postgres:15 volume=large"
+	for tag, want := range map[string]state.OutcomeKind{"2": state.Deployed, "crash": state.RolledBack} {
+		w := newUndoWorld(t, withTag(text, "1"))
+		w.push("b", withTag(text, tag))
+		got := w.shopStatus().Outcome
+		w.expectText(string(got.Kind), string(want))
+		w.expectText(got.Reason.Message, "there is no checkpoint of shop_large (it is too large)")
+	}
+}
