@@ -50,7 +50,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 			}
 		case stopping && r.Value.Phase == state.PhaseGone, s.node(t.Node) == nil:
 			*item = append(*item, plan.DeleteTask(s.v, id, e.Version)...)
-		case !stopping && at >= 0:
+		case !stopping && at >= 0 && !s.isBackupOfAbsentNode(&t, holds):
 			if target.ContainerFiles == manifest.KeepFiles && !target.Job() && !target.IsGlobal() {
 				stoppedOn := map[int]string{}
 				maps.Copy(stoppedOn, svc.StoppedOn)

@@ -66,6 +66,14 @@ func (s *serviceRun) authorizeSuccessors(
 	return item
 }
 
+// isBackupOfAbsentNode reports whether only a backup would stop a task of a listed stack, whose node is gone. That node
+// gets no successor, so the stop waits for its return.
+func (s *serviceRun) isBackupOfAbsentNode(t *state.Task, holds []state.Hold) bool {
+	hasOtherCause := slices.ContainsFunc(holds, func(h state.Hold) bool { return h.Backup == "" && h.Stops(*t) })
+	node, _ := s.v.Nodes.Get(t.Node)
+	return s.release.Stack.Node != "" && node.Value.Gone != nil && !hasOtherCause
+}
+
 // successorAfterBackup returns the changes that create the successor of a task that the holds stop, if they are those of
 // one backup.
 func (s *serviceRun) successorAfterBackup(svc *state.Service, old *state.Task, holds []state.Hold) state.Item {
