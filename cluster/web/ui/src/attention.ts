@@ -14,6 +14,8 @@ export interface Concern {
   link?: { label: string; href: string };
   operation?: Operation;
   steps?: Step[];
+  /** The commands for which the steps have buttons. */
+  advice?: string;
   /** The change that has failed. */
   update?: { text: string; stack: string; commit?: string };
   /** The failed task whose last log lines are shown. */
@@ -109,7 +111,8 @@ export function display(concern: Reported, overview: Overview, isOnStackPage = f
     findings,
     steps,
     update: update ? { text: update, stack, commit } : undefined,
-    details: { Now: now, Affects: affects?.join(", "), Hint: hint, Next: next },
+    details: { Now: now, Affects: affects?.join(", "), Hint: hint, Next: steps?.length ? undefined : next },
+    advice: steps?.length ? next : undefined,
   };
 }
 

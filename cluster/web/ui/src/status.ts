@@ -1,11 +1,11 @@
-import type { ClusterNode, Service, StackState, Task } from "./api/types";
+import type { ClusterNode, Service, Site, StackState, Task } from "./api/types";
 
 /** The colors of statuses, most urgent first. */
 export const tones = ["bad", "warn", "busy", "neutral", "good"] as const;
 export type Tone = (typeof tones)[number];
 
 const statusesByTone: Record<Tone, string> = {
-  bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk partlyrolledback canaryfailing",
+  bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk partlyrolledback canaryfailing sitefailing",
   warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved doubted awaitingpromotion",
   busy: "progressing updating monitoring starting pulling pending running joining replace update connecting open",
   neutral: "",
@@ -21,9 +21,15 @@ export function taskStatus({ report }: Task) {
   return (report.phase === "running" && report.health) || report.phase || "pending";
 }
 
-export function serviceStatus({ asleep, health, reason }: Service) {
+export function serviceStatus({ name, asleep, health, reason }: Service, sites: Site[] = []) {
   if (health === "Suspended" && reason?.id === "service.stopped") return "Stopped";
-  return asleep ? "Asleep" : health;
+  if (asleep) return "Asleep";
+  const hasFailingSite = sites.some((site) => site.service === name && site.grade === "failing" && !site.trial);
+  return health === "Healthy" && hasFailingSite ? "SiteFailing" : health;
+}
+
+export function siteStatus({ grade, answer, accepted }: Site) {
+  return grade === "working" && accepted && answer === accepted ? "Accepted" : grade;
 }
 
 export function taskName(id: string) {

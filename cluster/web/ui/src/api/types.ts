@@ -93,7 +93,9 @@ export interface Site {
   link?: string;
   proxy?: string;
   answer?: string;
+  accepted?: string;
   grade?: string;
+  trial?: boolean;
   asked?: string;
 }
 

@@ -19,6 +19,7 @@ const labels: Record<string, string> = {
   "node.drain": "Drain",
   "node.resume": "Resume",
   "job.run": "Run now",
+  "site.check": "Check now",
   "volume.backup": "Back up",
   "volume.restore": "Restore",
   "volume.recover": "Restore",

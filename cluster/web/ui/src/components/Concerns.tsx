@@ -64,49 +64,57 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
   const [shown, more] = usePaging(concerns, 6);
   return (
     <>
-      {shown.map(({ tone, title, reason, findings, details = {}, link, operation, steps, update, output }, i) => (
-        <div class="concern" key={`${i} ${title ?? reason?.id}`}>
-          <span class={`emblem ${tone}`}>
-            <Icon name={tone} />
-          </span>
-          <div class="grow">
-            <Heading title={title} reason={reason?.id} />
-            {update && <Update {...update} />}
-            <p class="muted">
-              <Message text={reason?.message} />
-            </p>
-            {findings && (
-              <ul class="muted">
-                {findings.map((finding) => (
-                  <li key={finding}>
-                    <Message text={finding} />
-                  </li>
-                ))}
-              </ul>
-            )}
-            {Object.entries(details).map(
-              ([label, text]) =>
-                text && (
-                  <p class="muted">
-                    <strong>{label}:</strong> <Message text={text} />
-                  </p>
-                ),
-            )}
-            {output && <LastLines {...output} />}
+      {shown.map(
+        ({ tone, title, reason, findings, details = {}, link, operation, steps, advice, update, output }, i) => (
+          <div class="concern" key={`${i} ${title ?? reason?.id}`}>
+            <span class={`emblem ${tone}`}>
+              <Icon name={tone} />
+            </span>
+            <div class="grow">
+              <Heading title={title} reason={reason?.id} />
+              {update && <Update {...update} />}
+              <p class="muted">
+                <Message text={reason?.message} />
+              </p>
+              {findings && (
+                <ul class="muted">
+                  {findings.map((finding) => (
+                    <li key={finding}>
+                      <Message text={finding} />
+                    </li>
+                  ))}
+                </ul>
+              )}
+              {Object.entries(details).map(
+                ([label, text]) =>
+                  text && (
+                    <p class="muted">
+                      <strong>{label}:</strong> <Message text={text} />
+                    </p>
+                  ),
+              )}
+              {advice && (
+                <details class="muted">
+                  <summary>Advice and commands</summary>
+                  <Message text={advice} />
+                </details>
+              )}
+              {output && <LastLines {...output} />}
+            </div>
+            <div class="steps">
+              {link && (
+                <a class="button" href={link.href}>
+                  {link.label}
+                </a>
+              )}
+              {operation && <Action operation={operation} />}
+              {steps?.map((step, n) => (
+                <StepButton key={step.kind + step.stack} step={step} primary={n === 0} />
+              ))}
+            </div>
           </div>
-          <div class="steps">
-            {link && (
-              <a class="button" href={link.href}>
-                {link.label}
-              </a>
-            )}
-            {operation && <Action operation={operation} />}
-            {steps?.map((step, n) => (
-              <StepButton key={step.kind + step.stack} step={step} primary={n === 0} />
-            ))}
-          </div>
-        </div>
-      ))}
+        ),
+      )}
       {more}
     </>
   );

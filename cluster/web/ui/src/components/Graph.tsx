@@ -1,7 +1,7 @@
 import type { Route, Service, Stack, Task } from "../api/types";
 import { humanize } from "../format";
 import { href, taskHref } from "../router";
-import { type Tone, taskName, taskStatus, toneOf } from "../status";
+import { serviceStatus, type Tone, taskName, taskStatus, toneOf } from "../status";
 import { Icon, type IconName } from "./Icon";
 import { isWebURL } from "./text";
 
@@ -88,7 +88,8 @@ function layOut(stack: Stack, routes: Route[]) {
       ? `Schedule ${service.schedule.cron}`
       : `${service.ready} of ${service.desired} ready`;
     const link = href("services", stack.name, service.name);
-    const own: Box[] = [{ kind: "service", row: 0, title: service.name, detail, tone: toneOf(service.health), link }];
+    const tone = toneOf(serviceStatus(service, stack.sites));
+    const own: Box[] = [{ kind: "service", row: 0, title: service.name, detail, tone, link }];
     const details = stack.details[service.name];
     const tasks = taskBoxes(service, details?.steps && details.target);
     const volumes = (details?.volumes ?? []).map(

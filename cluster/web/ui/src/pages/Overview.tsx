@@ -100,6 +100,7 @@ export function OverviewPage() {
   const cluster = useCluster();
   const { stacks, noQuorum } = cluster.overview;
   const concerns = concernsOf(cluster);
+  const hasPeers = cluster.nodes.length > 1;
   const healthy = stacks.filter((s) => s.health === "Healthy").length;
   const tasks = stacks.reduce((sum, s) => sum + s.readyTasks, 0);
   return (
@@ -120,9 +121,9 @@ export function OverviewPage() {
       <Stacks />
       <PullRequests />
       {!cluster.identity.stacks && (
-        <div class="split">
+        <div class={hasPeers ? "split" : undefined}>
           <Sources />
-          <Quorum />
+          {hasPeers && <Quorum />}
         </div>
       )}
     </>

@@ -100,7 +100,7 @@ function Details({ stack, service }: { stack: Stack; service: Service }) {
   );
   return (
     <>
-      <PageHeader title={name} badges={<Badge status={serviceStatus(service)} />} actions={actions}>
+      <PageHeader title={name} badges={<Badge status={serviceStatus(service, stack.sites)} />} actions={actions}>
         Service of <StackLink name={stack.name} />
       </PageHeader>
       <div class="card">

@@ -1,14 +1,22 @@
 import { useQuery } from "../api/query";
+import { Action } from "../components/Action";
 import { Card, Empty, Loaded, Search, Table } from "../components/layout";
 import { Badge, Dash, ExternalLink, NodeLink, ServiceLink, Time } from "../components/text";
 import { matches } from "../format";
 import { useParameter } from "../router";
+import { siteStatus } from "../status";
 
 /** Lists the sites of one stack, or of all. */
 export function Sites({ stack }: { stack?: string }) {
   const [search] = useParameter("q");
+  const tools = (
+    <>
+      {!stack && <Search label="Filter sites and routes" />}
+      <Action operation={{ kind: "site.check", stack, payload: {} }} />
+    </>
+  );
   return (
-    <Card title="Sites" tools={!stack && <Search label="Filter sites and routes" />}>
+    <Card title="Sites" tools={tools}>
       <Loaded query={useQuery("sites")}>
         {(all) => (
           <Table
@@ -25,7 +33,10 @@ export function Sites({ stack }: { stack?: string }) {
               Machine: (s) => <NodeLink name={s.node} />,
               Through: (s) => s.proxy ?? <Dash />,
               Answer: (s) => s.answer ?? <Dash />,
-              Result: (s) => (s.grade ? <Badge status={s.grade} /> : <Dash />),
+              Result: (s) => {
+                const status = siteStatus(s);
+                return status ? <Badge status={status} /> : <Dash />;
+              },
               Requested: (s) => <Time at={s.asked} />,
             }}
           />

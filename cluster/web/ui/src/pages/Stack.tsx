@@ -87,7 +87,7 @@ function Summary({ stack }: Props) {
           }
           columns={{
             Service: (s) => <ServiceLink stack={s.stack} name={s.name} />,
-            Health: (s) => <Badge status={serviceStatus(s)} />,
+            Health: (s) => <Badge status={serviceStatus(s, stack.sites)} />,
             Tasks: (s) => (s.schedule ? <Dash /> : <Meter value={s.ready} total={s.desired} />),
             Image: (s) => <ImageName name={s.image} />,
             Revision: (s) => <CommitID revision={s.revision} />,
