@@ -67,7 +67,7 @@ type NodeDisk struct {
 
 // DiskUse is the space that one kind of data takes, in bytes.
 type DiskUse struct {
-	Kind string `json:"kind"` // images, containers, volumes, logs or state
+	Kind string `json:"kind"` // images, containers, volumes, logs, state, or host for a whole disk with host paths
 	Path string `json:"path"`
 	Used int64  `json:"used"`
 	// Partial means that not everything could be measured, so Used is a lower bound.

@@ -8,7 +8,6 @@
 package volume
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,6 +16,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/moby/sys/mountinfo"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -188,24 +189,16 @@ func removeTree(base, rel string) error {
 }
 
 // MountPoints lists the places where this machine has something mounted.
-func MountPoints() ([]string, error) { return mountsBelow("") }
+func MountPoints() ([]string, error) { return mountsBelow("/") }
 
 // mountsBelow lists the places at or below a directory where this machine has something mounted.
 func mountsBelow(dir string) ([]string, error) {
-	f, err := os.Open("/proc/self/mountinfo")
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+	mounts, err := mountinfo.GetMounts(nil)
 	var out []string
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		if fields := strings.Fields(lines.Text()); len(fields) > 4 {
-			if at := unescape.Replace(fields[4]); at == dir || strings.HasPrefix(at, dir+"/") {
-				out = append(out, at)
-			}
+	for _, m := range mounts {
+		if manifest.IsWithin(m.Mountpoint, dir) {
+			out = append(out, m.Mountpoint)
 		}
 	}
-	return out, lines.Err()
+	return out, err
 }

@@ -38,6 +38,8 @@ func (n *node) measure(ctx context.Context) (api.NodeDisk, error) {
 				var all []image
 				all, err = n.images(ctx, true)
 				use.Used, use.Reclaimable = sizeOf(all), summarize(all, prunedBy(api.PruneRequest{History: true})).Size
+			case "host": // walking a media disk would wake it
+				use.Used = use.Size - use.Free
 			case "containers":
 				use.Used, err = n.Store.WritableSize(ctx)
 			case "state":
@@ -53,17 +55,24 @@ func (n *node) measure(ctx context.Context) (api.NodeDisk, error) {
 	return api.NodeDisk{Uses: uses}, nil
 }
 
-// volumeDisks returns an entry for each file system with volumes, other than that of the data root.
+// volumeDisks returns an entry for each file system with volumes or writable host paths, other than that of the data root.
 func (n *node) volumeDisks() (uses []api.DiskUse) {
 	seen := map[uint64]bool{}
-	for _, dir := range append([]string{n.DataRoot}, volumedirs.OnNode(n.View(), n.ID)...) {
+	v := n.View()
+	ofVolumes := volumedirs.OnNode(v, n.ID)
+	ofHost := volumedirs.LocalDisks(volumedirs.WritableHostPaths(v, n.ID))
+	for _, dir := range slices.Concat([]string{n.DataRoot}, ofVolumes, ofHost) {
 		var stat unix.Stat_t
 		if unix.Stat(dir, &stat) != nil || seen[stat.Dev] {
 			continue
 		}
 		seen[stat.Dev] = true
-		if dir != n.DataRoot {
+		switch {
+		case dir == n.DataRoot:
+		case slices.Contains(ofVolumes, dir):
 			uses = append(uses, api.DiskUse{Kind: "volumes", Path: dir})
+		default:
+			uses = append(uses, api.DiskUse{Kind: "host", Path: dir})
 		}
 	}
 	return uses

@@ -21,6 +21,7 @@ type disks []string
 // usage describes the file system of a directory.
 type usage struct {
 	dir                string
+	device             uint64
 	size, free         float64 // bytes; free excludes the blocks that are reserved for root
 	inodes, freeInodes uint64
 	isReadOnly         bool
@@ -38,7 +39,8 @@ func (d disks) read() (all []usage) {
 		seen[file.Dev] = true
 		block := float64(fs.Bsize)
 		all = append(all, usage{
-			dir, float64(fs.Blocks) * block, float64(fs.Bavail) * block, fs.Files, fs.Ffree, fs.Flags&unix.ST_RDONLY != 0,
+			dir, file.Dev, float64(fs.Blocks) * block, float64(fs.Bavail) * block,
+			fs.Files, fs.Ffree, fs.Flags&unix.ST_RDONLY != 0,
 		})
 	}
 	return all

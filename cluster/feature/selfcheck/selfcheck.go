@@ -27,6 +27,7 @@ const (
 	ReasonDNS      = "node.dns"
 	ReasonPort     = "node.port"
 	ReasonDiskLow  = "node.disk-low"
+	ReasonHostDisk = "node.host-disk"
 	ReasonListener = "node.listener"
 )
 
@@ -87,6 +88,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 		}
 		return cfg.ListenFault()
 	}
+	shared := &hostDisks{view: host.View, node: host.ID, own: watched, wasWritable: map[string]bool{}}
 	c := &checker{State: host.State, node: host.ID, checks: []check{
 		{reconcile.ReasonRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
 			"restart containerd there", w.CheckRuntime, true},
@@ -99,6 +101,8 @@ func New(host feature.Host, cfg Config) feature.Feature {
 		{ReasonListener, api.SeverityWarning, "cannot open a listener",
 			"free the port or restore the address there, or change the flag with `gitopsd install`", checkListeners, false},
 		{ReasonDiskLow, api.SeverityWarning, "is low on disk space", "free space there", checkLow, true},
+		{ReasonHostDisk, api.SeverityWarning, "cannot write to the disk of a host path",
+			"free space on that disk; if it is read-only, see `dmesg` there", shared.check, false},
 	}}
 	return feature.Feature{
 		Controllers: []control.Controller{control.OnNode("self-check", c.run)},

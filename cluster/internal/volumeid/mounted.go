@@ -1,10 +1,13 @@
 package volumeid
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/moby/sys/mountinfo"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -50,16 +53,13 @@ func (d Dir) MountedElsewhere(vol state.Volume, id Identity, pids []int) (other 
 	return other
 }
 
-var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`, "//deleted", "")
-
 // readMounts maps the mount points of a process to the topmost source of each, as a path within its file system.
 func readMounts(pid int) map[string]string {
 	table, _ := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", pid)) // the process may have exited
+	mounts, _ := mountinfo.GetMountsFromReader(bytes.NewReader(table), nil)
 	sources := map[string]string{}
-	for line := range strings.Lines(string(table)) {
-		if fields := strings.Fields(line); len(fields) > 4 {
-			sources[mountEscapes.Replace(fields[4])] = mountEscapes.Replace(fields[3])
-		}
+	for _, m := range mounts {
+		sources[strings.TrimSuffix(m.Mountpoint, "//deleted")] = strings.TrimSuffix(m.Root, "//deleted")
 	}
 	return sources
 }
