@@ -357,13 +357,14 @@ func TestAnExemptionEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := newRig(t)
-	r.at("2030-01-03T23:59:58Z")
+	r.at("2030-01-03T23:55:00Z")
 	r.push("fleet", revision{id: "c1", stacks: "shop\n  web web:1 monitor=1ms"})
 	r.start(setup{policy: policy.Options{Source: src}, sources: []state.Source{{Name: "fleet"}}})
 	r.until("shop is accepted", func(v *state.View) bool {
 		e, _ := v.Stacks.Get("shop")
 		return e.Value.Wanted.Decision == state.DecisionAccepted && !e.Value.Wanted.Verdict.Until.IsZero()
 	})
+	r.at("2030-01-03T23:59:58Z")
 	r.status("shop", reconcile.Blocked, "Its exemption expired on 2030-01-03.")
 }
 
