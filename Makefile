@@ -37,7 +37,7 @@ test-dirs  = $(if $(filter-out $(EXCEPT),$(2)),$(1) $(TESTFLAGS) $(addprefix ./,
 
 .DEFAULT_GOAL := help
 .PHONY: help check race-check build core kubernetes deps unit test acceptance groups current compat cross vuln soak soak-data dist lab sim
-.PHONY: histories race race-all lint fmt cover bench demo demo-stop vm ci clean
+.PHONY: histories race race-all lint fmt cover bench demo demo-stop vm ci release-check clean
 
 check:
 	@.ci/check-tools
@@ -49,7 +49,7 @@ race-check:
 
 help: ## show this list
 	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } \
-		/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+		/^[a-z-]+:.*## / { printf "  %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 deps: check ## install containerd, runc and nftables where they are missing
 	@.ci/deps
@@ -113,6 +113,9 @@ cover: check ## write cover.out and print the coverage of each package
 ci: ## run all checks that a change must pass
 	@.ci/run
 
+release-check: check ## run every test on this commit, or only STAGES; continues an interrupted run; needs root and hours
+	@.ci/lock --exclusive .ci/release-check $(STAGES)
+
 lint: check ## check formatting, vet and lint, and the GitHub workflows
 	@.ci/lint
 
@@ -172,4 +175,4 @@ histories: ## try new seeds of generated commit histories on real nodes for HIST
 	$(MAKE) acceptance GROUP=histories HISTORY_TIME=$(or $(HISTORY_TIME),30m) TESTFLAGS='-run Generated -timeout 0 -v $(TESTFLAGS)'
 
 bench: check deps ## measure speed and memory against their targets
-	.ci/peers $(GO) run ./fixtures/bench $(BENCHFLAGS)
+	.ci/lock --exclusive .ci/peers $(GO) run ./fixtures/bench $(BENCHFLAGS)

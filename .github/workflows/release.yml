@@ -10,6 +10,19 @@ on:
 permissions: {}
 
 jobs:
+  # The gate needs root on Debian 12, with the programs that TESTING.md lists. Without that runner, nothing is published.
+  gate:
+    runs-on: [self-hosted, linux]
+    timeout-minutes: 120
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: .ci/run
+
   build:
     runs-on: ubuntu-latest
     timeout-minutes: 90
@@ -34,7 +47,7 @@ jobs:
 
   # The only job that can write runs no code of the repository or its dependencies.
   publish:
-    needs: build
+    needs: [gate, build]
     runs-on: ubuntu-latest
     timeout-minutes: 20
     permissions:
