@@ -138,10 +138,7 @@ func (r *Rotation) needsSuccessor(slot Slot, t *Task) bool {
 	if t.Desired != state.DesiredRun || !r.isStale(t) {
 		return false
 	}
-	isAboutToReplace := func(o *Task) bool {
-		isDelayed := o.Report.Phase == state.PhasePulling || o.Report.Phase == state.PhaseWaiting || o.Report.HasEnded()
-		return o.Gen > t.Gen && o.Desired == state.DesiredRun && !o.Report.Running() && !isDelayed
-	}
+	isAboutToReplace := func(o *Task) bool { return o.Gen > t.Gen && r.isAboutToRun(o) }
 	switch step := r.Service.Step; {
 	case findTask(slot.Tasks, isAboutToReplace) != nil:
 		return false
@@ -159,6 +156,18 @@ func (r *Rotation) needsSuccessor(slot Slot, t *Task) bool {
 	// It has never been ready, which may be due to its credentials. But a failed update is not tried again.
 	isUpdate := r.Service.Stable != "" && r.Service.Stable != t.Spec
 	return !isUpdate && findTask(slot.Tasks, func(o *Task) bool { return o != t && o.Desired != state.DesiredStop }) == nil
+}
+
+// isAboutToRun reports whether a task is being prepared or started, and nothing delays that.
+func (r *Rotation) isAboutToRun(t *Task) bool {
+	const briefPull = 5 * time.Second // as for an image that its node has
+	switch phase := t.Report.Phase; {
+	case t.Desired == state.DesiredStop, phase == state.PhaseWaiting, t.Report.HasEnded():
+		return false
+	case phase == state.PhasePulling, phase == state.PhasePending && t.Desired == state.DesiredReady:
+		return !t.Report.Retry && !r.hasPassed(t.Made.Add(briefPull))
+	}
+	return t.Desired == state.DesiredRun && !t.Report.Running()
 }
 
 // startsFirst also applies while two versions overlap in the slot, because the rollout relies on the old one serving.
