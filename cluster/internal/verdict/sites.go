@@ -68,6 +68,12 @@ func siteOutage(s *reconcile.StackStatus) Concern {
 func adviseOnOutage(s *reconcile.StackStatus) string {
 	stack, _, _ := strings.Cut(s.Down.Cause.Task, "/")
 	advice := state.TraitsOf(s.Down.ID).Next(cmp.Or(stack, s.Name))
+	mayHaveHungProxy := func(site state.Site) bool {
+		return site.URL == s.Down.Cause.Site && site.Proxy != "" && site.Answer == state.AnswerTimeout
+	}
+	if at := slices.IndexFunc(s.Sites, mayHaveHungProxy); at >= 0 {
+		advice += "; if other sites fail too, run `gitopsctl restart " + s.Sites[at].Proxy + "`"
+	}
 	mayBeIntended := func(site state.Site) bool {
 		return site.URL == s.Down.Cause.Site && slices.Contains([]state.SiteAnswer{"503", "404", state.AnswerDropped}, site.Answer)
 	}
