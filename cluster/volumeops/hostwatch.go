@@ -15,10 +15,9 @@ import (
 
 // hostWatch follows the directories of some drafts.
 type hostWatch struct {
-	// byName and byHandle are the watches of the file systems. One that the kernel has refused is nil.
-	byName, byHandle *os.File
-	refusal          error    // of byName
-	written          sync.Map // its keys are drafts
+	events  []*os.File // a watch that the kernel has refused is nil
+	refusal error      // of [watchHostWrites]
+	written sync.Map   // its keys are drafts
 }
 
 // watchHost begins to watch the drafts that the undo of a task may restore.
@@ -53,9 +52,19 @@ func (k *keeper) watchHost(task string, stopped []*draft, unit []*database) *hos
 			}
 		}
 	}
-	h.byName, h.refusal = watchHostWrites(dirs, mounts, found)
-	var err error
-	if h.byHandle, err = watchOtherWrites(dirs, k.Worker.Cgroup(""), found); err != nil {
+	byScope := map[uint][]string{}
+	for _, dir := range dirs {
+		scope := scopeOfMark(dir, mounts)
+		byScope[scope] = append(byScope[scope], dir)
+	}
+	for scope, some := range byScope {
+		events, err := watchHostWrites(some, scope, found)
+		h.events = append(h.events, events)
+		h.refusal = cmp.Or(h.refusal, err)
+	}
+	events, err := watchOtherWrites(dirs, k.Worker.Cgroup(""), found)
+	h.events = append(h.events, events)
+	if err != nil {
 		k.Logger.Warn("cannot watch for moves, links, deletions and writes through other mounts; an undo would revert them",
 			"task", task, "err", err)
 	}
@@ -98,6 +107,7 @@ func (k *keeper) endUnusedWatch(task string, h *hostWatch) {
 }
 
 func (h *hostWatch) end() {
-	_ = h.byName.Close() // nothing was written
-	_ = h.byHandle.Close()
+	for _, events := range h.events {
+		_ = events.Close() // nothing was written
+	}
 }

@@ -20,15 +20,15 @@ import (
 const watchFlags = unix.FAN_CLASS_NOTIF | unix.FAN_CLOEXEC | unix.FAN_NONBLOCK | unix.FAN_UNLIMITED_QUEUE
 
 // watchHostWrites calls found for each file in some directories that another process closes after writing, until the
-// result is closed. mounts are those of the containers whose writes do not count.
-func watchHostWrites(dirs []string, mounts []manifest.Mount, found func(path string)) (*os.File, error) {
+// result is closed. All must have one [scopeOfMark], because the mark of a file system also covers its other directories.
+func watchHostWrites(dirs []string, scope uint, found func(path string)) (*os.File, error) {
 	fd, err := unix.FanotifyInit(watchFlags, unix.O_RDONLY|unix.O_CLOEXEC|unix.O_NONBLOCK|unix.O_LARGEFILE)
 	if err != nil {
 		return nil, fmt.Errorf("fanotify: %w", err)
 	}
 	events := os.NewFile(uintptr(fd), "fanotify")
 	for _, dir := range dirs {
-		err := unix.FanotifyMark(fd, unix.FAN_MARK_ADD|scopeOfMark(dir, mounts), unix.FAN_CLOSE_WRITE, unix.AT_FDCWD, dir)
+		err := unix.FanotifyMark(fd, unix.FAN_MARK_ADD|scope, unix.FAN_CLOSE_WRITE, unix.AT_FDCWD, dir)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("fanotify: %w", err), events.Close())
 		}

@@ -103,7 +103,7 @@ func findMountedSocket(ctx context.Context, v *state.View, dataRoot string, t st
 // forecastRefusals returns why this node would not restore a place unattended: for its own service, and for a client of
 // the database in it.
 func forecastRefusals(ctx context.Context, v *state.View, dataRoot string, p *place) (ofOwnData, ofDatabase string) {
-	events, err := watchHostWrites([]string{nearestExisting(p.resolved())}, nil, func(string) {})
+	events, err := watchHostWrites([]string{nearestExisting(p.resolved())}, scopeOfMark(p.resolved(), nil), func(string) {})
 	_ = events.Close() // nothing was written
 	if why := explainRefusedWatch(p, err); why != "" {
 		return why, why
