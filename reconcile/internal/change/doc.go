@@ -12,5 +12,5 @@
 //   - [Deployment] compares the stable release of one stack with its applied one, for rollbacks.
 //
 // Other packages do not see links. Each question is a named filter that chooses its evidence and its scope, so the
-// differences between the rules are visible here. docs/architecture.md has a table of them.
+// differences between the rules are visible here.
 package change
