@@ -12,15 +12,15 @@ import (
 // This file reads the hosts in a Caddyfile.
 
 // hostsInCaddyfiles reads the Caddyfiles among some files. They may import the other ones.
-func hostsInCaddyfiles(texts map[string]string) (all []host) {
+func hostsInCaddyfiles(caddyfile syntax, texts map[string]string) (all []host) {
 	names := namesMatching(caddyFile, texts)
 	if len(names) == 0 {
 		return nil
 	}
-	imports := newCaddyImports(texts)
+	imports := newCaddyImports(caddyfile, texts)
 	resolved := map[string][]directive{}
 	for _, name := range names {
-		resolved[name] = imports.resolve(slices.DeleteFunc(caddySyntax.parse(texts[name]), isCaddyPreamble), 0, imports.load)
+		resolved[name] = imports.resolve(slices.DeleteFunc(caddyfile.parse(texts[name]), isCaddyPreamble), 0, imports.load)
 		if strings.HasSuffix(name, "/Caddyfile") { // its own pattern may have matched it
 			delete(imports.isIncluded, name)
 		}
@@ -97,10 +97,13 @@ type caddyImports struct {
 	snippets map[string][]directive
 }
 
-func newCaddyImports(texts map[string]string) caddyImports {
-	c := caddyImports{includer: newIncluder(caddySyntax, "import", texts), snippets: map[string][]directive{}}
+func newCaddyImports(caddyfile syntax, texts map[string]string) caddyImports {
+	c := caddyImports{includer: newIncluder(caddyfile, "import", texts), snippets: map[string][]directive{}}
 	for _, name := range state.Keys(texts) {
-		for _, d := range caddySyntax.parse(texts[name]) {
+		if !mayDefineSnippet(texts[name]) {
+			continue
+		}
+		for _, d := range caddyfile.parse(texts[name]) {
 			if isCaddyPreamble(d) {
 				c.snippets[d.name] = d.block
 			}
@@ -150,4 +153,13 @@ func (c caddyImports) substituteWord(word string, call directive) string {
 		c.size += len(call.args[at+1])
 		return call.args[at+1]
 	})
+}
+
+func mayDefineSnippet(text string) bool {
+	for line := range strings.Lines(text) {
+		if strings.HasPrefix(strings.TrimLeft(line, " \t\ufeff&"), "(") {
+			return true
+		}
+	}
+	return false
 }

@@ -59,6 +59,13 @@ type syntax struct {
 	quotes      string
 	punctuation string // needs no space around it
 	hasHeredocs bool
+	// expand replaces the variables of a file. Most mounted files are pages, which are never parsed.
+	expand func(string) string
+}
+
+func (s syntax) with(expand func(string) string) syntax {
+	s.expand = expand
+	return s
 }
 
 var (
@@ -67,6 +74,9 @@ var (
 )
 
 func (s syntax) parse(text string) []directive {
+	if s.expand != nil {
+		text = s.expand(text)
+	}
 	t := tokenizer{syntax: s, rest: strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r", "")}
 	return t.readBlock(0)
 }

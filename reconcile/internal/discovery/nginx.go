@@ -16,19 +16,19 @@ var (
 )
 
 // hostsInNginx reads the server blocks in some files. domain completes a name such as app.*, if it is valid.
-func hostsInNginx(texts map[string]string, domain string) (all []host) {
+func hostsInNginx(language syntax, texts map[string]string, domain string) (all []host) {
 	if _, isValid := parseAddress(domain); !isValid {
 		domain = "localhost"
 	}
 	var config []directive
 	for _, name := range namesMatching(nginxFile, texts) {
-		config = append(config, nginxSyntax.parse(texts[name])...)
+		config = append(config, language.parse(texts[name])...)
 	}
 	pools := map[string]string{}
 	for _, pool := range findAll(config, "upstream") {
 		pools[pool.arg(0)] = submatch(nginxAddress, findFirst(pool.block, "server").arg(0))
 	}
-	includes := newIncluder(nginxSyntax, "include", texts)
+	includes := newIncluder(language, "include", texts)
 	for _, d := range findAll(config, "server") {
 		server := includes.resolve(d.block, 0, includes.loadFiles)
 		upstream := nginxUpstream(server, pools)

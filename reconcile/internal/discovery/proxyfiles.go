@@ -55,13 +55,14 @@ func readProxyFiles(spec *manifest.Service, files change.MountedFiles) proxyFile
 		if !isTraefik && !slices.ContainsFunc(state.Keys(texts), isOfProxy) {
 			continue
 		}
-		for _, name := range state.Keys(texts) {
-			texts[name] = expand(texts[name], spec, c)
-		}
-		p.hosts = append(p.hosts, hostsInCaddyfiles(texts)...)
-		domain := expand("${URL}", spec, c) // as SWAG calls it
-		p.hosts = append(p.hosts, hostsInNginx(texts, domain)...)
+		variables := func(text string) string { return expand(text, spec, c) }
+		p.hosts = append(p.hosts, hostsInCaddyfiles(caddySyntax.with(variables), texts)...)
+		domain := variables("${URL}") // as SWAG calls it
+		p.hosts = append(p.hosts, hostsInNginx(nginxSyntax.with(variables), texts, domain)...)
 		if isTraefik {
+			for _, name := range namesMatching(traefikFile, texts) {
+				texts[name] = variables(texts[name])
+			}
 			p.readTraefik(c, texts)
 		}
 	}
