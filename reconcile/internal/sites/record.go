@@ -132,7 +132,8 @@ func (r *round) recordSuccess(id string, t *discovery.Target, before *state.Site
 	if s.IsTrial || s.AddedBy != "" {
 		site.WarmUp = r.warmUpOf(before, w)
 	}
-	if isSame(s.Answer, s.Accepted) || !s.IsTrial && r.hasSettled(t.Service) {
+	hasServedItsPurpose := isSame(s.Good, s.Accepted) || !s.IsTrial && r.hasSettled(t.Service)
+	if hasServedItsPurpose && !isSame(s.Answer, s.Accepted) { // it marks the answer while that lasts
 		s.Accepted = ""
 	}
 	if before.Grade == state.SiteFailing && !s.IsTrial {
