@@ -177,7 +177,7 @@ func retryDelay(s *state.Site, lasted time.Duration, isAwaited bool) time.Durati
 		return min(max(lasted/2, time.Second), problemPeriod)
 	case s.Grade == state.SiteDoubted:
 		return min(max(lasted/2, time.Second), time.Hour)
-	case isAwaited:
+	case isAwaited, !s.IsDown && lasted < errorGrace: // many uneven tries tell an outage from occasional errors
 		return min(max(lasted/5, 100*time.Millisecond), time.Second)
 	}
 	return min(max(lasted/20, time.Second), problemPeriod)
