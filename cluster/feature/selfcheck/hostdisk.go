@@ -3,17 +3,21 @@ package selfcheck
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/volumedirs"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // locateInterval is how often the mount table is read while the host paths stay the same.
 const locateInterval = time.Minute
+
+// writableFile lists, under the data root, the mount points that have been writable. A disk may come up read-only.
+const writableFile = "writable-disks"
 
 // hostDisks checks the local disks under writable host paths. Other programs share them, so low space is no fault.
 type hostDisks struct {
@@ -24,7 +28,7 @@ type hostDisks struct {
 	paths       []string
 	mountPoints disks
 	located     time.Time
-	wasWritable map[string]bool // by mount point
+	writable    []string // see [writableFile]
 }
 
 func (h *hostDisks) check(context.Context) error {
@@ -35,17 +39,15 @@ func (h *hostDisks) check(context.Context) error {
 		h.mountPoints = volumedirs.LocalDisks(paths)
 		h.located = time.Now()
 	}
-	stored, _ := reconcile.NodeFaults.OnNode(h.node).Get(v, ReasonHostDisk)
 	var causes []string
 	for _, u := range h.mountPoints.read() {
-		h.wasWritable[u.dir] = h.wasWritable[u.dir] || !u.isReadOnly
+		wasWritable := h.noteWritable(v, u)
 		err := u.full()
 		if err == nil {
 			continue
 		}
-		wasReported := slices.Contains(strings.Split(stored.Value.Message, "; "), err.Error()) // before a restart of the agent
 		isOwn := slices.ContainsFunc(h.own().read(), func(o usage) bool { return o.device == u.device && o.full() != nil })
-		if (h.wasWritable[u.dir] || wasReported) && !isOwn {
+		if wasWritable && !isOwn {
 			causes = append(causes, err.Error())
 		}
 	}
@@ -53,4 +55,19 @@ func (h *hostDisks) check(context.Context) error {
 		return nil
 	}
 	return errors.New(strings.Join(causes, "; "))
+}
+
+// noteWritable reports whether a disk is or has been writable, and records that.
+func (h *hostDisks) noteWritable(v *state.View, u usage) bool {
+	self, _ := v.Nodes.Get(h.node)
+	file := filepath.Join(self.Value.DataRoot, writableFile)
+	if h.writable == nil {
+		text, _ := os.ReadFile(file) // it may not exist yet
+		h.writable = strings.Split(string(text), "\n")
+	}
+	if !u.isReadOnly && !slices.Contains(h.writable, u.dir) && filepath.IsAbs(file) {
+		h.writable = append(h.writable, u.dir)
+		_ = os.WriteFile(file, []byte(strings.Join(h.writable, "\n")), 0o600) // that disk has a check of its own
+	}
+	return slices.Contains(h.writable, u.dir)
 }

@@ -88,7 +88,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 		}
 		return cfg.ListenFault()
 	}
-	shared := &hostDisks{view: host.View, node: host.ID, own: watched, wasWritable: map[string]bool{}}
+	shared := &hostDisks{view: host.View, node: host.ID, own: watched}
 	c := &checker{State: host.State, node: host.ID, checks: []check{
 		{reconcile.ReasonRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
 			"restart containerd there", w.CheckRuntime, true},
