@@ -19,6 +19,9 @@ func DatabasesOf(v *state.View, stack string, client *manifest.Service) []string
 	return migration.DatabasesOf(v, stack, client)
 }
 
+// OtherWriters describes the programs outside its stack that may have written to a database, or returns "".
+func OtherWriters(v *state.View, database string) string { return migration.OtherWriters(v, database) }
+
 // ForeignClients returns the keys of the services of other stacks that use a service as their database.
 func ForeignClients(v *state.View, database string) []string {
 	return migration.ForeignClients(v, database)

@@ -216,9 +216,11 @@ func describeVolumeResult(op api.VolumeOperation) string {
 	}
 	switch {
 	case op.SetAside:
-		parts = append(parts, "the old data is set aside for 7 days, or until `gitopsctl volume discard "+op.ID+"`")
+		parts = append(parts, "the old data is set aside for 7 days, or until `gitopsctl volume discard "+op.ID+"`",
+			"`gitopsctl volume recover "+op.ID+"` brings it back")
 		if op.HostFiles > 0 {
-			parts = append(parts, "`gitopsctl volume copies --files "+op.ID+"` lists its "+plural(op.HostFiles, "new or changed host file"))
+			parts = append(parts, "`gitopsctl volume copies --files "+op.ID+"` on its node lists its "+
+				plural(op.HostFiles, "new or changed host file"))
 		}
 	case op.OldData && op.Warning != "":
 		parts = append(parts, "the old data is kept; check the service before you discard it")

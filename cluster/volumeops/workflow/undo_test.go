@@ -76,10 +76,14 @@ func withTag(text, tag string) string { return strings.ReplaceAll(text, "TAG", t
 func TestPlanAdviceAndCommandAgree(t *testing.T) {
 	printed := regexp.MustCompile("`gitopsctl rollback shop --with-data( --partial)?`")
 	for name, c := range map[string]struct{ text, lack string }{
-		"private database":   {clientOfPg + pg, ""},
-		"large library":      {clientOfPg + " volume=large:/media" + pg, ""},
-		"large database":     {clientOfPg + strings.Replace(pg, "rows", "large", 1), "shop_large is too large"},
-		"shared database":    {clientOfPg + pg + wikiOfPg, "the database shop/pg is also used by wiki/wiki"},
+		"private database": {clientOfPg + pg, ""},
+		"large library":    {clientOfPg + " volume=large:/media" + pg, ""},
+		"large database":   {clientOfPg + strings.Replace(pg, "rows", "large", 1), "shop_large is too large"},
+		"shared database":  {clientOfPg + pg + wikiOfPg, "the database shop/pg is also used by wiki/wiki"},
+		"published database": {
+			clientOfPg + pg + " port=5433:5432\nwiki\n  wiki wiki:1 env.DB=postgres://me@n1:5433/wiki",
+			"the database shop/pg is also used by wiki/wiki",
+		},
 		"database elsewhere": {clientOfPg + "\nwiki" + pg, "the database wiki/pg is in another stack"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -215,4 +219,29 @@ func TestMissingCheckpointIsANoteInTheOutcome(t *testing.T) {
 		w.expectText(string(got.Kind), string(want))
 		w.expectText(got.Reason.Message, "there is no checkpoint of shop_large (it is too large)")
 	}
+}
+
+func TestRestoreWarnsOfClientsThatGitDoesNotName(t *testing.T) {
+	for others, want := range map[string]string{
+		" port=5433:5432":                         "of all that use shop/pg through port 5433",
+		"\nwiki\n  wiki wiki:1 external-net=back": "of all that use shop/pg, which wiki/wiki can reach",
+	} {
+		w := newUndoWorld(t, withTag(clientOfPg+pg+others, "1"))
+		w.push("b", withTag(clientOfPg+pg+others, "crash"))
+		_, next := w.shopStatus().Outcome.Reason.Split()
+		w.expectText(next, want)
+		_, plan, err := PlanRollback(w.view(), "shop", "")
+		w.must(err)
+		w.expectText(fmt.Sprint(plan.Warnings), want)
+	}
+}
+
+func TestRevertThatCrashesIsAdvisedToRestoreItsData(t *testing.T) {
+	const text = "shop\n  app app:TAG volume=data"
+	w := newUndoWorld(t, withTag(text, "1"))
+	w.push("b", withTag(text, "crash"))
+	w.crashingImage = "app:1"
+	w.push("c", withTag(text, "1"))
+	_, next := w.shopStatus().Outcome.Reason.Split()
+	w.expectText(next, "`gitopsctl rollback shop --with-data`")
 }

@@ -135,8 +135,8 @@ func unrestoredPart(t CheckpointTarget, records []state.Copy, wasDue bool) state
 // RestoreWarnings says what the restore of a copy costs, apart from the newer writes of its own stack.
 func RestoreWarnings(v *state.View, c *state.Copy) (warnings []string) {
 	key := state.ServiceKey(c.Stack, c.Service)
-	if clients := reconcile.ForeignClients(v, key); len(clients) > 0 && c.Kind != state.CopyContainer {
-		warnings = append(warnings, "this stops "+key+" and also sets aside the writes of "+state.ListSome(clients))
+	if others := reconcile.OtherWriters(v, key); others != "" && c.Kind != state.CopyContainer {
+		warnings = append(warnings, "this stops "+key+" and also sets aside the writes of "+others)
 	}
 	if c.HasUnloggedTables {
 		warnings = append(warnings, "the unlogged tables of "+key+" will be empty, because it was copied while it ran")

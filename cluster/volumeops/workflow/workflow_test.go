@@ -19,15 +19,16 @@ import (
 // stack shop has the backup policy.
 type world struct {
 	*testing.T
-	state        *state.State
-	now          reconcile.Now
-	policy       manifest.Backup
-	fails, hangs Phase
-	slowJobs     bool
-	checkpoints  bool            // the node takes them
-	sizes        map[string]Size // by volume key
-	rehearsed    string          // the snapshot of the last rehearsal
-	trace        []string        // starts of images, and phases that nodes worked on
+	state         *state.State
+	now           reconcile.Now
+	policy        manifest.Backup
+	fails, hangs  Phase
+	crashingImage string // besides those with the tag crash
+	slowJobs      bool
+	checkpoints   bool            // the node takes them
+	sizes         map[string]Size // by volume key
+	rehearsed     string          // the snapshot of the last rehearsal
+	trace         []string        // starts of images, and phases that nodes worked on
 }
 
 type daily struct{}
@@ -130,7 +131,7 @@ func (w *world) runTasks() {
 			r.Phase = state.PhaseCreated
 		case spec.Job() && !w.slowJobs:
 			r.Phase = state.PhaseComplete
-		case strings.HasSuffix(spec.Main().Image, ":crash"):
+		case strings.HasSuffix(spec.Main().Image, ":crash"), spec.Main().Image == w.crashingImage:
 			r.Phase = state.PhaseFailed
 			r.Ended = state.Reason{ID: converge.ReasonExit, Message: "exit code 1"}
 			r.Failures = 1

@@ -48,14 +48,14 @@ func (s source) findUnknown(upstream address, proxy *member) (u Upstream) {
 
 // PortOnNode returns the port of an upstream at the address of a node, or 0.
 func (u Upstream) PortOnNode(v *state.View) uint16 {
-	if u.Address == "" || u.IsLoopback || !u.isOwnMachine && !isNodeAddress(v, u.host) {
+	if u.Address == "" || u.IsLoopback || !u.isOwnMachine && !IsNodeAddress(v, u.host) {
 		return 0
 	}
 	return cmp.Or(u.Port, 80)
 }
 
-// isNodeAddress reports whether a host is a node's address, the gateway of one of its networks, or its name in any domain.
-func isNodeAddress(v *state.View, host string) bool {
+// IsNodeAddress reports whether a host is a node's address, the gateway of one of its networks, or its name in any domain.
+func IsNodeAddress(v *state.View, host string) bool {
 	label, _, _ := strings.Cut(host, ".")
 	addr, _ := netip.ParseAddr(host) // no block contains the zero value
 	for _, e := range v.Nodes.All() {

@@ -31,7 +31,7 @@ func Lacks(v *state.View, stack string, updated []*manifest.Service, parts []sta
 			if lookup.StackName(key) != stack {
 				lacks = append(lacks, "the database "+key+" is in another stack")
 			} else if clients := ForeignClients(v, key); len(clients) > 0 && !slices.ContainsFunc(parts, isOwnCopy) {
-				lacks = append(lacks, "the database "+key+" is also used by "+clients[0])
+				lacks = append(lacks, "the database "+key+" is also used by "+state.ListSome(clients))
 				outside = append(outside, key)
 			}
 		}
@@ -82,6 +82,7 @@ type Restore struct {
 	// Commit is set if the command must name it, because it would choose another checkpoint.
 	Commit string
 	lacks  []string
+	others string // see [OtherWriters]
 }
 
 // RestoreOf returns the restore of a checkpoint, which may be nil.
@@ -130,7 +131,13 @@ func restoreTo(v *state.View, stack string, target state.Outcome) Restore {
 			parts = append(parts, c)
 		}
 	}
-	return Restore{stack: stack, lacks: Lacks(v, stack, updated, parts)}
+	r := Restore{stack: stack, lacks: Lacks(v, stack, updated, parts)}
+	for _, c := range parts {
+		if c.Skipped == "" && r.others == "" {
+			r.others = OtherWriters(v, state.ServiceKey(stack, c.Service))
+		}
+	}
+	return r
 }
 
 func hasSnapshot(v *state.View, key string) bool {
@@ -156,6 +163,14 @@ func (r Restore) command() string {
 	return "`" + strings.Join(words, " ") + "`"
 }
 
+// warn returns the end of a sentence about the command, if that may affect programs outside the stack.
+func (r Restore) warn() string {
+	if r.others == "" {
+		return ""
+	}
+	return ", which also sets aside the writes of " + r.others
+}
+
 // explainPartial says why the command needs --partial, and what it then does.
 func (r Restore) explainPartial() string {
 	return state.ListSome(r.lacks) + ", so " + r.command() + " restores only the rest, which may not work alone"
@@ -169,5 +184,5 @@ func (r Restore) offer(effect string) string {
 	case !r.IsComplete():
 		return " (" + r.explainPartial() + ")"
 	}
-	return " (" + r.command() + " " + effect + ")"
+	return " (" + r.command() + " " + effect + r.warn() + ")"
 }

@@ -2,10 +2,12 @@ package migration
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -52,8 +54,52 @@ func DatabasesOf(v *state.View, stack string, client *manifest.Service) (keys []
 func callsAcrossStacks(v *state.View, stack string, client *manifest.Service, database string) bool {
 	server := v.ServiceSpec(lookup.Service(v, database).Target)
 	isShadowed := v.Services.Has(state.ServiceKey(stack, server.Name))
-	return change.SharesNetwork(client, server) && refersTo(client, lookup.StackName(database), server, isShadowed) &&
-		canSee(v, client, server)
+	isByName := change.SharesNetwork(client, server) && refersTo(client, lookup.StackName(database), server, isShadowed)
+	return isByName && canSee(v, client, server) || namesPublishedPort(v, client, server)
+}
+
+// namesPublishedPort reports whether a variable of a client has a node's address with a port that a server publishes.
+func namesPublishedPort(v *state.View, client, server *manifest.Service) bool {
+	isSeparator := func(r rune) bool { return strings.ContainsRune(" /@=,;()?", r) }
+	isPublished := func(word string) bool {
+		host, port, _ := strings.Cut(word, ":")
+		hasPort := slices.ContainsFunc(server.Ports, func(p manifest.Port) bool { return strconv.Itoa(int(p.Published)) == port })
+		return hasPort && (discovery.IsNodeAddress(v, host) || slices.Contains(client.ExtraHosts, host+"=host-gateway"))
+	}
+	return len(server.Ports) > 0 && slices.ContainsFunc(client.Containers, func(c manifest.Container) bool {
+		return slices.ContainsFunc(state.Keys(c.Env), func(name string) bool {
+			return slices.ContainsFunc(strings.FieldsFunc(c.Env[name], isSeparator), isPublished)
+		})
+	})
+}
+
+// OtherWriters describes the programs outside its stack that may have written to a database, or returns "". Git need not
+// name them: their settings may be in a file, or they may run elsewhere.
+func OtherWriters(v *state.View, database string) string {
+	server := v.ServiceSpec(lookup.Service(v, database).Target)
+	if !isDatabase(v, database, server) {
+		return ""
+	}
+	if clients := ForeignClients(v, database); len(clients) > 0 {
+		return state.ListSome(clients)
+	}
+	var neighbors []string
+	for key, e := range v.Services.All() {
+		other := v.ServiceSpec(e.Value.Target)
+		isForeign := lookup.StackName(key) != lookup.StackName(database)
+		if isForeign && change.SharesNetwork(other, server) && canSee(v, other, server) && !IsPlainProxy(other) {
+			neighbors = append(neighbors, key)
+		}
+	}
+	switch {
+	case len(neighbors) > 0:
+		return "all that use " + database + ", which " + state.ListSome(neighbors) + " can reach"
+	case len(server.Ports) > 0 && server.Ports[0].Published != 0:
+		return "all that use " + database + " through port " + strconv.Itoa(int(server.Ports[0].Published))
+	case len(server.Ports) > 0 || server.NetworkMode == "host":
+		return "all that use " + database + " through its node"
+	}
+	return ""
 }
 
 // ForeignClients returns the keys of the services of other stacks that use a service as their database.

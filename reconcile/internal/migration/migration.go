@@ -270,10 +270,10 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	}
 	why.Cause.Code = cmp.Or(why.Cause.Code, CauseMigrated)
 	switch {
-	case svc.Bad == "":
+	case svc.Bad == "" && svc.Stable != svc.Target: // otherwise the earlier version has failed
 		return why
 	case restore.IsComplete():
-		return why.Advise("if it cannot read the newer data, run %s", restore.command())
+		return why.Advise("if it cannot read the newer data, run %s%s", restore.command(), restore.warn())
 	}
 	return why.Advise("if it cannot read the newer data, restore a backup: %s", restore.explainPartial())
 }
@@ -289,7 +289,7 @@ func adviseOnPause(v *state.View, key string) string {
 	}
 	switch restore := restoreFor(v, key); {
 	case restore.IsComplete():
-		return "push a fix, or run " + restore.command() + " to take code and data back"
+		return "push a fix, or run " + restore.command() + " to take code and data back" + restore.warn()
 	case restore.exists():
 		return "push a fix, or restore a backup: " + restore.explainPartial()
 	}
