@@ -38,7 +38,7 @@ func (e Exemption) covers(f Finding) bool {
 	// Up to 0.3.0, host programs were findings of host-paths.
 	isRule := e.Rule == f.Rule || e.Rule == ruleHostPaths && f.Rule == ruleHostPrograms && e.Path == ""
 	return isRule && e.Stack == f.Stack && (e.Service == "" || e.Service == f.Service || e.Service == f.Container) &&
-		(e.Path == "" || f.HostPath != "" && isWithin(f.HostPath, realPath(e.Path)))
+		(e.Path == "" || f.HostPath != "" && manifest.IsWithin(f.HostPath, realPath(e.Path)))
 }
 
 // isFor reports whether the exemption was granted to a source. It is if either is unknown.
@@ -49,10 +49,6 @@ func (e Exemption) isFor(source, grantee string) bool {
 
 func (e Exemption) isAboutMounts() bool {
 	return e.Rule == ruleHostPaths || e.Rule == ruleEngineSockets
-}
-
-func isWithin(name, dir string) bool {
-	return name == dir || strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
 }
 
 func (d *document) exemption(item *yaml.Node) Exemption {

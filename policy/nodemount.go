@@ -38,10 +38,10 @@ func (e *Engine) CheckMount(ctx context.Context, m NodeMount, g Grant) error {
 		if !isOwn || !x.isFor(m.Source, g.Grantee) || !m.Now.Before(x.Until) {
 			continue
 		}
-		if x.Path == "" && x.Rule == ruleHostPaths || x.Path != "" && isWithin(m.Real, m.Resolve(x.Path)) {
+		if x.Path == "" && x.Rule == ruleHostPaths || x.Path != "" && manifest.IsWithin(m.Real, m.Resolve(x.Path)) {
 			return nil
 		}
-		isLimited = isLimited || x.Path != "" && isWithin(realPath(m.Written), realPath(x.Path))
+		isLimited = isLimited || x.Path != "" && manifest.IsWithin(realPath(m.Written), realPath(x.Path))
 	}
 	if isLimited {
 		found, err := e.mountFindings(ctx, m.Stack, m.Real, m.ReadOnly, e.config())
@@ -51,7 +51,7 @@ func (e *Engine) CheckMount(ctx context.Context, m NodeMount, g Grant) error {
 	}
 	for _, dir := range e.opts.Private {
 		own := m.Resolve(dir)
-		if !isWithin(m.Real, own) && !isWithin(own, m.Real) {
+		if !manifest.IsWithin(m.Real, own) && !manifest.IsWithin(own, m.Real) {
 			continue
 		}
 		// Every leader denies a path such as /, so the stack had an exemption when it was accepted.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -63,9 +64,9 @@ func (a AccessSpec) Check() error {
 	switch {
 	case !accessName.MatchString(a.Name), a.Name == actorLeader:
 		return Invalidf("invalid access token name %q: use up to 63 letters, digits, ., -, _ and @, "+
-			"starting with a letter or digit; leader is reserved", clip(a.Name, 100))
+			"starting with a letter or digit; leader is reserved", clip.Marked(a.Name, 100))
 	case a.Role != RoleViewer && a.Role != RoleOperator && a.Role != RoleAdmin:
-		return Invalidf("unknown role %q: use %s, %s or %s", clip(string(a.Role), 100), RoleViewer, RoleOperator,
+		return Invalidf("unknown role %q: use %s, %s or %s", clip.Marked(string(a.Role), 100), RoleViewer, RoleOperator,
 			RoleAdmin)
 	case a.Role == RoleAdmin && len(a.Stacks)+len(a.Sources) > 0:
 		return Invalidf("the role %s cannot be limited to stacks: use the role %s", RoleAdmin, RoleOperator)
@@ -78,12 +79,12 @@ func (a AccessSpec) Check() error {
 	}
 	for _, s := range a.Stacks {
 		if !sourceName.MatchString(s) {
-			return Invalidf("invalid stack name %q", clip(s, 100))
+			return Invalidf("invalid stack name %q", clip.Marked(s, 100))
 		}
 	}
 	for _, s := range a.Sources {
 		if !sourceName.MatchString(s) {
-			return Invalidf("invalid source name %q", clip(s, 100))
+			return Invalidf("invalid source name %q", clip.Marked(s, 100))
 		}
 	}
 	return nil

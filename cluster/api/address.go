@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -189,12 +190,12 @@ func validateAddress(_ Operation, s AddressSpec) error {
 	switch {
 	case err != nil || addr.Zone() != "" || addr.Is4In6():
 		return Invalidf("%q is not an IP address; use one such as 192.0.2.10 or 2001:db8::10, without a prefix length",
-			clip(s.Address, 100))
+			clip.Marked(s.Address, 100))
 	case !addr.IsGlobalUnicast():
 		return Invalidf("%s is a loopback, link-local, multicast or reserved address; use a free address of your network",
 			addr)
 	case s.Interface != "" && !interfaceName.MatchString(s.Interface):
-		return Invalidf("invalid interface name %q: use up to 15 letters, digits, ., - and _", clip(s.Interface, 100))
+		return Invalidf("invalid interface name %q: use up to 15 letters, digits, ., - and _", clip.Marked(s.Interface, 100))
 	case s.Interface != "" && s.Routed:
 		return Invalidf("a routed address is accepted on every interface; leave out --interface")
 	}
@@ -205,14 +206,14 @@ func validateAddressSettings(_ Operation, update AddressSettingsUpdate) error {
 	s := update.Settings
 	for _, zone := range s.DNSZones {
 		if !manifest.IsRouteHost(zone) || zone[0] == '*' {
-			return Invalidf("%q is not a lowercase DNS zone; use a name such as example.org", clip(zone, 100))
+			return Invalidf("%q is not a lowercase DNS zone; use a name such as example.org", clip.Marked(zone, 100))
 		}
 	}
 	switch {
 	case len(s.DNSZones) > maxDNSZones:
 		return Invalidf("more than %d DNS zones; list fewer", maxDNSZones)
 	case !slices.Contains([]string{DNSTargetNodes, DNSTargetFloating, DNSTargetNone}, s.DNSTarget):
-		return Invalidf("unknown DNS target %q; use nodes, floating or none", clip(s.DNSTarget, 100))
+		return Invalidf("unknown DNS target %q; use nodes, floating or none", clip.Marked(s.DNSTarget, 100))
 	case s.DNSTTL < oneSecond || s.DNSTTL > oneDay:
 		return Invalidf("the DNS TTL must be from 1s to 24h")
 	case s.DrainDelay < 0 || s.DrainDelay > maxDrainDelay:

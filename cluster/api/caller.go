@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -93,7 +94,7 @@ func (c Caller) attribution(actor, from string) (by, at string) {
 	if c.Node == "" {
 		from = ""
 	}
-	return cmp.Or(clip(actor, 100), c.Name), cmp.Or(clip(from, 100), c.From)
+	return cmp.Or(clip.Marked(actor, 100), c.Name), cmp.Or(clip.Marked(from, 100), c.From)
 }
 
 // sees reports whether a stack is within the caller's scope.
@@ -110,7 +111,7 @@ func (c Caller) reach(stack string) error {
 	case stack == "":
 		return forbidden("specify a stack: %s is limited to %s", c.Name, c.stacks())
 	}
-	return forbidden("no access to stack %q: %s is limited to %s", clip(stack, 100), c.Name, c.stacks())
+	return forbidden("no access to stack %q: %s is limited to %s", clip.Marked(stack, 100), c.Name, c.stacks())
 }
 
 func (c Caller) stacks() string {
@@ -145,7 +146,7 @@ func (c Caller) notFound(kind, name string, all []string) *Error {
 	known := c.within(all)
 	if len(known) == 0 && len(c.Stacks) > 0 { // others may exist outside the scope
 		return newError(NotFound, fmt.Sprintf("there is no %s %q within the scope of this access token",
-			kind, clip(name, 100)))
+			kind, clip.Marked(name, 100)))
 	}
 	return NotFoundf(kind, name, known)
 }

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 )
 
 // Kind classifies an error by what the caller can do about it. Its value is the HTTP status.
@@ -104,7 +106,7 @@ const maxNames = 200
 // NotFoundf returns an error of kind NotFound for an object of some kind, such as a stack, source or task. It suggests
 // the closest known names.
 func NotFoundf(kind, name string, known []string) *Error {
-	e := newError(NotFound, fmt.Sprintf("there is no %s %q", kind, clip(name, 100)))
+	e := newError(NotFound, fmt.Sprintf("there is no %s %q", kind, clip.Marked(name, 100)))
 	known = slices.Sorted(slices.Values(known))
 	switch near := Nearest(name, known); {
 	case len(near) > 0:
@@ -118,20 +120,13 @@ func NotFoundf(kind, name string, known []string) *Error {
 	return e
 }
 
-func clip(s string, n int) string {
-	if len(s) > n {
-		return s[:n] + "…"
-	}
-	return s
-}
-
 // Nearest returns up to three names that typed may be a misspelling of, closest first.
 func Nearest(typed string, names []string) []string {
 	type near struct {
 		name string
 		dist int
 	}
-	typed = clip(strings.ToLower(typed), 100)
+	typed = clip.Marked(strings.ToLower(typed), 100)
 	if typed == "" {
 		return nil
 	}
@@ -139,7 +134,7 @@ func Nearest(typed string, names []string) []string {
 	var found []near
 	for _, n := range names {
 		low := strings.ToLower(n)
-		d := distance(typed, clip(low, 100))
+		d := distance(typed, clip.Marked(low, 100))
 		if strings.HasPrefix(low, typed) || strings.HasSuffix(low, "/"+typed) {
 			d = min(d, 1)
 		}

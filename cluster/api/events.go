@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -72,7 +73,7 @@ func parseCursor(v *state.View, text string) (eventCursor, error) {
 	index, err := strconv.ParseUint(number, 10, 64)
 	if err != nil {
 		return eventCursor{}, Invalidf("invalid event cursor %q: use INDEX:KEY or INDEX from an earlier event",
-			clip(text, 100))
+			clip.Marked(text, 100))
 	}
 	return eventCursor{index: index, key: key}, nil
 }
@@ -171,12 +172,12 @@ func parseEventQuery(r *http.Request) (q EventQuery, err error) {
 	}
 	if t := r.FormValue("since"); t != "" {
 		if q.Since, err = time.Parse(time.RFC3339, t); err != nil {
-			return q, Invalidf("invalid since=%q: use a time such as 2006-01-02T15:04:05Z", clip(t, 40))
+			return q, Invalidf("invalid since=%q: use a time such as 2006-01-02T15:04:05Z", clip.Marked(t, 40))
 		}
 	}
 	if t := r.FormValue("tail"); t != "" {
 		if q.Tail, err = strconv.Atoi(t); err != nil {
-			return q, Invalidf("invalid tail=%q: use a number", clip(t, 20))
+			return q, Invalidf("invalid tail=%q: use a number", clip.Marked(t, 20))
 		}
 	}
 	return q, nil

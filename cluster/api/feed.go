@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -220,7 +221,7 @@ type logRecord struct {
 func (s *Server) logs(w http.ResponseWriter, r *http.Request) error {
 	var q LogQuery
 	if err := json.Unmarshal([]byte(r.FormValue("query")), &q); err != nil {
-		return Invalidf("logs needs a query: %s", clip(err.Error(), 200))
+		return Invalidf("logs needs a query: %s", clip.Marked(err.Error(), 200))
 	}
 	v, c := s.cfg.Backend.View(), CallerOf(r.Context())
 	stack := q.Stack

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"sync"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 )
 
 // FrameKind says what a frame of an exec session carries.
@@ -98,7 +100,7 @@ func errorFrame(err error) Frame {
 	if !errors.As(err, &e) {
 		e = newError(Internal, err.Error())
 	}
-	e.Message = clip(e.Message, MaxFrame/2)
+	e.Message = clip.Marked(e.Message, MaxFrame/2)
 	b, _ := json.Marshal(&Error{Message: e.Message, Reason: e.Reason}) // two strings: it can't fail
 	return Frame{FrameError, b}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -143,7 +144,7 @@ func validateIngress(_ Operation, update IngressUpdate) error {
 	s := update.Settings
 	for _, text := range s.TrustedProxies {
 		if _, err := netip.ParsePrefix(text); err != nil {
-			return Invalidf("trusted proxy %q is not a CIDR; use a value such as 192.0.2.7/32", clip(text, 100))
+			return Invalidf("trusted proxy %q is not a CIDR; use a value such as 192.0.2.7/32", clip.Marked(text, 100))
 		}
 	}
 	directory, err := url.Parse(s.ACMEDirectory)
@@ -172,12 +173,12 @@ const maxWildcardDomains = 50
 func validateIngressHosts(s routes.IngressSettings) error {
 	for _, name := range append([]string{cmp.Or(s.UIHost, "unset")}, s.WildcardDomains...) {
 		if !manifest.IsRouteHost(name) || name[0] == '*' {
-			return Invalidf("%q is not a lowercase DNS name; use one such as example.org, without *.", clip(name, 100))
+			return Invalidf("%q is not a lowercase DNS name; use one such as example.org, without *.", clip.Marked(name, 100))
 		}
 	}
 	switch {
 	case !slices.Contains([]string{"", "http-01", "tls-alpn-01", "dns-01"}, s.ACMEChallenge):
-		return Invalidf("unknown challenge %q; use http-01, tls-alpn-01 or dns-01", clip(s.ACMEChallenge, 100))
+		return Invalidf("unknown challenge %q; use http-01, tls-alpn-01 or dns-01", clip.Marked(s.ACMEChallenge, 100))
 	case len(s.WildcardDomains) > maxWildcardDomains:
 		return Invalidf("more than %d wildcard domains; list fewer", maxWildcardDomains)
 	case s.DNSProvider == "" && (s.ACMEChallenge == "dns-01" || len(s.WildcardDomains) > 0):
@@ -190,7 +191,7 @@ func validateDNSProvider(s routes.IngressSettings) error {
 	_, _, err := net.SplitHostPort(s.DNSServer)
 	switch {
 	case !slices.Contains([]string{"", routes.Cloudflare, routes.RFC2136}, s.DNSProvider):
-		return Invalidf("unknown DNS provider %q; use cloudflare or rfc2136", clip(s.DNSProvider, 100))
+		return Invalidf("unknown DNS provider %q; use cloudflare or rfc2136", clip.Marked(s.DNSProvider, 100))
 	case s.DNSServer != "" && err != nil:
 		return Invalidf("the DNS server must be HOST:PORT, such as 192.0.2.53:53")
 	case s.DNSProvider == routes.RFC2136 && (s.DNSServer == "" || s.TSIGName == ""):

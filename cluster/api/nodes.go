@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -159,7 +160,7 @@ func FindNode(v *state.View, ref string) (id string, err error) {
 	case 1:
 		return found[0], nil
 	}
-	e := Invalidf("node name %q is ambiguous; use an ID: %s", clip(ref, 100), strings.Join(states, ", "))
+	e := Invalidf("node name %q is ambiguous; use an ID: %s", clip.Marked(ref, 100), strings.Join(states, ", "))
 	e.Names = found[:min(len(found), maxNames)]
 	return "", e
 }
@@ -199,7 +200,7 @@ func checkLabels(op Operation) error {
 	}
 	for _, k := range op.Unlabel {
 		if _, both := op.Labels[k]; both {
-			return Invalidf("%s: label %s is both set and removed", op.Kind, clip(k, 100))
+			return Invalidf("%s: label %s is both set and removed", op.Kind, clip.Marked(k, 100))
 		}
 	}
 	return CheckLabels(op.Labels)
@@ -211,7 +212,7 @@ func CheckLabels(labels map[string]string) error {
 		switch {
 		case !labelName().MatchString(k):
 			return Invalidf("invalid label name %q: use letters, digits, ., - and _, "+
-				"starting and ending with a letter or digit", clip(k, 100))
+				"starting and ending with a letter or digit", clip.Marked(k, 100))
 		case len(labels[k]) > maxLabel:
 			return Invalidf("the value of label %s is longer than %d bytes", k, maxLabel)
 		}
@@ -264,7 +265,7 @@ func ChangeNode(v *state.View, op Operation) (id string, next state.Node, messag
 	message = fmt.Sprintf(message, subject)
 	if op.Kind == OpNodeDrain {
 		impact := reconcile.DrainImpact(v, id, reconcile.Now{Log: v.At, Wall: WallTime(v, v.At)})
-		message = clip(strings.Join(append([]string{message}, impact...), " "), maxDrainMessage)
+		message = clip.Marked(strings.Join(append([]string{message}, impact...), " "), maxDrainMessage)
 	}
 	return id, next, message, nil
 }

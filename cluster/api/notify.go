@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -102,7 +103,7 @@ const (
 
 func validateNotifyAdd(op Operation, s NotifySpec) error {
 	if !sourceName.MatchString(s.Name) {
-		return Invalidf("invalid destination name %q: use up to 63 letters, digits, ., - and _", clip(s.Name, 100))
+		return Invalidf("invalid destination name %q: use up to 63 letters, digits, ., - and _", clip.Marked(s.Name, 100))
 	}
 	if len(op.Payload.RawMessage) > maxNotifySpec {
 		return Invalidf("destination %s: the definition exceeds %d bytes", s.Name, maxNotifySpec)
@@ -119,11 +120,11 @@ func (s NotifySpec) settingsProblem() string {
 	types := []string{NotifyWebhook, NotifySlack, NotifyDiscord, NotifyNtfy, NotifySMTP, NotifyHeartbeat}
 	switch {
 	case !slices.Contains(types, s.Type):
-		return fmt.Sprintf("unknown type %q; use one of %s", clip(s.Type, 40), strings.Join(types, ", "))
+		return fmt.Sprintf("unknown type %q; use one of %s", clip.Marked(s.Type, 40), strings.Join(types, ", "))
 	case s.Type == NotifyHeartbeat && (len(s.Stacks) > 0 || s.Logs || s.Secret != ""):
 		return "a heartbeat carries no message; omit --stack, --logs and --secret-file"
 	case s.Severity != "" && s.Severity.Rank() < 0:
-		return fmt.Sprintf("unknown severity %q; use info, warning or error", clip(string(s.Severity), 40))
+		return fmt.Sprintf("unknown severity %q; use info, warning or error", clip.Marked(string(s.Severity), 40))
 	case s.GroupWindow < 0 || s.GroupWindow > maxNotifyWindow:
 		return "the group window must be positive and at most 24h"
 	case len(s.Stacks) > maxNotifyList || len(s.To) > maxNotifyList:
@@ -131,7 +132,7 @@ func (s NotifySpec) settingsProblem() string {
 	}
 	for _, pattern := range s.Stacks {
 		if _, err := path.Match(pattern, ""); err != nil || pattern == "" {
-			return fmt.Sprintf("invalid stack pattern %q; use a name or a pattern such as shop-*", clip(pattern, 100))
+			return fmt.Sprintf("invalid stack pattern %q; use a name or a pattern such as shop-*", clip.Marked(pattern, 100))
 		}
 	}
 	return ""
@@ -174,7 +175,7 @@ func (s NotifySpec) mailProblem() string {
 	}
 	for _, address := range append([]string{s.From}, s.To...) {
 		if _, err := mail.ParseAddress(address); err != nil {
-			return fmt.Sprintf("invalid mail address %q; write it as name@example.org", clip(address, 100))
+			return fmt.Sprintf("invalid mail address %q; write it as name@example.org", clip.Marked(address, 100))
 		}
 	}
 	return ""

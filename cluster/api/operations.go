@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -86,7 +87,7 @@ func (k OperationKind) definition() (operation, error) {
 	i := slices.IndexFunc(operations, func(o operation) bool { return o.kind == k })
 	if i < 0 {
 		return operation{}, Invalidf("unknown operation %q (valid operations: %v)",
-			clip(string(k), 100), OperationKinds())
+			clip.Marked(string(k), 100), OperationKinds())
 	}
 	return operations[i], nil
 }
@@ -200,7 +201,7 @@ func validateLogin(op Operation) error {
 func validateTokenCreate(op Operation) error {
 	switch {
 	case op.Role != "" && op.Role != state.RoleServer && op.Role != state.RoleWorker:
-		return Invalidf("unknown node role %q: use server or worker", clip(string(op.Role), 100))
+		return Invalidf("unknown node role %q: use server or worker", clip.Marked(string(op.Role), 100))
 	case op.Restricted && op.Role == state.RoleServer:
 		return Invalidf("a server cannot be restricted: use --role worker, or omit --restricted")
 	case op.TTL != 0 && (op.TTL < minTokenTTL || op.TTL > maxTokenTTL):

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -43,7 +44,7 @@ func (s *Server) blob(w http.ResponseWriter, r *http.Request) error {
 	digest := r.FormValue("digest")
 	file, err := s.cfg.Peers.Blob(r.Context(), digest)
 	if errors.Is(err, fs.ErrNotExist) {
-		return newError(NotFound, "node "+s.cfg.Node+" does not have the file "+clip(digest, 100))
+		return newError(NotFound, "node "+s.cfg.Node+" does not have the file "+clip.Marked(digest, 100))
 	}
 	if err != nil {
 		return err
@@ -56,7 +57,7 @@ func (s *Server) image(w http.ResponseWriter, r *http.Request) error {
 	ref := r.FormValue("ref")
 	digest, err := s.cfg.Peers.Image(r.Context(), ref, r.FormValue("platform"))
 	if errors.Is(err, fs.ErrNotExist) {
-		return newError(NotFound, "node "+s.cfg.Node+" does not have the image "+clip(ref, 200))
+		return newError(NotFound, "node "+s.cfg.Node+" does not have the image "+clip.Marked(ref, 200))
 	}
 	if err != nil {
 		return err
@@ -69,7 +70,7 @@ func (s *Server) content(w http.ResponseWriter, r *http.Request) error {
 	digest := r.FormValue("digest")
 	piece, size, err := s.cfg.Peers.Content(r.Context(), digest)
 	if errors.Is(err, fs.ErrNotExist) {
-		return newError(NotFound, "node "+s.cfg.Node+" does not have "+clip(digest, 100)+" of an image")
+		return newError(NotFound, "node "+s.cfg.Node+" does not have "+clip.Marked(digest, 100)+" of an image")
 	}
 	if err != nil {
 		return err

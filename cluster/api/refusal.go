@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -64,7 +65,7 @@ func (s *Server) auditRefusal(ctx context.Context, r *http.Request, caller Calle
 			record.Stack = op.Stack
 		}
 	}
-	record.Reason = clip(manifest.MaskText(clip(what, maxReason/8)+": "+err.Error()), maxReason/2)
+	record.Reason = clip.Marked(manifest.MaskText(clip.Marked(what, maxReason/8)+": "+err.Error()), maxReason/2)
 	s.cfg.Log.Info("request refused", "actor", record.Actor, "from", record.From, "why", record.Reason)
 	if s.refusals.allow(caller.Name, s.cfg.Now()) {
 		record.ID = manifest.Hash([]any{auditSalt, record, s.cfg.Now().Truncate(time.Minute)})

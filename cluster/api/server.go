@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -81,7 +82,7 @@ func NewServer(c Config) *Server {
 
 func (s *Server) unknown(_ http.ResponseWriter, r *http.Request) error {
 	return newError(NotFound, fmt.Sprintf("gitopsd %s has no route %s %s: check that gitopsctl has the same version",
-		s.cfg.Version, r.Method, clip(r.URL.Path, 100)))
+		s.cfg.Version, r.Method, clip.Marked(r.URL.Path, 100)))
 }
 
 // Metrics returns the Prometheus handler, for a daemon that also serves it on a separate address.
@@ -380,7 +381,7 @@ func decode(body io.ReadCloser, limit int64, into any) error {
 	if errors.As(err, &typ) { // its own text would quote the value
 		return Invalidf("read the request: field %s cannot be a %s", typ.Field, typ.Value)
 	}
-	return Invalidf("read the request: %s", clip(err.Error(), 300))
+	return Invalidf("read the request: %s", clip.Marked(err.Error(), 300))
 }
 
 func (s *Server) version(*http.Request) (any, error) {

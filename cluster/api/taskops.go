@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -100,7 +101,7 @@ func (r Reader) AuditAccess(ctx context.Context, access TaskAccess, what string)
 	op.Actor, op.From = r.caller.attribution(access.Actor, "")
 	r.server.cfg.Log.Info("task session started", "task", op.Task, "what", what, "actor", op.Actor, "from", op.From)
 	if r.caller.Node == "" { // otherwise the forwarding node has recorded it
-		op.Reason = clip(what, maxReason/2)
+		op.Reason = clip.Marked(what, maxReason/2)
 		op.ID = manifest.Hash([]any{auditSalt, op, time.Now().Truncate(auditWindow)})
 		r.server.auditSession(ctx, v, op)
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -71,7 +72,7 @@ func validateScope(op Operation) error {
 	}
 	for _, name := range []string{op.Scope.Source, op.Scope.Stack} {
 		if name != "" && !sourceName.MatchString(name) {
-			return Invalidf("invalid source or stack name %q; use letters, digits, ., - and _", clip(name, 100))
+			return Invalidf("invalid source or stack name %q; use letters, digits, ., - and _", clip.Marked(name, 100))
 		}
 	}
 	return nil

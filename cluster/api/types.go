@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
@@ -224,13 +225,13 @@ func (s SourceSpec) Check() error {
 		return Invalidf("a source needs a name and a URL")
 	case !sourceName.MatchString(s.Name):
 		return Invalidf("invalid source name %q: use up to 63 letters, digits, ., - and _, "+
-			"starting with a letter or digit", clip(s.Name, 100))
+			"starting with a letter or digit", clip.Marked(s.Name, 100))
 	case s.Branch != "" && s.Tag != "":
 		return Invalidf("source %s: set a branch or a tag, not both", s.Name)
 	case s.Interval != 0 && s.Interval < minInterval:
 		return Invalidf("source %s: interval %s is too short; use %s or more", s.Name, s.Interval, minInterval)
 	case !slices.Contains([]string{"", "none", "ssh", "gpg"}, s.Verify):
-		return Invalidf("source %s: unknown verification method %q; use none, ssh or gpg", s.Name, clip(s.Verify, 100))
+		return Invalidf("source %s: unknown verification method %q; use none, ssh or gpg", s.Name, clip.Marked(s.Verify, 100))
 	case (s.Verify == "ssh" || s.Verify == "gpg") && s.Signers == "":
 		return Invalidf("source %s: %s verification needs a file of allowed signers", s.Name, s.Verify)
 	}

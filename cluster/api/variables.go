@@ -6,6 +6,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -78,14 +79,14 @@ var (
 func validateVariableScope(s manifest.VariableScope) error {
 	for _, name := range []string{s.Source, s.Stack} {
 		if len(name) > maxVariableName || !variableOwner.MatchString(name) {
-			return Invalidf("invalid source or stack name %q; use letters, digits, - and _", clip(name, 100))
+			return Invalidf("invalid source or stack name %q; use letters, digits, - and _", clip.Marked(name, 100))
 		}
 	}
 	if s.Node != "" && s.Stack != "" {
 		return Invalidf("variables belong to a stack or to a node; use only one of --stack and --node")
 	}
 	if len(s.Node) > maxVariableName || strings.ContainsFunc(s.Node, unicode.IsControl) {
-		return Invalidf("invalid node name %q; use the name that `gitopsctl node ls` shows", clip(s.Node, 100))
+		return Invalidf("invalid node name %q; use the name that `gitopsctl node ls` shows", clip.Marked(s.Node, 100))
 	}
 	if len(s.File) > maxVariableFile || strings.ContainsFunc(s.File, unicode.IsControl) {
 		return Invalidf("invalid env_file path; use at most %d printable characters", maxVariableFile)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -131,7 +132,7 @@ func (r RepositorySpec) Check() error {
 	switch {
 	case !manifest.IsRepositoryName(r.Name):
 		return Invalidf("invalid repository name %q: use up to 63 lowercase letters, digits, - and _",
-			clip(r.Name, 100))
+			clip.Marked(r.Name, 100))
 	case !isS3 && !isSFTP && !strings.HasPrefix(r.URL, "/"):
 		return Invalidf("invalid repository URL: use /PATH, s3:https://HOST/BUCKET or sftp:USER@HOST:PATH, " +
 			"without a password")

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -47,7 +48,7 @@ func FindVolume(all []VolumeInfo, ref string) (VolumeInfo, error) {
 	for _, v := range found {
 		keys = append(keys, v.Key)
 	}
-	e := Invalidf("volume name %q is ambiguous; use an ID: %s", clip(ref, 100), strings.Join(keys, ", "))
+	e := Invalidf("volume name %q is ambiguous; use an ID: %s", clip.Marked(ref, 100), strings.Join(keys, ", "))
 	e.Names = keys[:min(len(keys), maxNames)]
 	return VolumeInfo{}, e
 }

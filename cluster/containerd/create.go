@@ -21,6 +21,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -96,7 +97,7 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 	}
 	labels := map[string]string{
 		managedLabel: "true", imageLabel: spec.Image, digestLabel: spec.Digest, cgroupLabel: spec.Cgroup,
-		commandLabel: shorten(oci.Process.Args[0], 512), limitsLabel: spec.Spec.Resources.Live(),
+		commandLabel: clip.Bytes(oci.Process.Args[0], 512), limitsLabel: spec.Spec.Resources.Live(),
 	}
 	for k, v := range spec.Labels {
 		labels[k] = encodeLabel(v)
@@ -148,13 +149,6 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 		return true, fmt.Errorf("create container %s: %w", spec.ID, err)
 	}
 	return true, nil
-}
-
-func shorten(s string, n int) string {
-	if len(s) > n {
-		return s[:n]
-	}
-	return s
 }
 
 // output returns the container's output pipes, which the keeper reads. A terminal needs a reader even if logging is

@@ -18,7 +18,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/copies"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
@@ -296,7 +295,7 @@ const checkpointRoom = 2
 
 // findObstacle measures a place, and returns why it gets no checkpoint, or "".
 func findObstacle(ctx context.Context, p *place, dataRoot string) (bytes int64, why string) {
-	if hostpath.IsWithin(dataRoot, p.outside(p.path)) {
+	if manifest.IsWithin(dataRoot, p.outside(p.path)) {
 		return 0, state.SkippedSystemPath
 	}
 	if p.view == "" && volume.CheckUnmounted(p.path) != nil {

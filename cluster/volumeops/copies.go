@@ -12,7 +12,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/copies"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
@@ -84,7 +83,7 @@ func (j *job) stageCopy(ctx context.Context, part workflow.Part) (workflow.Snaps
 		staged.ReplacesNothing = !exists(p.path)
 		if p.staysInPlace(e.LeftOut) {
 			// The replaced data shares its unchanged files with the copy if they have one home.
-			isBeside := func(home string) bool { return hostpath.IsWithin(e.Path, filepath.Dir(p.outside(home))) }
+			isBeside := func(home string) bool { return manifest.IsWithin(e.Path, filepath.Dir(p.outside(home))) }
 			if err := p.prepareIn(0, p.homes[max(0, slices.IndexFunc(p.homes, isBeside)):]...); err != nil {
 				return err
 			}

@@ -60,7 +60,7 @@ func (s *service) locateIn(op *workflow.Operation, part workflow.Part, vol state
 // isInTree reports whether containers see a directory. A mount that contains the data root, such as /, does not count.
 func isInTree(dir, nodeRoot string, mounted []string) bool {
 	return slices.ContainsFunc(mounted, func(tree string) bool {
-		return hostpath.IsWithin(dir, tree) && !hostpath.IsWithin(nodeRoot, tree)
+		return manifest.IsWithin(dir, tree) && !manifest.IsWithin(nodeRoot, tree)
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -44,7 +43,7 @@ func (k *keeper) watchHost(task string, stopped []*draft, unit []*database) *hos
 	}
 	found := func(path string) {
 		for i, dir := range dirs {
-			if !hostpath.IsWithin(path, dir) {
+			if !manifest.IsWithin(path, dir) {
 				continue
 			}
 			if _, isKnown := h.written.LoadOrStore(drafts[i], true); !isKnown {

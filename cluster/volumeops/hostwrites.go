@@ -41,7 +41,7 @@ func watchHostWrites(dirs []string, scope uint, found func(path string)) (*os.Fi
 // directory by the host's name, only the host's own mount tells their writes apart.
 func scopeOfMark(dir string, mounts []manifest.Mount) uint {
 	hasSameName := func(m manifest.Mount) bool {
-		return hostpath.IsWithin(dir, m.Target) || hostpath.IsWithin(m.Target, dir)
+		return manifest.IsWithin(dir, m.Target) || manifest.IsWithin(m.Target, dir)
 	}
 	if slices.ContainsFunc(mounts, hasSameName) {
 		return unix.FAN_MARK_MOUNT

@@ -12,7 +12,6 @@ import (
 	"syscall"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -67,7 +66,7 @@ func locate(nodeRoot, stackRoot, operation string, vol state.Volume) (*place, er
 		}
 	}
 	p := &place{vol: vol, base: base, path: filepath.Join(base, rel), isForeign: isForeign}
-	p.isOnDisk = func(path string) bool { return hostpath.IsWithin(path, base) }
+	p.isOnDisk = func(path string) bool { return manifest.IsWithin(path, base) }
 	name := fmt.Sprintf("%s-%.8s-%.40s", operation, manifest.Hash(rel), filepath.Base(rel))
 	p.work = filepath.Join(base, volume.WorkDir, name)
 	p.homes = []string{p.work}

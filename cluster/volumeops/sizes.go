@@ -102,7 +102,7 @@ func (p *place) explainNoData(written string) (string, error) {
 		return "", err
 	case !info.IsDir() && !info.Mode().IsRegular():
 		return "socket, pipe or device", nil
-	case hostpath.IsWithin(p.view, real):
+	case manifest.IsWithin(p.view, real):
 		return "contains the data directory of gitopsd", nil
 	case hostpath.IsUnsaved(real) && !hostpath.IsUnsaved(written):
 		return "link to a system path", nil
@@ -226,7 +226,7 @@ func (s *service) listDataStatus(ctx context.Context, r api.Reader, q api.StackQ
 	for _, stack := range stacks {
 		for _, row := range workflow.UntrackedData(v, stack) {
 			at := slices.IndexFunc(rows, func(o api.DataStatus) bool {
-				isPartOfIt := o.Key != "" && row.State == api.DataExcluded && hostpath.IsWithin(row.Name, o.Name) && !hostpath.IsUnsaved(o.Name)
+				isPartOfIt := o.Key != "" && row.State == api.DataExcluded && manifest.IsWithin(row.Name, o.Name) && !hostpath.IsUnsaved(o.Name)
 				return o.Name == row.Name || isPartOfIt
 			})
 			if at < 0 {

@@ -116,7 +116,7 @@ func (j *job) awaitReadOnlyPath(m manifest.Mount, real string) error {
 func hadFilesOnLostNode(view *state.View, path string) bool {
 	for _, e := range view.Volumes.All() {
 		vol := e.Value
-		if vol.Kind == manifest.MountBind && hostpath.IsWithin(path, vol.Name) && reconcile.IsNodeLost(view, vol.Node) {
+		if vol.Kind == manifest.MountBind && manifest.IsWithin(path, vol.Name) && reconcile.IsNodeLost(view, vol.Node) {
 			if _, hadFiles := volumeid.Get(view, vol); hadFiles {
 				return true
 			}

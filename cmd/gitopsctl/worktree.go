@@ -55,7 +55,7 @@ func remoteURLs(ctx context.Context, root string) (urls []string) {
 // hideIgnored sets opts.Ignored, or returns a notice that says why ignored files are read.
 func hideIgnored(ctx context.Context, opts *render.Options, target string) []manifest.Problem {
 	ignored, err := ignoredFiles(ctx, opts.Root)
-	if slices.ContainsFunc(ignored, func(name string) bool { return isBelow(target, path.Clean(name)) }) {
+	if slices.ContainsFunc(ignored, func(name string) bool { return manifest.IsWithin(target, path.Clean(name)) }) {
 		err = fmt.Errorf("%s itself is ignored", target)
 	}
 	if err != nil {
@@ -67,8 +67,6 @@ func hideIgnored(ctx context.Context, opts *render.Options, target string) []man
 	opts.Ignored = ignored
 	return nil
 }
-
-func isBelow(name, dir string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }
 
 // loadWithin renders the stacks of opts.Path with the nearest gitops.yaml in or above it.
 func loadWithin(ctx context.Context, opts render.Options) (*manifest.Bundle, error) {
@@ -84,7 +82,7 @@ func loadWithin(ctx context.Context, opts render.Options) (*manifest.Bundle, err
 	if err != nil || outer.Path == path.Clean(dir) {
 		return b, err
 	}
-	b.Found = slices.DeleteFunc(b.Found, func(f manifest.FoundStack) bool { return !isBelow(f.Dir, dir) })
+	b.Found = slices.DeleteFunc(b.Found, func(f manifest.FoundStack) bool { return !manifest.IsWithin(f.Dir, dir) })
 	if len(b.Found) == 0 { // that gitops.yaml excludes the directory
 		return render.Load(ctx, opts)
 	}
@@ -95,7 +93,7 @@ func loadWithin(ctx context.Context, opts render.Options) (*manifest.Bundle, err
 	b.Stacks = slices.DeleteFunc(b.Stacks, func(s manifest.Stack) bool { return !isSelected[s.Name] })
 	b.Problems = slices.DeleteFunc(b.Problems, func(p manifest.Problem) bool {
 		if p.Stack == "" {
-			return p.Severity != manifest.Error && !isBelow(p.File, dir)
+			return p.Severity != manifest.Error && !manifest.IsWithin(p.File, dir)
 		}
 		return !isSelected[p.Stack]
 	})

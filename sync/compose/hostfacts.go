@@ -5,7 +5,6 @@ import (
 	"path"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/internal/stackvalues"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -41,7 +40,7 @@ func (c *converter) onHost(m manifest.Mount, dataPath string) (_ manifest.Mount,
 		if key = kept(path.Clean(key)); key == "~" || strings.HasPrefix(key, "~/") {
 			key = "home" + key[1:]
 		}
-		if checkout.IsWithin(dataPath, key) && key != "." && len(key) > len(best) {
+		if manifest.IsWithin(dataPath, key) && key != "." && len(key) > len(best) {
 			best, m.Kind, m.Source = key, manifest.MountBind, path.Join(host, dataPath[len(key):])
 		}
 	}

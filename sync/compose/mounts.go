@@ -295,7 +295,7 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 	}
 	seed = seed || slices.ContainsFunc(c.plan.Entry.Seed, func(s string) bool { return path.Clean(s) == fromStack })
 	if c.Needs != nil && !seed && !v.ReadOnly && got.IsDir && !got.OnlyPlaceholders && name != c.plan.Dir &&
-		checkout.IsWithin(name, c.plan.Dir) && c.Tree.HasIgnoredFiles(name) {
+		manifest.IsWithin(name, c.plan.Dir) && c.Tree.HasIgnoredFiles(name) {
 		c.Needs.Seeds[fromStack] = true
 	}
 	if !c.Charge(diag.Weight{Bytes: len(got.Blobs)}, pos) {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -101,7 +100,7 @@ func (c *converter) nestWrittenPaths() {
 // nestedMount returns the mount that shows a written path below parent, if the container needs one.
 func (c *converter) nestedMount(k *manifest.Container, parent manifest.Mount, w writtenPath) (manifest.Mount, bool) {
 	dir, isRelative := c.relative[[2]string{k.Name, parent.Target}]
-	if !isRelative || !parent.Dir || w.name == dir || !checkout.IsWithin(w.name, dir) {
+	if !isRelative || !parent.Dir || w.name == dir || !manifest.IsWithin(w.name, dir) {
 		return manifest.Mount{}, false
 	}
 	m := w.mount
@@ -113,7 +112,7 @@ func (c *converter) nestedMount(k *manifest.Container, parent manifest.Mount, w 
 	isShownAnyway := parent.Seed && !m.Checkout
 	staysApart := m.Checkout && !parent.ReadOnly && (!m.Dir || parent.Seed)
 	isCovered := slices.ContainsFunc(k.AllMounts(), func(o manifest.Mount) bool {
-		return len(o.Target) > len(parent.Target) && checkout.IsWithin(m.Target, o.Target) && !o.Checkout || o.Target == m.Target
+		return len(o.Target) > len(parent.Target) && manifest.IsWithin(m.Target, o.Target) && !o.Checkout || o.Target == m.Target
 	})
 	return m, !isShownAnyway && !staysApart && !isCovered
 }

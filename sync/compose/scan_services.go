@@ -65,7 +65,7 @@ func (s *scanner) checkService(u *unit, name string, svc *yaml.Node) {
 		if e.Kind == yaml.MappingNode {
 			file = yamlfile.Child(e, "path")
 		}
-		if file != nil && path.IsAbs(u.text(file)) && !checkout.IsWithin(path.Clean(u.text(file)), s.Tree.Root) {
+		if file != nil && path.IsAbs(u.text(file)) && !manifest.IsWithin(path.Clean(u.text(file)), s.Tree.Root) {
 			continue // never read; the cluster can store its variables
 		}
 		s.confine(u, name, "env_file", file)
@@ -161,7 +161,7 @@ func (s *scanner) checkVolume(u *unit, service string, v *yaml.Node) {
 	case path.IsAbs(source):
 		s.hosts[path.Clean(source)] = true
 		s.checkHostRoot(u, service, v, source)
-	case checkout.IsWithin(path.Join(u.base, source), ".."):
+	case manifest.IsWithin(path.Join(u.base, source), ".."):
 		name := path.Clean(source)
 		if isOnHost(u.vars.Values[HostPathsVariable], name) {
 			s.homes[s.Tree.Abs(path.Join(u.base, name))] = kept(name)

@@ -6,7 +6,6 @@ import (
 	"path"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -179,7 +178,7 @@ func (ls *lister) planUnmatched(listing settings.Listing) (out []Plan) {
 		return []Plan{p}
 	}
 	for _, d := range ls.deployed() {
-		isOwn := d.Node == listing.Node && !listing.IsPattern() && checkout.IsWithin(d.Dir, dir)
+		isOwn := d.Node == listing.Node && !listing.IsPattern() && manifest.IsWithin(d.Dir, dir)
 		if isOwn && !ls.settings.IsSecondName(d.Name) {
 			p := Plan{Name: d.Name, Dir: d.Dir, Problem: stale, format: ls.defaultFormat(), isDeclared: true}
 			out = append(out, ls.listed(p, listing))

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -43,7 +42,7 @@ func checkDataOfOtherStacks(b *manifest.Bundle) (problems []manifest.Problem) {
 			for _, d := range below[dir] {
 				target := path.Join(m.Target, strings.TrimPrefix(d.name, dir+"/"))
 				covers := func(o manifest.Mount) bool {
-					return len(o.Target) > len(m.Target) && checkout.IsWithin(target, o.Target)
+					return len(o.Target) > len(m.Target) && manifest.IsWithin(target, o.Target)
 				}
 				if d.stack != s && canMeet(d.stack, s) && !slices.ContainsFunc(c.Mounts, covers) {
 					problems = append(problems, problemAt(manifest.Warn, manifest.RuleDataUnseen, s.Name,

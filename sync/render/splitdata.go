@@ -4,7 +4,6 @@ import (
 	"path"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -77,7 +76,7 @@ func (m relativeMount) isSplitFrom(outer relativeMount) bool {
 	isWritten := !m.ReadOnly || !outer.ReadOnly
 	hasOwnWarning := m.name != outer.name && outer.Dir
 	isOneDirectory := m.isData() && m.stack.DataRoot != "" && m.stack.DataRoot == outer.stack.DataRoot &&
-		checkout.IsWithin(m.Source, outer.Source)
+		manifest.IsWithin(m.Source, outer.Source)
 	return m.stack != outer.stack && canMeet(m.stack, outer.stack) && isWritten && !hasOwnWarning && !isOneDirectory
 }
 

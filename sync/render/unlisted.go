@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/internal/settings"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -86,7 +85,7 @@ func (l *Loader) unlistedNotices(plans []Plan, rendered []*Rendering) (out []man
 	var charts []string
 	for _, d := range l.deployables {
 		dir := path.Dir(d.file)
-		isInChart := slices.ContainsFunc(charts, func(chart string) bool { return checkout.IsWithin(dir, chart) })
+		isInChart := slices.ContainsFunc(charts, func(chart string) bool { return manifest.IsWithin(dir, chart) })
 		if d.format == "helm" {
 			charts = append(charts, dir)
 		}

@@ -78,7 +78,7 @@ func (w identityWatch) checkHostPath(v *state.View, spec *manifest.Service, vol 
 func mountsWithin(spec *manifest.Service, path string) bool {
 	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
 		return slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool {
-			return m.Kind == manifest.MountBind && hostpath.IsWithin(m.Source, path)
+			return m.Kind == manifest.MountBind && manifest.IsWithin(m.Source, path)
 		})
 	})
 }

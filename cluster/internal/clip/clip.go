@@ -1,4 +1,4 @@
-// Package clip bounds the texts that are stored in the Raft log.
+// Package clip bounds the texts that are stored in the Raft log or quoted in messages.
 package clip
 
 import "strings"
@@ -6,4 +6,12 @@ import "strings"
 // Bytes returns the valid UTF-8 among the first limit bytes of a text, which survives JSON encoding unchanged.
 func Bytes(text string, limit int) string {
 	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
+}
+
+// Marked is like [Bytes], and appends an ellipsis to a text that was longer.
+func Marked(text string, limit int) string {
+	if len(text) > limit {
+		return Bytes(text, limit) + "…"
+	}
+	return Bytes(text, limit)
 }

@@ -157,7 +157,7 @@ func inspectChange(ctx context.Context, host feature.Host, source string, change
 		_, err := os.Lstat(filepath.Join(old, "PG_VERSION"))
 		return err == nil
 	}
-	if change.Kind == manifest.MountBind && next == "" && hostpath.IsSystem(old) && !hostpath.IsWithin(old, "/tmp") {
+	if change.Kind == manifest.MountBind && next == "" && hostpath.IsSystem(old) && !manifest.IsWithin(old, "/tmp") {
 		return true // only /tmp may hold data, until a reboot
 	}
 	if logDirectory.MatchString(change.Target) && hostpath.HasOnly(ctx, old, logFile.MatchString) {

@@ -242,7 +242,7 @@ func inspectName(ctx context.Context, host feature.Host, name string) state.Find
 
 func inspectPath(ctx context.Context, name string) state.Finding {
 	info, err := os.Stat(name)
-	isDevice := err == nil && hostpath.IsWithin(name, "/dev")
+	isDevice := err == nil && manifest.IsWithin(name, "/dev")
 	hasFiles := isDevice || err == nil && !info.IsDir()
 	if err == nil && !hasFiles {
 		hasFiles, err = hostpath.HasFiles(ctx, name)

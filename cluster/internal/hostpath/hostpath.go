@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Format is the first log format in which host paths are backed up, and their loss is recorded.
@@ -27,13 +28,7 @@ func Inside(name, dir string) (rel string, ok bool) {
 	return rel, ok && rel != ""
 }
 
-// IsWithin reports whether name is dir or is below it.
-func IsWithin(name, dir string) bool {
-	_, isInside := Inside(name, dir)
-	return isInside || name == dir
-}
-
 // IsWithinAny reports whether name is one of dirs or is below one.
 func IsWithinAny(name string, dirs []string) bool {
-	return slices.ContainsFunc(dirs, func(dir string) bool { return IsWithin(name, dir) })
+	return slices.ContainsFunc(dirs, func(dir string) bool { return manifest.IsWithin(name, dir) })
 }

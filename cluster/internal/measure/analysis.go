@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gitopsd/gitopsd/cluster/analysis"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -116,12 +116,7 @@ func hasTaskOfSpec(view *state.View, service, spec string) bool {
 }
 
 // truncate limits the size of a message that is stored in the Raft log.
-func truncate(message string) string {
-	if len(message) > 300 {
-		message = message[:300] + "…"
-	}
-	return strings.ToValidUTF8(message, "") // must survive JSON encoding unchanged
-}
+func truncate(message string) string { return clip.Marked(message, 300) }
 
 // meanOfSpec returns the mean over the ready tasks of a spec. bad describes a task whose probe
 // failed.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -40,7 +41,7 @@ func Concerns(e Evidence) []Concern {
 		if s := stacks[c.Stack]; s != nil {
 			c.Source = cmp.Or(c.Source, s.Source)
 		}
-		c.Message = clip(c.Message)
+		c.Message = clip.Marked(c.Message, maxMessage)
 		c.limitPreview(SeverityError) // a broken preview is no outage
 		if _, advice := c.splitMessage(); c.Action == "" && advice == "" && c.Reason != "" && c.Severity != SeverityInfo {
 			c.Action = "see `gitopsctl explain " + c.Reason + "`"
@@ -72,11 +73,4 @@ func (c *Concern) limitPreview(limit Severity) {
 	if _, isPreview := state.ParentSource(c.Source); isPreview {
 		c.Severity = c.Severity.atMost(limit)
 	}
-}
-
-func clip(text string) string {
-	if len(text) > maxMessage {
-		return text[:maxMessage] + "…"
-	}
-	return text
 }

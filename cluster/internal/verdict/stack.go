@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -245,7 +246,7 @@ func mergeFindings(all []Concern) (out []Concern) {
 			first.Next = described.Next
 		}
 		c = c.Described()
-		first.Findings = append(first.Findings, clip(c.Cause))
+		first.Findings = append(first.Findings, clip.Marked(c.Cause, maxMessage))
 		first.Cause = state.Count(len(first.Findings), "finding")
 		first.Next = joinAdvice(first.Next, c.Next)
 		first.Message += "; " + strings.TrimPrefix(c.Message, c.Subject+": ")

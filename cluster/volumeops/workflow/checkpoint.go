@@ -232,7 +232,7 @@ func (c *coverage) mayMigrate(m member, vol state.Volume) bool {
 		return false
 	}
 	host := HostPathOf(c.v, vol)
-	isDisposable := hostpath.IsWithin(host, "/var/log") || host == "/var/cache"
+	isDisposable := manifest.IsWithin(host, "/var/log") || host == "/var/cache"
 	return !isDisposable && c.usesCopy(m, vol)
 }
 
@@ -280,7 +280,7 @@ func (m member) mayWrite(v *state.View, vol state.Volume, host string) bool {
 	for container, mount := range mountsOf(m.spec) {
 		own := state.Volume{Kind: mount.VolumeKind(), Name: reconcile.VolumeName(m.stack.Name, container, vol.Slot, mount)}
 		path := realPath(v, vol.Node, m.rel.Stack.HostPathOf(mount.Kind, mount.Source))
-		isOnPath := host != "" && path != "" && (hostpath.IsWithin(path, host) || hostpath.IsWithin(host, path))
+		isOnPath := host != "" && path != "" && (manifest.IsWithin(path, host) || manifest.IsWithin(host, path))
 		if !mount.ReadOnly && (isOnPath || Contains(own, vol) || Contains(vol, own)) {
 			return true
 		}

@@ -117,7 +117,7 @@ func addFromParent(s *api.Snapshot, vol state.Volume, source string) bool {
 		}
 		var gaps []string
 		for _, gap := range s.LeftOut[parent] {
-			if hostpath.IsWithin(source, path.Join(dir, gap)) {
+			if manifest.IsWithin(source, path.Join(dir, gap)) {
 				return false
 			}
 			if rel, isInside := hostpath.Inside(path.Join(dir, gap), source); isInside {

@@ -231,7 +231,7 @@ func (c *coverage) declaredGaps(stack string, part Part, vol state.Volume) (gaps
 	// A data directory in the same snapshot is saved although its parent excludes it.
 	gaps = slices.DeleteFunc(gaps, func(gap string) bool {
 		return vol.Kind != manifest.MountBind && slices.ContainsFunc(part.Volumes, func(o state.Volume) bool {
-			return Contains(vol, o) && hostpath.IsWithin(o.Name, path.Join(vol.Name, gap))
+			return Contains(vol, o) && manifest.IsWithin(o.Name, path.Join(vol.Name, gap))
 		})
 	})
 	if host := part.HostPaths[vol.Name]; host != "" {
@@ -277,7 +277,7 @@ func (m member) exclusionsIn(vol state.Volume) (paths []string) {
 			}
 			var innermost manifest.Mount
 			for _, mount := range mounts {
-				if hostpath.IsWithin(excluded, mount.Target) && len(mount.Target) > len(innermost.Target) {
+				if manifest.IsWithin(excluded, mount.Target) && len(mount.Target) > len(innermost.Target) {
 					innermost = mount
 				}
 			}
@@ -334,7 +334,7 @@ func hostPathUsers(v *state.View, op *Operation, part Part, vol state.Volume) []
 			}
 			rel, isInside := hostpath.Inside(other, host)
 			isSaved := other == host || isInside && !hostpath.IsWithinAny(rel, part.LeftOut[vol.Name])
-			isAround := hostpath.IsWithin(host, other) && !hostpath.IsUnsaved(other) && (!sparesParents || declarations.Name == op.Stack)
+			isAround := manifest.IsWithin(host, other) && !hostpath.IsUnsaved(other) && (!sparesParents || declarations.Name == op.Stack)
 			if isSaved && op.Kind == Restore || (isSaved || isAround) && !m.ReadOnly {
 				return true
 			}

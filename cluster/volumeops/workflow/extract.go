@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -33,7 +32,7 @@ func PlanExtraction(v *state.View, stack string, in api.PathSelection) (op Opera
 		for _, vol := range part.Volumes {
 			for _, dir := range m.namesOf(vol, part.HostPaths[vol.Name]) {
 				known = append(known, dir)
-				if !hostpath.IsWithin(wanted, dir) || len(dir) < len(best) {
+				if !manifest.IsWithin(wanted, dir) || len(dir) < len(best) {
 					continue
 				}
 				if len(dir) > len(best) {

@@ -227,7 +227,7 @@ func (op *Operation) brings(change reconcile.HostPathChange) bool {
 	isMoved := func(vol state.Volume) bool { return vol.Node+"/"+change.Key == Key(vol) }
 	return slices.ContainsFunc(op.Parts, func(p Part) bool {
 		host := cmp.Or(p.destination(), p.DataRoot)
-		isRelated := hostpath.IsWithin(change.New, host) || hostpath.IsWithin(host, change.New)
+		isRelated := manifest.IsWithin(change.New, host) || manifest.IsWithin(host, change.New)
 		return host != "" && isRelated || slices.ContainsFunc(p.Volumes, isMoved)
 	})
 }
@@ -242,7 +242,7 @@ func describeReaders(v *state.View, op *Operation) string {
 		}
 		for _, m := range mountsOf(v.ServiceSpec(t.Spec)) {
 			sees := func(p Part) bool {
-				return p.Destinations != nil && (hostpath.IsWithin(p.origin(), m.Source) || hostpath.IsWithin(m.Source, p.origin()))
+				return p.Destinations != nil && (manifest.IsWithin(p.origin(), m.Source) || manifest.IsWithin(m.Source, p.origin()))
 			}
 			if m.Kind == manifest.MountBind && !hostpath.IsSystem(m.Source) && slices.ContainsFunc(op.Parts, sees) {
 				readers[t.Key()] = true

@@ -67,7 +67,7 @@ func matchesIgnorePattern(pattern string, parts []string) bool {
 // HasIgnoredFiles reports whether a directory of a work tree holds something that Git ignores.
 func (t *Tree) HasIgnoredFiles(dir string) bool {
 	for name := range t.ignored {
-		if IsWithin(name, dir) && !manifest.IsCachePath(name) {
+		if manifest.IsWithin(name, dir) && !manifest.IsCachePath(name) {
 			return true
 		}
 	}

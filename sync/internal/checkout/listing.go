@@ -108,7 +108,7 @@ func (w *listing) link(name string) error {
 		if target, err = os.Readlink(w.tree.Abs(name)); err != nil {
 			return fmt.Errorf("read link %s: %w", name, WithoutPath(err))
 		}
-		if resolved, err := w.tree.Resolve(name); err == nil && !filepath.IsAbs(target) && !IsWithin(resolved, w.top) {
+		if resolved, err := w.tree.Resolve(name); err == nil && !filepath.IsAbs(target) && !manifest.IsWithin(resolved, w.top) {
 			if info, err := w.tree.Stat(name); err == nil && !info.IsDir() {
 				return w.file(name, resolved)
 			}

@@ -26,9 +26,9 @@ func (t *Tree) omittedAround(rel string, skip func(name string, isDir bool) bool
 	var out []manifest.Problem
 	var unusable error
 	for _, p := range t.omitted {
-		isBelow := IsWithin(p.File, rel) && (skip == nil || !skip(p.File, false))
+		isBelow := manifest.IsWithin(p.File, rel) && (skip == nil || !skip(p.File, false))
 		_, isKeptLink := t.links[path.Dir(p.File)][path.Base(p.File)]
-		if (!isBelow || isKeptLink) && !IsWithin(rel, p.File) {
+		if (!isBelow || isKeptLink) && !manifest.IsWithin(rel, p.File) {
 			continue
 		}
 		t.recordAccess(p.File) // Config.Hash then has the entry fetched

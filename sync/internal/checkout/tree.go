@@ -148,7 +148,7 @@ func (t *Tree) Resolve(rel string) (string, error) {
 		if t.isIgnored(resolved) {
 			return "", omittedError{rel}
 		}
-		if target, err := os.Readlink(t.Abs(rel)); err == nil && (IsWithin(rel, resolved) || filepath.IsAbs(target)) {
+		if target, err := os.Readlink(t.Abs(rel)); err == nil && (manifest.IsWithin(rel, resolved) || filepath.IsAbs(target)) {
 			return "", linkError{rel, target}
 		}
 		// The result also depends on each link along the path.
@@ -260,11 +260,6 @@ func (t *Tree) Read(rel string) ([]byte, error) {
 			"or mount long values as files", rel, manifest.Bytes(t.Limits.FileSize))}
 	}
 	return data, checkPointer(rel, data)
-}
-
-// IsWithin reports whether a path is a directory or lies below it.
-func IsWithin(name, dir string) bool {
-	return dir == "." || name == dir || strings.HasPrefix(name, dir+"/")
 }
 
 // Digest returns the SHA-256 digest that identifies a blob.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -114,10 +113,15 @@ func (d *DefaultBackup) selectIn(policy *manifest.Backup, m manifest.Mount, host
 	}
 }
 
+// covers reports whether an entry applies to a path. The entry / stands only for a mount of the root itself.
+func covers(entry, name string) bool {
+	return name == entry || entry != "/" && manifest.IsWithin(name, entry)
+}
+
 // innermostAround returns the longest of some directories that is a path or contains it, or "".
 func innermostAround(name string, dirs []string) (innermost string) {
 	for _, dir := range dirs {
-		if dir = path.Clean(dir); checkout.IsWithin(name, dir) && len(dir) > len(innermost) {
+		if dir = path.Clean(dir); covers(dir, name) && len(dir) > len(innermost) {
 			innermost = dir
 		}
 	}
@@ -141,11 +145,11 @@ func ExplainIneffective(entry string, stacks []manifest.Stack) string {
 				isSaved := s.Backup != nil && slices.Contains(s.Backup.Include, m.Target) && !slices.Contains(s.Backup.Exclude, m.Target) &&
 					s.Backup.Consistency != manifest.ConsistencyDump
 				switch name := stacks[i].Name + "/" + s.Name; {
-				case checkout.IsWithin(host, entry) && isSaved:
+				case covers(entry, host) && isSaved:
 					return ""
-				case checkout.IsWithin(host, entry):
+				case covers(entry, host):
 					why = name + " mounts it, but excludes it, has a dump or has a policy of its own; change that in its x-gitops: backup"
-				case !checkout.IsWithin(entry, host):
+				case !covers(host, entry):
 				case isSaved && innermostAround(target, s.Backup.Exclude) == "":
 					return ""
 				default:
@@ -176,9 +180,9 @@ func (c *Converter) checkBackupPaths(s *manifest.Service) {
 		}
 	}
 	for _, target := range s.Backup.Exclude {
-		isMounted := slices.ContainsFunc(mounts, func(m manifest.Mount) bool { return checkout.IsWithin(target, m.Target) })
+		isMounted := slices.ContainsFunc(mounts, func(m manifest.Mount) bool { return manifest.IsWithin(target, m.Target) })
 		at := slices.IndexFunc(mounts, func(m manifest.Mount) bool {
-			return m.Kind == manifest.MountBind && checkout.IsWithin(target, m.Source)
+			return m.Kind == manifest.MountBind && manifest.IsWithin(target, m.Source)
 		})
 		switch {
 		case strings.Contains(target, "*"):

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
 	"github.com/gitopsd/gitopsd/sync/internal/sops"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -202,7 +201,7 @@ func (s *Sealer) sealedContent(service string, m manifest.Mount, pos manifest.Po
 	if m.Dir || m.Seed {
 		source, _ := s.Tree.Resolve(path.Join(s.Out.Dir, m.Source))
 		for _, file := range slices.Sorted(maps.Keys(s.Tree.Encrypted)) {
-			if checkout.IsWithin(file, source) {
+			if manifest.IsWithin(file, source) {
 				s.Add(manifest.Warn, RuleSOPS, pos, service, "%s stays encrypted in the mount at %s; "+
 					"mount the file itself to decrypt it, or set keepEncrypted in gitops.yaml", file, m.Target)
 				break
