@@ -17,8 +17,6 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/moby/sys/mountinfo"
-
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -193,7 +191,7 @@ func MountPoints() ([]string, error) { return mountsBelow("/") }
 
 // mountsBelow lists the places at or below a directory where this machine has something mounted.
 func mountsBelow(dir string) ([]string, error) {
-	mounts, err := mountinfo.GetMounts(nil)
+	mounts, err := readMounts()
 	var out []string
 	for _, m := range mounts {
 		if manifest.IsWithin(m.Mountpoint, dir) {
