@@ -18,6 +18,11 @@ func (o observation) withoutStarts(v *state.View, all []api.Concern, e api.Evide
 		return all
 	}
 	isAffected := stacksNeeding(nodes, e.Stacks)
+	for stack, isStarting := range isAffected {
+		if isStarting { // its doubted site may give another answer for a moment
+			o[noticePrefix+api.ReasonSiteUnproven+"/"+stack] = signal{unsettled: true}
+		}
+	}
 	return slices.DeleteFunc(all, func(c api.Concern) bool {
 		isOfSite := c.Reason == reconcile.ReasonRouteErrors && c.Update == "" || c.Reason == api.ReasonSiteUnproven
 		isStarting := isAffected[c.Stack] && (c.IsWaiting() || isOfSite) && !strings.HasPrefix(c.CausedBy, "node ")

@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file says when a problem of a stack has ended. That its concern has gone is not enough: it may have merged with
@@ -26,6 +27,8 @@ type doubts struct {
 	isDeploying bool // also while it rolls back
 	isUnproven  bool // a service is stopped or starting, or a site has yet to answer after a restart
 	isUnasked   bool // a site cannot be requested now
+	isReturning bool // a site has not answered since its service was stopped
+	hasLostSite bool // see [hasLostSite]
 }
 
 func doubtsOf(s *reconcile.StackStatus, result *api.Verdict, concerns []api.Concern, now time.Time) doubts {
@@ -33,7 +36,14 @@ func doubtsOf(s *reconcile.StackStatus, result *api.Verdict, concerns []api.Conc
 	isDown := func(c api.Concern) bool { return c.Stack == s.Name && c.Severity == api.SeverityCritical }
 	isStopped := func(svc reconcile.ServiceStatus) bool { return svc.Reason.ID == api.ReasonStopped }
 	isUnasked := func(site state.Site) bool {
-		return site.Answer == state.AnswerNoTask || site.Answer == state.AnswerIdle && s.Health != reconcile.Healthy
+		isUnreachable := site.Answer == state.AnswerNoTask || site.Answer == state.AnswerUnknown
+		return isUnreachable || site.Answer == state.AnswerIdle && s.Health != reconcile.Healthy
+	}
+	isReturning := func(site state.Site) bool {
+		shouldServe := slices.ContainsFunc(s.Services, func(svc reconcile.ServiceStatus) bool {
+			return svc.Name == site.Service && svc.Desired > 0 && !svc.Asleep
+		})
+		return shouldServe && site.Good != "" && (site.Answer == state.AnswerIdle || site.Answer == state.AnswerNoTask)
 	}
 	return doubts{
 		isBroken:    result.Applied == api.EndStalled || hasErrors || hasFailingSite(s),
@@ -41,7 +51,27 @@ func doubtsOf(s *reconcile.StackStatus, result *api.Verdict, concerns []api.Conc
 		isDeploying: result.Applied == "" && !s.Outcome.Started.IsZero(),
 		isUnproven:  s.Health == reconcile.Progressing || result.IsConfirming || slices.ContainsFunc(s.Services, isStopped),
 		isUnasked:   slices.ContainsFunc(s.Sites, isUnasked),
+		hasLostSite: hasLostSite(s),
+		isReturning: slices.ContainsFunc(s.Sites, isReturning),
 	}
+}
+
+// hasLostSite reports whether a site that has worked is now doubted, or an invalid rule leaves a service without one.
+// Each has a warning of its own.
+func hasLostSite(s *reconcile.StackStatus) bool {
+	isDoubted := func(site state.Site) bool {
+		return site.Good != "" && site.Grade == state.SiteDoubted && !site.IsOutside
+	}
+	leavesNoSite := func(p manifest.Problem) bool {
+		isProxied := func(site state.Site) bool { return site.Service == p.Service && site.Proxy != "" }
+		return p.Rule == reconcile.ReasonInvalidRule && !slices.ContainsFunc(s.Sites, isProxied)
+	}
+	return slices.ContainsFunc(s.Sites, isDoubted) || slices.ContainsFunc(s.Problems, leavesNoSite)
+}
+
+// endsWithoutRecovery reports whether an outage has only turned into a warning. It must end, or the next one would not be sent.
+func (o observation) endsWithoutRecovery(n *notification) bool {
+	return n.Kind == kindDegraded && o[stackPrefix+n.Stack].doubts.hasLostSite
 }
 
 func hasFailingSite(s *reconcile.StackStatus) bool {
@@ -56,7 +86,7 @@ func (o observation) holdsRecovery(subject string, n *notification) bool {
 	case strings.HasPrefix(subject, "blocked/"):
 		return mayNotWork
 	case !strings.HasPrefix(subject, noticePrefix):
-		return mayNotWork || d.isUnproven
+		return mayNotWork || d.isUnproven || d.isReturning
 	case strings.HasPrefix(n.Reason, "site."):
 		return mayNotWork || d.isUnproven || d.isUnasked
 	}

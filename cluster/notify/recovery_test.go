@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // receiver is a destination that groups nothing, with its topics.
@@ -61,6 +62,17 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 			site.Answer = "502"
 			site.Grade = state.SiteDoubted
 			site.IsOutside = condition == "outside"
+		case "restarted":
+			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "web", Health: reconcile.Healthy, Desired: 1, Ready: 1})
+			site.Good = "200"
+			site.Answer = state.AnswerIdle
+			site.Grade = ""
+		case "typo":
+			site.Proxy = ""
+			s.Problems = []manifest.Problem{{Severity: manifest.Warn, Rule: reconcile.ReasonInvalidRule, Service: "web"}}
+		case "unknown":
+			site.Answer = state.AnswerUnknown
+			site.Grade = ""
 		case "unserved":
 			site.Answer = state.AnswerNoTask
 			site.Grade = ""
@@ -80,6 +92,9 @@ func TestEachCauseIsSentOnceAndEndsOnlyWithEvidence(t *testing.T) {
 		"stalled+errors stalled stalled+errors":    "degraded blocked -",
 		"errors deploying failing failing well":    "degraded - - - recovered",
 		"web+db db web+db well web":                "degraded - - recovered degraded",
+		"errors restarted errors well":             "degraded - - recovered",
+		"errors typo typo+errors":                  "degraded notice degraded",
+		"doubted unknown doubted":                  "notice - -",
 		"web web+db":                               "degraded degraded",
 		"proxy proxy+errors":                       "degraded -",
 		"outside unserved outside well":            "- - - -",
