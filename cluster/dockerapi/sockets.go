@@ -229,7 +229,7 @@ func (s *server) lostSockets(v *state.View) (notices []api.Notice) {
 		if t.Value.Node != s.ID || !isRunningClient(v, &t.Value) {
 			continue
 		}
-		if _, served := s.clients.Load(id); !served {
+		if _, served := s.clients.Load(id); !served && s.isRunningHere(id) {
 			notices = append(notices, api.Notice{Stack: t.Value.Stack, Reason: state.Reason{
 				ID:      ReasonSocketLost,
 				Message: id + " lost its Docker API socket",
@@ -237,6 +237,14 @@ func (s *server) lostSockets(v *state.View) (notices []api.Notice) {
 		}
 	}
 	return notices
+}
+
+// isRunningHere asks the runtime, because the report of a task may be from before a reboot.
+func (s *server) isRunningHere(task string) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	c, err := s.Worker.Container(ctx, task, "")
+	return err == nil && c.Phase == worker.Running
 }
 
 // poll calls isDone until it reports true or ctx ends.
