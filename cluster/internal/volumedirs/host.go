@@ -22,15 +22,21 @@ var (
 	virtualTypes = strings.Fields("overlay tmpfs rootfs")
 )
 
-// WritableHostPaths returns the sorted host paths that a node's tasks mount for writing.
+// WritableHostPaths returns the sorted host paths that a node's tasks mount for writing. Those of a service that is stopped
+// or between two tasks count too.
 func WritableHostPaths(v *state.View, node string) (paths []string) {
-	for _, e := range v.Tasks.All() {
-		if e.Value.Node != node {
-			continue
+	for key, e := range v.Services.All() {
+		var nodes []string
+		for _, t := range v.TasksOf(key) {
+			nodes = append(nodes, t.Value.Node)
 		}
-		for _, c := range v.ServiceSpec(e.Value.Spec).StartOrder() {
+		for _, c := range v.ServiceSpec(e.Value.Target).Containers {
 			for _, m := range c.Mounts {
-				if m.Kind == manifest.MountBind && !m.ReadOnly {
+				if m.Kind != manifest.MountBind || m.ReadOnly {
+					continue
+				}
+				wasHere := len(nodes) == 0 && v.Volumes.Has(state.VolumeKey(node, m.Kind, m.Source))
+				if wasHere || slices.Contains(nodes, node) {
 					paths = append(paths, m.Source)
 				}
 			}
