@@ -303,3 +303,7 @@ func TestReleasedConstants(t *testing.T) {
 		}
 	}
 }
+
+var _ = map[reconcile.SiteRequest]bool{
+	{Task: "", Host: "", Path: "", Port: uint16(0), TLSPort: uint16(0), H2C: true, Scheme: "", StopsAtRedirect: true, Text: ""}: true,
+}
