@@ -77,8 +77,11 @@ var stepRules = []struct {
 	}},
 	{"it may yet go back by itself", func(f failure) bool { return f.stack.Outcome.Kind == "" }, nil},
 	{"data has a checkpoint", failure.needsData, func(f failure) string {
-		return fmt.Sprintf("run %s, which sets aside the writes since %s, or push a fix",
-			f.rollback().command(), f.Checkpoint.UTC().Format(time.RFC3339))
+		writes := "the writes since " + f.Checkpoint.UTC().Format(time.RFC3339)
+		if f.OtherWriters != "" {
+			return fmt.Sprintf("push a fix, or run %s, which sets aside %s, also those of %s", f.rollback().command(), writes, f.OtherWriters)
+		}
+		return fmt.Sprintf("run %s, which sets aside %s, or push a fix", f.rollback().command(), writes)
 	}},
 	{"crashed after its deployment", func(f failure) bool { return f.Phase == reconcile.UpdateCrashed }, func(f failure) string {
 		return "if it keeps crashing, run " + f.rollback().command() + ", or push a fix"

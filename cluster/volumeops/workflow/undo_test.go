@@ -230,6 +230,7 @@ func TestRestoreWarnsOfClientsThatGitDoesNotName(t *testing.T) {
 		w.push("b", withTag(clientOfPg+pg+others, "crash"))
 		_, next := w.shopStatus().Outcome.Reason.Split()
 		w.expectText(next, want)
+		w.expectText("of "+w.shopStatus().Updates[0].OtherWriters, want)
 		_, plan, err := PlanRollback(w.view(), "shop", "")
 		w.must(err)
 		w.expectText(fmt.Sprint(plan.Warnings), want)

@@ -82,7 +82,7 @@ type Restore struct {
 	// Commit is set if the command must name it, because it would choose another checkpoint.
 	Commit string
 	lacks  []string
-	others string // see [OtherWriters]
+	Others string // see [OtherWriters]
 }
 
 // RestoreOf returns the restore of a checkpoint, which may be nil.
@@ -133,8 +133,8 @@ func restoreTo(v *state.View, stack string, target state.Outcome) Restore {
 	}
 	r := Restore{stack: stack, lacks: Lacks(v, stack, updated, parts)}
 	for _, c := range parts {
-		if c.Skipped == "" && r.others == "" {
-			r.others = OtherWriters(v, state.ServiceKey(stack, c.Service))
+		if c.Skipped == "" && r.Others == "" {
+			r.Others = OtherWriters(v, state.ServiceKey(stack, c.Service))
 		}
 	}
 	return r
@@ -165,10 +165,10 @@ func (r Restore) command() string {
 
 // warn returns the end of a sentence about the command, if that may affect programs outside the stack.
 func (r Restore) warn() string {
-	if r.others == "" {
+	if r.Others == "" {
 		return ""
 	}
-	return ", which also sets aside the writes of " + r.others
+	return ", which also sets aside the writes of " + r.Others
 }
 
 // explainPartial says why the command needs --partial, and what it then does.

@@ -38,6 +38,8 @@ type Update struct {
 	Back string `json:"back,omitempty"`
 	// Checkpoint is when the copy was taken that `rollback --with-data` would restore, or zero without a complete one.
 	Checkpoint time.Time `json:"checkpoint,omitzero"`
+	// OtherWriters describes the programs outside the stack whose writes that would set aside too.
+	OtherWriters string `json:"otherWriters,omitempty"`
 }
 
 func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Update) {
@@ -74,6 +76,7 @@ func (u *Update) addCheckpoint(v *state.View, stack string, old, current *manife
 	c := cmp.Or(migration.CheckpointLeftBy(v, stack, old), migration.CheckpointLeftBy(v, stack, current))
 	if restore := migration.RestoreOf(v, c); restore.IsComplete() {
 		u.Checkpoint = c.Taken
+		u.OtherWriters = restore.Others
 		u.Back = cmp.Or(restore.Commit, u.Back)
 	}
 }

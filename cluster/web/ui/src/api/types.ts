@@ -398,6 +398,7 @@ export interface DataRollback {
   time: string;
   volumes: string[];
   untouched?: string[];
+  warnings?: string[];
   lacks?: string[];
 }
 
@@ -470,6 +471,7 @@ export interface NodeImage {
 }
 
 export interface DataCopy {
+  warnings?: string[];
   id: string;
   kind: string;
   stack: string;

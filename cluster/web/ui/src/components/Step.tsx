@@ -5,7 +5,7 @@ import type { Operation } from "../api/types";
 import { useCluster } from "../cluster";
 import { Action, Confirm, useDialogOperation } from "./Action";
 import { Dialog, dialog } from "./overlay";
-import { CommitID, Time } from "./text";
+import { CommitID, RestoreWarnings, Time } from "./text";
 
 function ConfirmAnswer({ stack, deployment, thenRetry }: Step) {
   const { busy, run, failure } = useDialogOperation();
@@ -36,7 +36,7 @@ function ConfirmDataRollback({ stack, deployment, revision = "" }: Step) {
   const operation = { kind: "volume.rollback", stack, deployment, revision: plan.data?.revision.commit, payload };
   return (
     <Confirm operation={operation} effect={plan} label="Roll back with data" danger>
-      {({ revision, volumes, time, untouched }) => (
+      {({ revision, volumes, time, untouched, warnings }) => (
         <>
           <p>
             The stack stops, returns to <CommitID revision={revision} />, and ignores new commits until you unpin it.
@@ -48,6 +48,7 @@ function ConfirmDataRollback({ stack, deployment, revision = "" }: Step) {
               ).
             </span>
           </p>
+          <RestoreWarnings warnings={warnings} />
           {untouched && <p>It does not restore {untouched.join(", ")}.</p>}
         </>
       )}

@@ -94,3 +94,16 @@ export function Meter({ value, total, label, tone }: { value: number; total: num
     </span>
   );
 }
+
+/** What a restore costs besides the newer writes of its own stack. */
+export function RestoreWarnings({ warnings = [] }: { warnings?: string[] }) {
+  return (
+    <>
+      {[...new Set(warnings)].map((text) => (
+        <p class="banner bad" key={text}>
+          Warning: {text}.
+        </p>
+      ))}
+    </>
+  );
+}

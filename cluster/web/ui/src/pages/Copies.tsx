@@ -3,7 +3,7 @@ import type { DataCopy } from "../api/types";
 import { Confirm } from "../components/Action";
 import { OpenDialog } from "../components/Form";
 import { Card, Table } from "../components/layout";
-import { NodeLink, Time } from "../components/text";
+import { NodeLink, RestoreWarnings, Time } from "../components/text";
 import { formatBytes, formatDateTime, humanize } from "../format";
 
 /** The actions apply to all copies with the ID, because one alone may not match the others. */
@@ -22,6 +22,7 @@ function Actions({ copy, all }: { copy: DataCopy; all: DataCopy[] }) {
               <p class="banner warn">
                 This returns {names.join(", ")} to the state of {formatDateTime(taken)}.
               </p>
+              <RestoreWarnings warnings={all.flatMap((c) => (c.id === id && c.warnings) || [])} />
               <p>Its services stop meanwhile, and what it replaces is set aside in turn.</p>
               {images && (
                 <p>
