@@ -70,8 +70,9 @@ func hasLostSite(s *reconcile.StackStatus) bool {
 }
 
 // endsWithoutRecovery reports whether an outage has only turned into a warning. It must end, or the next one would not be sent.
-func (o observation) endsWithoutRecovery(n *notification) bool {
-	return n.Kind == kindDegraded && o[stackPrefix+n.Stack].doubts.hasLostSite
+func (o observation) endsWithoutRecovery(s signal, open *problem) bool {
+	hasOutageEnded := s.problem == nil && open != nil && open.Kind == kindDegraded
+	return hasOutageEnded && o[stackPrefix+open.Stack].doubts.hasLostSite
 }
 
 func hasFailingSite(s *reconcile.StackStatus) bool {

@@ -132,7 +132,7 @@ func (t topic) advance(d destination, subject string, o observation, now reconci
 	t.trackOccurrences(d, subject, s, now)
 	isHeld := s.problem == nil && t.Open != nil && t.Open.Recovery != "" && o.holdsRecovery(subject, &t.Open.notification)
 	if !isHeld && !s.unsettled && !(s.isAftermath && t.Open != nil) {
-		if s.problem == nil && t.Open != nil && o.endsWithoutRecovery(&t.Open.notification) {
+		if o.endsWithoutRecovery(s, t.Open) {
 			t.Open = nil
 		}
 		t.trackProblem(d, subject, s, now)
