@@ -122,7 +122,7 @@ func describePin(v *state.View, s *state.Stack) string {
 		older.History = older.History[1:]
 	}
 	if o, found := reconcile.RollbackTarget(v, older, ""); found && len(older.History) < len(s.History) {
-		message += fmt.Sprintf("; to go further back, run `gitopsctl rollback %s %.8s`", s.Name, o.Revision.Commit)
+		message += fmt.Sprintf("; to roll back further, run `gitopsctl rollback %s %.8s`", s.Name, o.Revision.Commit)
 	}
 	return message
 }

@@ -327,7 +327,7 @@ func (s *stackRun) explainKeptRename(why state.Reason, svc *state.Service) state
 	}
 	if s.next.Stable == nil { // it has no earlier version of its own
 		return why.Restate("%s; not rolled back, because the new image may have migrated local data", why.Message).
-			Advise("push a fix, or revert the commit to go back anyway")
+			Advise("push a fix, or revert the commit to roll back anyway")
 	}
 	return migration.NotRolledBack(why, "rollback "+s.name)
 }

@@ -99,7 +99,7 @@ func (s *serviceRun) rollBackAfterUndo(svc *state.Service) bool {
 	if undo.SetAside == "" || !deployment.CanRollBack(s.v, svc) {
 		return false
 	}
-	svc.Reason = undo.Why.Restate("%s; no client had written to the new version, so its data went back too, "+
+	svc.Reason = undo.Why.Restate("%s; no client had written to the new version, so its data was restored too, "+
 		"and what it wrote is set aside for 7 days as copy %s", undo.Why.Message, undo.SetAside)
 	svc.Reason.Message += migration.DescribeSetAside(s.v, s.name, undo) + migration.MentionSkipped(s.v, s.name)
 	svc.Reason.Message += migration.ExplainUndone(s.v, s.name, s.v.ServiceSpec(svc.Target))

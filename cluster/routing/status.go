@@ -129,7 +129,7 @@ func (d *describer) checkRoute(info *api.RouteInfo, r routes.Route) {
 	}
 	rules, undefined := r.Rules()
 	for _, name := range undefined {
-		d.addReason(info, api.SeverityCritical, reasonf(ReasonAuth, "it admits nobody, because no deployed stack of its source "+
+		d.addReason(info, api.SeverityCritical, reasonf(ReasonAuth, "it rejects all clients, because no deployed stack of its source "+
 			"defines the access rule %s", name).Advise("add it under the top-level x-gitops: accessRules"))
 	}
 	for i := range rules {

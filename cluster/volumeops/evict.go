@@ -122,7 +122,7 @@ func (k *keeper) evict(v *state.View, c *state.Copy) (events []state.Event) {
 		}
 		_, _ = filetree.Flush(nearestExisting(e.Path)) // btrfs frees the space only then
 		events = append(events, copyEvent(&e.Copy, ReasonCopyEvicted,
-			"copy %s of %s was deleted early, to make room on its node", e.ID, e.Volume.Name))
+			"copy %s of %s was deleted early, to free space on its node", e.ID, e.Volume.Name))
 		if isElsewhere {
 			e.Path = ""
 			e.Bytes = 0

@@ -25,7 +25,7 @@ func (j *job) awaitDisk(path, real string) error {
 	switch {
 	case isUnmounted && !hasFileNewerThan(real, record):
 		return &reasonError{ReasonVolume, false, fmt.Errorf("host path %s was on the file system at %s, which is not "+
-			"mounted; mount it, or put a new file into %[1]s to go on without it", path, was)}
+			"mounted; mount it, or put a new file into %[1]s to continue without it", path, was)}
 	case now == "/":
 		_ = os.Remove(record) // it only makes a task wait
 	case now != was:

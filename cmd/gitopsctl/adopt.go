@@ -112,7 +112,7 @@ func (c *cli) adopt(ctx context.Context, o adoptOptions) error {
 	}
 	if err = adoption.Run(ctx); err == nil {
 		c.note("adopted %s; Docker keeps the stopped containers and a stale copy of their data until you remove "+
-			"them. To go back, run `gitopsctl adopt %s --undo`", names, previews[0].Project)
+			"them. To return to Docker, run `gitopsctl adopt %s --undo`", names, previews[0].Project)
 	}
 	return err
 }

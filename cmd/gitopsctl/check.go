@@ -99,6 +99,9 @@ func (c *cli) siteTable(sites []state.Site) *table {
 	t := &table{columns: []string{"SITE", "SERVICE", "THROUGH", "ANSWER", "RESULT", "REQUESTED"}}
 	for _, s := range sites {
 		result := word(string(s.Grade))
+		if s.Grade == state.SiteDoubted {
+			result = cell{"inconclusive", warn}
+		}
 		if s.Grade == state.SiteWorking && s.CertificateWarning() != "" {
 			result = text("certificate " + string(s.Certificate.Status))
 		}

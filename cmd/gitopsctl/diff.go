@@ -161,7 +161,11 @@ func (c *cli) writeSides(d api.TaskDrift) {
 			f.Have, f.Want = report.ComposeValue(f.Path, f.Have), report.ComposeValue(f.Path, f.Want)
 			f.Path = api.ComposeKey(d.Service, f.Path)
 		}
-		title := strings.TrimSpace(c.paint(warn, cleanLine(f.Kind)) + " " + cleanLine(f.Path))
+		label := f.Kind
+		if f.Kind == "stranger" {
+			label = "unmanaged interface"
+		}
+		title := strings.TrimSpace(c.paint(warn, cleanLine(label)) + " " + cleanLine(f.Path))
 		switch f.Kind {
 		case api.DriftFile:
 			fmt.Fprintf(c.out, "  mounted files (%s, %s)\n", c.paint(bad, "- running"), c.paint(good, "+ Git"))

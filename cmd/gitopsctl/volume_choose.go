@@ -14,7 +14,7 @@ func (c *cli) volumeChooseCmd() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "choose VOLUME NODE",
-		Short: "Say which copy of a volume is the real one",
+		Short: "Choose which copy of a volume to use",
 		Long: `Resolve a volume that has separate copies on several nodes. Services that run on another copy
 restart on this one, and backups use only this one. Nothing is merged or deleted: the other copies
 stay on disk until you run volume rm, and you can choose again.

@@ -48,7 +48,7 @@ func Ask(
 		group.Go(func() {
 			answers, err := askNode(ctx, host, node, api.MountChanges{Source: b.Source, Changes: own[:min(len(own), maxChanges)]})
 			if err != nil {
-				host.Logger.Warn("failed to look at changed mounts", "node", v.NodeName(node), "err", err)
+				host.Logger.Warn("failed to inspect changed mounts", "node", v.NodeName(node), "err", err)
 			}
 			mu.Lock()
 			defer mu.Unlock()

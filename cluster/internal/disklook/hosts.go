@@ -139,7 +139,7 @@ func AskHosts(ctx context.Context, host feature.Host) func(state.HostLook) state
 				group.Go(func() {
 					found, err := askHost(ctx, host, node, api.HostPaths{Names: names})
 					if err != nil {
-						host.Logger.Debug("failed to look at host paths", "node", host.View().NodeName(node), "err", err)
+						host.Logger.Debug("failed to inspect host paths", "node", host.View().NodeName(node), "err", err)
 					}
 					mu.Lock()
 					defer mu.Unlock()

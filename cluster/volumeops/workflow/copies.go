@@ -250,7 +250,7 @@ func explainNoData(v *state.View, stack string, target state.Outcome) error {
 		switch {
 		case c.Kind != state.CopyCheckpoint || !hasImages(v, &rel.Value, c.Images):
 		case c.IsRestored:
-			return api.Conflictf("the data of %s has already gone back to %s; to undo an earlier update, "+
+			return api.Conflictf("the data of %s was already rolled back to %s; to undo an earlier update, "+
 				"name a revision of `gitopsctl history %[1]s`", stack, target.Revision)
 		case c.IsGap():
 			return api.Conflictf("%s has no checkpoint of %s, because %s %s; roll back without --with-data, and restore "+
@@ -270,7 +270,7 @@ func WarnOfNewerData(v *state.View, stack string, to state.Applied) string {
 		if c := reconcile.CheckpointLeftBy(v, stack, spec); c != nil && current[name] != imagesOf(spec) {
 			warning := "; " + name + " keeps the data that its newer image has used"
 			if command := rollbackCommandFor(v, c); command != "" {
-				warning += ": `" + command + "` takes that back too"
+				warning += ": `" + command + "` rolls the data back too"
 			}
 			return warning
 		}

@@ -140,7 +140,7 @@ func TestUndoNotes(t *testing.T) {
 	obstacles := map[string]string{ObstacleOfOwnData + "n1/bind/srv/unwatched": "it cannot be watched"}
 	for services, want := range map[string]string{
 		"app app:TAG after=pg" + pg:        "If shop/app fails, its database shop/pg is not restored.",
-		"app app:TAG bind=/var/cache/ntfy": "These can go back by themselves, with their data: shop/app.",
+		"app app:TAG bind=/var/cache/ntfy": "These can be rolled back automatically, with their data: shop/app.",
 		"app app:TAG bind=/var/log/app":    "Checkpoints of shop/app leave out /var/log/app.",
 		"app app:TAG bind=/etc/localtime":  "",
 		"app app:TAG bind=/srv/unwatched":  "If shop/app fails, its data may need `gitopsctl rollback shop --with-data`: it cannot be watched.",

@@ -66,7 +66,7 @@ func UndoNotes(
 		}
 	}
 	if len(covered) > 0 {
-		notes = append(notes, "These can go back by themselves, with their data: "+state.ListSome(covered)+".")
+		notes = append(notes, "These can be rolled back automatically, with their data: "+state.ListSome(covered)+".")
 	}
 	return notes
 }
@@ -107,7 +107,7 @@ func (f *undoForecast) describe(b *bump) string {
 	if old := downgradeTo(f.v, b.stack, b.spec); old != nil {
 		note := b.key() + " returns to an older image, on data that a newer one has used."
 		if command := rollbackCommandFor(f.v, old); command != "" {
-			note += " To take the data back too, first run `" + command + "`."
+			note += " To roll the data back too, first run `" + command + "`."
 		}
 		return note
 	}

@@ -96,7 +96,7 @@ func (j *journal) wayBack(idle []string) (back []transfer) {
 func (a *Adoption) findRestarted(ctx context.Context, j *journal) (string, error) {
 	containers, err := inspect[container](ctx, a.docker, "container", state.Keys(j.Restart)...)
 	if err != nil {
-		return "", fmt.Errorf("%w; the way back needs Docker's old containers", err)
+		return "", fmt.Errorf("%w; returning to Docker needs its old containers", err)
 	}
 	for _, c := range containers {
 		if c.State.Running || c.State.StartedAt.After(j.Started) {

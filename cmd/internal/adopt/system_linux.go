@@ -94,7 +94,7 @@ func checkSpace(copies []transfer) error {
 		}
 		needed[stat.Dev] += diskUsage(t.From)
 		if free := int64(system.Bavail * uint64(system.Bsize)); needed[stat.Dev] > free {
-			return fmt.Errorf("the copies need at least %s, but %s has %s free; make room and try again",
+			return fmt.Errorf("the copies need at least %s, but %s has %s free; free some space and try again",
 				output.Size(needed[stat.Dev]), dir, output.Size(free))
 		}
 	}

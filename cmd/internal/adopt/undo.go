@@ -137,7 +137,7 @@ func (a *Adoption) checkWayBack(ctx context.Context, j *journal, back []transfer
 	}()
 	containers, err := inspect[container](ctx, a.docker, "container", state.Keys(j.Restart)...)
 	if err != nil {
-		return fmt.Errorf("%w; the way back needs Docker's old containers", err)
+		return fmt.Errorf("%w; returning to Docker needs its old containers", err)
 	}
 	if err := a.checkIngressPorts(ctx, containers); err != nil {
 		return err

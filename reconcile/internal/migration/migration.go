@@ -289,7 +289,7 @@ func adviseOnPause(v *state.View, key string) string {
 	}
 	switch restore := restoreFor(v, key); {
 	case restore.IsComplete():
-		return "push a fix, or run " + restore.command() + " to take code and data back" + restore.warn()
+		return "push a fix, or run " + restore.command() + " to roll back code and data" + restore.warn()
 	case restore.exists():
 		return "push a fix, or restore a backup: " + restore.explainPartial()
 	}

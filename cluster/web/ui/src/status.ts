@@ -6,7 +6,7 @@ export type Tone = (typeof tones)[number];
 
 const statusesByTone: Record<Tone, string> = {
   bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk partlyrolledback canaryfailing sitefailing",
-  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved doubted awaitingpromotion",
+  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved inconclusive awaitingpromotion",
   busy: "progressing updating monitoring starting pulling pending running joining replace update connecting open",
   neutral: "",
   good: "healthy synced deployed following alive complete success create recovered heal live saved inuse valid connected enforce working",
@@ -29,6 +29,7 @@ export function serviceStatus({ name, asleep, health, reason }: Service, sites: 
 }
 
 export function siteStatus({ grade, answer, accepted }: Site) {
+  if (grade === "doubted") return "inconclusive";
   return grade === "working" && accepted && answer === accepted ? "Accepted" : grade;
 }
 

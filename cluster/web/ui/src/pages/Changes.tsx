@@ -39,10 +39,15 @@ function PendingPlan({ stack }: { stack: Stack }) {
 
 function Sides({ drift, service, compose }: Omit<TaskDrift, "task">) {
   const keyOf = (path = "") => (compose && service ? composeKey(service, path) : path);
+  const labelOf = (kind: string) => (kind === "stranger" ? "unmanaged interface" : kind);
   const changes = drift.map(({ kind, path, want, have }) =>
     kind === "file"
       ? { path: "mounted files (- running, + Git)", diff: have }
-      : { path: kind === "field" ? keyOf(path) : `${kind} ${path ?? ""}`, old: have || "none", new: want || "none" },
+      : {
+          path: kind === "field" ? keyOf(path) : `${labelOf(kind)} ${path ?? ""}`,
+          old: have || "none",
+          new: want || "none",
+        },
   );
   return <Diff changes={changes} labels={["running: ", "Git: "]} />;
 }

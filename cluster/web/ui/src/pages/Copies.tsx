@@ -26,7 +26,7 @@ function Actions({ copy, all }: { copy: DataCopy; all: DataCopy[] }) {
               <p>Its services stop meanwhile, and what it replaces is set aside in turn.</p>
               {images && (
                 <p>
-                  It was written by {images.join(", ")}. To take the code back too, run{" "}
+                  It was written by {images.join(", ")}. To roll the code back too, run{" "}
                   <code>gitopsctl rollback {copy.stack} --with-data</code> instead.
                 </p>
               )}
