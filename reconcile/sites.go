@@ -35,6 +35,7 @@ type SiteMode = sites.Mode
 const (
 	SitePoll      = sites.ModePoll
 	SiteHandshake = sites.ModeHandshake
+	SiteConnect   = sites.ModeConnect
 )
 
 // PeerCertificate is what the TLS handshake of a [SiteRequest] has shown.

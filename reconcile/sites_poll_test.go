@@ -45,13 +45,19 @@ func (p *polledSite) hold(stack, name, reason string) {
 	p.put(state.Holds.Set(state.HoldName(stack, name), state.Hold{Reason: state.Reason{ID: reason}}))
 }
 
+func (p *polledSite) requirePlainLogin() {
+	p.certificate = nil
+	p.setAnswer("401", "edge/proxy")
+	p.expect(6*time.Minute, "")
+}
+
 // expect lets time pass, and compares the problem of the application.
 func (p *polledSite) expect(within time.Duration, want string) {
 	p.t.Helper()
 	p.settleFor(within, false)
 	p.requireFailures("")
 	status, _ := reconcile.StatusOf(p.view(), "app")
-	got := ""
+	got := status.StoppedProxy
 	for _, site := range status.Sites {
 		switch {
 		case status.Down.ID != "":
@@ -80,6 +86,12 @@ func TestPollsReportFaultsAndTheirEnds(t *testing.T) {
 			p.expect(6*time.Minute, "")
 			p.setAnswer(state.AnswerTimeout, "edge/proxy")
 		}, "down"},
+		"a hung proxy with a login, without TLS": {func(p *polledSite) {
+			p.requirePlainLogin()
+			p.setAnswer(state.AnswerTimeout, "edge/proxy")
+		}, "down"},
+		"a stopped proxy":           {func(p *polledSite) { p.hold("edge", "user", "service.stopped") }, "edge/proxy"},
+		"a backup of the proxy":     {func(p *polledSite) { p.hold("edge", "backup", "volume.held") }, ""},
 		"a lost page":               {func(p *polledSite) { p.setAnswer("404", "edge/proxy") }, "doubted"},
 		"an expired certificate":    {func(p *polledSite) { p.renew(90*day, -time.Hour) }, "expired"},
 		"an expiring certificate":   {func(p *polledSite) { p.renew(90*day, 13*day) }, "expiring"},
@@ -107,9 +119,10 @@ func TestPollsOfAQuietHourWriteNothing(t *testing.T) {
 		prepare func(*polledSite)
 		want    map[string]int
 	}{
-		"a page":  {func(*polledSite) {}, map[string]int{"edge poll": 12}},
-		"a login": {func(p *polledSite) { p.setAnswer("401", "edge/proxy") }, map[string]int{"edge handshake": 12, "app poll": 12}},
-		"stopped": {func(p *polledSite) { p.hold("app", "user", "service.stopped") }, nil},
+		"a page":              {func(*polledSite) {}, map[string]int{"edge poll": 12}},
+		"a login":             {func(p *polledSite) { p.setAnswer("401", "edge/proxy") }, map[string]int{"edge handshake": 12, "app poll": 12}},
+		"a login without TLS": {(*polledSite).requirePlainLogin, map[string]int{"edge connect": 12, "app poll": 12}},
+		"stopped":             {func(p *polledSite) { p.hold("app", "user", "service.stopped") }, nil},
 		"turned off": {func(p *polledSite) {
 			in := p.edit(nil)
 			in.Bundle.Stacks[0].Services[0].SkipsPolling = true

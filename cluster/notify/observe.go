@@ -315,7 +315,7 @@ func isProblem(c api.Concern) bool {
 	switch {
 	case c.Kind == api.ConcernRollback, c.Kind == api.ConcernDrift: // sent as occurrences
 		return false
-	case c.Reason == ReasonFailed, c.Reason == api.ReasonRoutePending:
+	case c.Reason == ReasonFailed, c.Reason == api.ReasonRoutePending, c.Reason == verdict.ReasonProxyStopped:
 		return false
 	case c.Severity == api.SeverityInfo: // a newer image is news, but an outside upstream may be off on purpose
 		return c.Kind == api.ConcernFeature && c.Reason != api.ReasonSiteUnproven

@@ -67,6 +67,8 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 			site.Good = "200"
 			site.Answer = state.AnswerIdle
 			site.Grade = ""
+		case "unproxied":
+			s.StoppedProxy = site.Proxy
 		case "typo":
 			site.Proxy = ""
 			s.Problems = []manifest.Problem{{Severity: manifest.Warn, Rule: reconcile.ReasonInvalidRule, Service: "web"}}
@@ -95,6 +97,7 @@ func TestEachCauseIsSentOnceAndEndsOnlyWithEvidence(t *testing.T) {
 		"errors restarted errors well":             "degraded - - recovered",
 		"errors typo typo+errors":                  "degraded notice degraded",
 		"doubted unknown doubted":                  "notice - -",
+		"unproxied unproxied well":                 "- - -",
 		"web web+db":                               "degraded degraded",
 		"proxy proxy+errors":                       "degraded -",
 		"outside unserved outside well":            "- - - -",

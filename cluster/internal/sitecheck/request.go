@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -60,6 +61,10 @@ func sendProbe(ctx context.Context, addr netip.Addr, probe api.SiteProbe, own []
 	switch probe.Mode {
 	case reconcile.SiteHandshake:
 		f.shakeHands(ctx)
+	case reconcile.SiteConnect:
+		if f.isHung(ctx) {
+			answer = state.AnswerTimeout
+		}
 	case reconcile.SitePoll:
 		jar := jars.take(probe.Request)
 		f.jar = jar
@@ -101,6 +106,26 @@ func (f fetcher) shakeHands(ctx context.Context) {
 	client := tls.Client(conn, f.tlsConfig(f.Host))
 	defer client.Close()
 	_ = client.HandshakeContext(ctx) // a server may show its certificate, and then demand one
+}
+
+// isHung reports whether a server ignores a connection that ends without a request. The kernel accepts connections for
+// a hung program too, but only the program closes them.
+func (f fetcher) isHung(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if f.Port == 0 {
+		f.shakeHands(ctx)
+		return ctx.Err() != nil
+	}
+	conn, err := network.DialCheck(ctx, "tcp", netip.AddrPortFrom(f.addr, f.Port).String())
+	if err != nil {
+		return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	if tcp, isTCP := conn.(*net.TCPConn); isTCP && tcp.CloseWrite() == nil {
+		_, _ = tcp.Read(make([]byte, 1)) // any reaction will do
+	}
+	return ctx.Err() != nil
 }
 
 // tlsConfig accepts any certificate. Answers are compared, and nothing secret is sent, so a private authority or a

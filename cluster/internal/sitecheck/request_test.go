@@ -1,6 +1,7 @@
 package sitecheck
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -118,6 +120,27 @@ func TestModes(t *testing.T) {
 		}
 		if got := sessions.Swap(0); got != want {
 			t.Errorf("mode %q: got %d sessions, want %d", mode, got, want)
+		}
+	}
+}
+
+func TestEmptyConnectionFindsAHungServer(t *testing.T) {
+	for _, isTLS := range []bool{false, true} {
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("got a request") }))
+		t.Cleanup(server.Close)
+		at := netip.MustParseAddrPort(server.Listener.Addr().String())
+		probe := api.SiteProbe{Request: reconcile.SiteRequest{Port: at.Port()}, Mode: reconcile.SiteConnect}
+		start := server.Start
+		if isTLS {
+			probe.Request = reconcile.SiteRequest{TLSPort: at.Port()}
+			start = server.StartTLS
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		hung := sendProbe(ctx, at.Addr(), probe, nil, nil).Answer
+		cancel()
+		start()
+		if serving := sendProbe(t.Context(), at.Addr(), probe, nil, nil).Answer; hung != state.AnswerTimeout || serving != state.AnswerIdle {
+			t.Errorf("TLS %t: got %q while hung, and then %q", isTLS, hung, serving)
 		}
 	}
 }

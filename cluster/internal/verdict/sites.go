@@ -12,11 +12,18 @@ import (
 // ReasonSiteCertificate is given for a certificate that no longer matches its site, has expired, or is about to.
 const ReasonSiteCertificate = "site.certificate"
 
+// ReasonProxyStopped is given for a stack whose sites are unreachable, because a user has stopped their proxy.
+const ReasonProxyStopped = "site.proxy-stopped"
+
 // siteConcerns returns the outage of a stack's sites, a warning for the first that is not known to work, and a note for
 // those whose upstream outside is off.
 func siteConcerns(s *reconcile.StackStatus) (all []Concern) {
 	if s.Down.ID != "" && !s.Removing {
 		all = append(all, siteOutage(s))
+	}
+	if s.StoppedProxy != "" && !s.Removing {
+		why := state.Reason{ID: ReasonProxyStopped, Message: "its sites are unreachable, because the proxy " + s.StoppedProxy + " is stopped"}
+		all = append(all, newStackConcern(ConcernFeature, s.Name, SeverityWarning, why.Advise("run `gitopsctl start %s`", s.StoppedProxy)))
 	}
 	concern := func(site state.Site, severity Severity, message string) Concern {
 		why := state.Reason{ID: ReasonSiteUnproven, Message: message}

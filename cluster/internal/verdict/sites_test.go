@@ -34,3 +34,10 @@ func TestOlderMaintenancePageBlamesNoUpdateAndCanBeAccepted(t *testing.T) {
 		t.Errorf("got %+v", c)
 	}
 }
+
+func TestStackBehindAStoppedProxyGetsAWarning(t *testing.T) {
+	all := Concerns(Evidence{Stacks: []reconcile.StackStatus{{Name: "shop", Ready: true, StoppedProxy: "edge/proxy"}}})
+	if len(all) != 1 || all[0].Severity != SeverityWarning || all[0].Next != "run `gitopsctl start edge/proxy`" {
+		t.Errorf("got %+v", all)
+	}
+}

@@ -242,7 +242,7 @@ func (r *round) open(s *state.Site, w *watch, mode Mode) {
 	w.isOpen = true
 	w.answer = ""
 	w.certificate = nil
-	if mode == ModeHandshake {
+	if mode == ModeHandshake || mode == ModeConnect {
 		return
 	}
 	w.sent = r.now.Log

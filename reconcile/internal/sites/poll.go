@@ -30,6 +30,7 @@ const (
 	ModeCheck     Mode = ""          // as a new visitor
 	ModePoll      Mode = "poll"      // with the cookies of the last poll, so that it starts no further session
 	ModeHandshake Mode = "handshake" // only the TLS handshake, which is no failed login and reaches no upstream
+	ModeConnect   Mode = "connect"   // the same without TLS: an empty connection, which only a hung server leaves open
 )
 
 // nextSlot returns when the sites of a service are polled next.
@@ -84,7 +85,10 @@ func (r *round) pollModeOf(t *discovery.Target, s *state.Site) (mode Mode, isPol
 	case hasPage(s.Good) && !r.leadsOutside(t, s):
 		return ModePoll, true
 	}
-	return ModeHandshake, s.Certificate.Status != ""
+	if s.Certificate.Status != "" {
+		return ModeHandshake, true
+	}
+	return ModeConnect, s.Grade == state.SiteWorking && statusOf(s.Answer) >= 400 && !r.leadsOutside(t, s)
 }
 
 func hasPage(answer state.SiteAnswer) bool { return statusOf(answer) >= 200 && statusOf(answer) < 400 }
@@ -128,6 +132,9 @@ func (r *round) receive(id string, t *discovery.Target) {
 	case w.answer == state.AnswerUnknown, w.answer == tooManyRequests: // neither says anything about the site
 	case w.mode == ModeHandshake:
 		w.mustConfirm = w.certificate == nil && s.FailingSince.IsZero() && !r.leadsOutside(t, s)
+	case w.mode == ModeConnect:
+		w.mustConfirm = w.answer == state.AnswerTimeout
+		return
 	default:
 		w.mustConfirm = r.interpret(t, w.answer) != s.Answer
 	}

@@ -5,6 +5,7 @@ package status
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -94,6 +95,8 @@ type StackStatus struct {
 	Down state.Reason `json:"down,omitzero"`
 	// DownSince is when those errors began.
 	DownSince time.Time `json:"downSince,omitzero"`
+	// StoppedProxy names the proxy of one of its sites, if a user has stopped that.
+	StoppedProxy string `json:"stoppedProxy,omitempty"`
 	// LastErrors is when a route last failed that has not answered since, even if that is no outage yet.
 	LastErrors time.Time `json:"-"`
 	// StillNew names the services that keep the new version after others were rolled back.
@@ -256,7 +259,7 @@ func (st *StackStatus) addHealth(v *state.View, s *state.Stack, rel *state.Relea
 		st.Down = answers.RegressionOf(v, s, rel)
 	}
 	st.Health = stackHealth(s, st)
-	st.dropOutdatedAnswers()
+	st.dropOutdatedAnswers(v)
 	if !s.Removing {
 		st.Services = append(st.Services, unlistedServices(v, *s, *rel)...)
 	}
@@ -485,14 +488,19 @@ func syncOf(s *state.Stack) (Sync, []state.Reason) {
 	return OutOfSync, append(why, s.Outcome.Reason)
 }
 
-// dropOutdatedAnswers hides the good answers of services that have failed since.
-func (st *StackStatus) dropOutdatedAnswers() {
+// dropOutdatedAnswers hides the good answers of services that have failed since, or whose proxy is stopped.
+func (st *StackStatus) dropOutdatedAnswers(v *state.View) {
 	for i := range st.Sites {
 		site := &st.Sites[i]
 		isDown := func(svc ServiceStatus) bool {
 			return svc.Name == site.Service && svc.Ready == 0 && svc.Health == Degraded
 		}
-		if site.Grade == state.SiteWorking && slices.ContainsFunc(st.Services, isDown) {
+		proxyStack, proxy, hasProxy := strings.Cut(site.Proxy, "/")
+		isCutOff := hasProxy && deployment.IsStopped(v, proxyStack, proxy) && !deployment.IsStopped(v, st.Name, site.Service)
+		if isCutOff {
+			st.StoppedProxy = site.Proxy
+		}
+		if site.Grade == state.SiteWorking && (isCutOff || slices.ContainsFunc(st.Services, isDown)) {
 			site.Grade = ""
 			site.Answer = state.AnswerIdle
 		}
