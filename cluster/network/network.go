@@ -84,6 +84,7 @@ type Manager struct {
 	services     []Service           // last accepted by SetPublished
 	servicesSet  bool                // SetPublished was called since New
 	have         *contents           // what the nft table holds, nil = not known
+	generation   uint32              // of nftables, when the table was last reread
 	names        Names               // last passed to SetNames
 	namesSet     bool                // SetNames was called since New
 	written      []byte              // what the names file holds
@@ -170,7 +171,7 @@ func (m *Manager) Prepare(ctx context.Context) (Neighbours, error) {
 			}
 		})
 	}
-	if m.have, err = m.readTable(); err != nil { // another program may have changed it
+	if err := m.rereadTable(); err != nil {
 		return Neighbours{}, err
 	}
 	wasRedirected := m.have.redirectsDNS()

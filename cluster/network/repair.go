@@ -4,10 +4,9 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
-
-	"github.com/vishvananda/netlink"
 )
 
 // RepairLinks attaches a running task again if another program has broken one of its links. It returns what was wrong,
@@ -46,7 +45,7 @@ func (m *Manager) RepairLinks(ctx context.Context, e Endpoint) (problem string, 
 
 func findBrokenHostEnd(plans []wiring) (problem string, err error) {
 	for _, p := range plans {
-		switch l, err := netlink.LinkByName(p.host); {
+		switch l, err := queryLink(p.host); {
 		case gone(err):
 			return "its link to network " + p.Network + " was deleted", nil
 		case err != nil:
@@ -61,18 +60,18 @@ func findBrokenHostEnd(plans []wiring) (problem string, err error) {
 // findBrokenTaskEnd runs in the task's namespace.
 func findBrokenTaskEnd(plans []wiring) (problem string, err error) {
 	for _, p := range plans {
-		l, err := netlink.LinkByName(p.Name)
+		l, err := queryLink(p.Name)
 		if err != nil {
 			return "", fmt.Errorf("find link %s: %w", p.Name, err)
 		}
-		addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V4) })
+		addrs, err := dumpAll(func() ([]netip.Prefix, error) { return queryAddresses(l.Attrs().Index) })
 		if err != nil {
 			return "", fmt.Errorf("list the addresses of %s: %w", p.Name, err)
 		}
 		if l.Attrs().Flags&net.FlagUp == 0 {
 			return "its interface " + p.Name + " was down", nil
 		}
-		if !slices.ContainsFunc(addrs, func(a netlink.Addr) bool { return prefixOf(a.IPNet) == p.prefix }) {
+		if !slices.Contains(addrs, p.prefix) {
 			return "its interface " + p.Name + " had lost its address", nil
 		}
 	}

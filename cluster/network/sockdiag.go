@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 
+	rawnetlink "github.com/mdlayher/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 )
@@ -81,7 +82,5 @@ func dumpSockets(family byte, protocol Protocol, states uint32, extensions byte)
 	query[1] = protocol.number()
 	query[2] = extensions
 	binary.NativeEndian.PutUint32(query[4:], states)
-	request := nl.NewNetlinkRequest(nl.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP)
-	request.AddRawData(query)
-	return request.Execute(unix.NETLINK_INET_DIAG, nl.SOCK_DIAG_BY_FAMILY)
+	return queryKernel(unix.NETLINK_INET_DIAG, rawnetlink.Header{Type: nl.SOCK_DIAG_BY_FAMILY, Flags: rawnetlink.Dump}, query)
 }

@@ -22,6 +22,17 @@ func (m *Manager) table() *nftables.Table {
 	return &nftables.Table{Name: m.cfg.Name, Family: nftables.TableFamilyIPv4}
 }
 
+// rereadTable replaces the cached contents if any program has changed nftables since the last call.
+func (m *Manager) rereadTable() error {
+	generation, err := queryGeneration()
+	if isUnchanged := err == nil && generation == m.generation; isUnchanged && m.have != nil {
+		return nil
+	}
+	m.generation = generation
+	m.have, err = m.readTable()
+	return err
+}
+
 // apply reconciles our table in one transaction. It sends nothing if the cached contents already match. If the
 // transaction fails, another program may have changed the table, so apply rereads it and retries once.
 func (m *Manager) apply() error {

@@ -66,8 +66,11 @@ func (l *idleClock) length() time.Duration {
 	return l.passed + max(0, l.now().Sub(l.since))
 }
 
-// saveTimeInterval is how often a server saves the log time.
-const saveTimeInterval = 30 * time.Second
+// A server saves the log time ever more rarely while the log is idle, so that its disk can rest.
+const (
+	saveTimeInterval    = 30 * time.Second
+	maxSaveTimeInterval = 10 * time.Minute
+)
 
 func (s *Store) timeFile() string { return filepath.Join(s.opts.Dir, "time") }
 
@@ -77,6 +80,7 @@ func (s *Store) timeFile() string { return filepath.Join(s.opts.Dir, "time") }
 func (s *Store) runSaveTimeLoop(ctx context.Context) {
 	tick := time.NewTicker(saveTimeInterval)
 	defer tick.Stop()
+	var saved time.Time
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
@@ -87,6 +91,10 @@ func (s *Store) runSaveTimeLoop(ctx context.Context) {
 			continue
 		}
 		now := stamp.Add(s.fsm.idleClock.length())
+		if isDue := now.Sub(saved) >= min(saved.Sub(stamp), maxSaveTimeInterval); !isDue && ctx.Err() == nil {
+			continue
+		}
+		saved = now
 		_ = overwrite(s.timeFile(), binary.BigEndian.AppendUint64(nil, uint64(now.UnixNano())))
 	}
 }

@@ -88,12 +88,20 @@ func (w *Worker) watchSockets(
 	watch := &socketWatch{pid: pid, needed: needed, sockets: last, stop: stop}
 	group.Go(func() {
 		for changed := time.Now(); ; {
+			delay := socketPollDelay(time.Since(changed), needed, last)
+			isSettled := delay >= 2*recountLimit
+			if isSettled { // the polls of all tasks then share few wakeups
+				delay = time.Until(time.Now().Add(delay + time.Second).Truncate(recountLimit))
+			}
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(socketPollDelay(time.Since(changed), needed, last)):
+			case <-time.After(delay):
 			}
-			current := countSockets(dir)
+			var current map[string]string
+			if !isSettled {
+				current = countSockets(dir)
+			}
 			if len(current) > 0 && maps.Equal(current, counts) && time.Since(read) < recountLimit {
 				continue
 			}
