@@ -78,14 +78,23 @@ var stepRules = []struct {
 	{"it may yet go back by itself", func(f failure) bool { return f.stack.Outcome.Kind == "" }, nil},
 	{"data has a checkpoint", failure.needsData, func(f failure) string {
 		writes := "the writes since " + f.Checkpoint.UTC().Format(time.RFC3339)
+		restore := fmt.Sprintf("run %s, which sets aside %s", f.rollback().command(), writes)
 		if f.OtherWriters != "" {
-			return fmt.Sprintf("push a fix, or run %s, which sets aside %s, also those of %s", f.rollback().command(), writes, f.OtherWriters)
+			return f.condition() + "push a fix, or " + restore + ", also those of " + f.OtherWriters
 		}
-		return fmt.Sprintf("run %s, which sets aside %s, or push a fix", f.rollback().command(), writes)
+		return f.condition() + restore + ", or push a fix"
 	}},
 	{"crashed after its deployment", func(f failure) bool { return f.Phase == reconcile.UpdateCrashed }, func(f failure) string {
-		return "if it keeps crashing, run " + f.rollback().command() + ", or push a fix"
+		return f.condition() + "run " + f.rollback().command() + ", or push a fix"
 	}},
+}
+
+// condition begins the advice after a crash, which may have been a single kill.
+func (f failure) condition() string {
+	if f.Phase == reconcile.UpdateCrashed {
+		return "if it keeps crashing, "
+	}
+	return ""
 }
 
 // needsData reports whether a failure lasts, and a checkpoint has the data of the last version that worked.

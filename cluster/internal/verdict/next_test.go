@@ -24,7 +24,8 @@ func TestNextStepAfterAFailedUpdate(t *testing.T) {
 		},
 		"late crash with data, before later commits": {
 			state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed, Checkpoint: taken, Back: "0123456789"},
-			"run `gitopsctl rollback shop 01234567 --with-data`, which sets aside the writes since 2001-09-09", StepRollbackData,
+			"if it keeps crashing, run `gitopsctl rollback shop 01234567 --with-data`, which sets aside the writes since 2001-09-09",
+			StepRollbackData,
 		},
 		"failed migration": {
 			state.Stalled, reconcile.Update{Phase: reconcile.UpdateOpen, Checkpoint: taken},
