@@ -20,8 +20,9 @@ const (
 	// resumeWindow is how long after a list an event stream starts from that list. Proxies list first
 	// and subscribe afterwards, and would miss a change in between.
 	resumeWindow = 30 * time.Second
-	// eventInterval limits how often a stream compares snapshots.
-	eventInterval = 50 * time.Millisecond
+	// eventInterval limits how often a stream compares snapshots. Small ones need less of a pause.
+	eventInterval   = 50 * time.Millisecond
+	intervalPerTask = 250 * time.Microsecond
 )
 
 var eventFilters = filters[events.Message]{
@@ -102,7 +103,7 @@ func withOptionalDeadline(ctx context.Context, deadline time.Time) (context.Cont
 
 // next waits for a newer snapshot. It returns nil when ctx ends or the calling task is removed.
 func (c *client) next(ctx context.Context, before *snapshot) *snapshot {
-	ctxtime.Sleep(ctx, eventInterval)
+	ctxtime.Sleep(ctx, min(eventInterval, time.Duration(len(before.tasks))*intervalPerTask))
 	select {
 	case <-ctx.Done():
 		return nil

@@ -120,12 +120,14 @@ func (w *Worker) watchSockets(
 func socketPollDelay(unchanged time.Duration, needed []string, last *state.Sockets) time.Duration {
 	isAwaited := last != nil && slices.ContainsFunc(needed, func(port string) bool { return !slices.Contains(last.Open, port) })
 	switch {
+	case isAwaited && unchanged < usualStart: // clients may be waiting
+		return max(unchanged/100, 20*time.Millisecond)
 	case isAwaited:
 		return min(max(unchanged/10, 20*time.Millisecond), 30*time.Second)
 	case len(needed) > 0:
 		return min(max(unchanged, time.Second), 30*time.Second)
 	case last != nil && len(last.Open) == 0: // a rollout may wait for its first port
-		return min(max((unchanged-usualStart)/4, 100*time.Millisecond), 5*time.Minute)
+		return min(max((unchanged-usualStart)/4, 40*time.Millisecond), 5*time.Minute)
 	}
 	return min(max(unchanged/4, time.Second), 5*time.Minute)
 }

@@ -362,6 +362,9 @@ func (r *round) isDue(s *state.Site, w *watch) bool {
 		return false
 	}
 	last := plan.Later(w.sent, s.Asked)
+	if report, _ := r.v.Reports.Get(s.Task); s.IsTrial && s.Answer == state.AnswerRefused && report.At.After(last) {
+		return r.isAfter(report.At) // it may have opened its port
+	}
 	a := r.activityOf(s)
 	isAwaited := !a.opened.IsZero() && (!s.IsUnrelated || s.Confirmed.IsZero())
 	lasted := last.Sub(plan.Later(s.FailingSince, a.changed))
