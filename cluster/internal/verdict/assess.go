@@ -45,7 +45,7 @@ func Concerns(e Evidence) []Concern {
 		c.limitPreview(SeverityError) // a broken preview is no outage
 		if _, advice := c.splitMessage(); c.Action == "" && advice == "" && c.Reason != "" && c.Severity != SeverityInfo {
 			c.Action = "see `gitopsctl explain " + c.Reason + "`"
-			if c.IsCrash() {
+			if c.Kind == ConcernService && c.is(state.ClassCrash) {
 				c.Action = state.TraitsOf(c.Reason).Next(c.Subject)
 			}
 		}
