@@ -13,8 +13,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file keeps a crash from failing an update while the same commit has taken a server down. Many programs exit if
-// their database is away, and rely on their restart policy.
+// This file keeps a crash from failing an update while the same commit has taken a server down, or adds one. Many
+// programs exit if their database is away, and rely on their restart policy.
 
 const (
 	// neighborLimit is how long after its creation a task may crash for that reason.
@@ -31,7 +31,7 @@ func Tolerate(v *state.View, key string, svc *state.Service, target *manifest.Se
 	isUpdating := svc.Step == state.StepUpdating || svc.Step == state.StepMonitoring
 	isPod := target.DNS.Domain != ""
 	hasOwnRule := isPod || target.Job() || target.Update.FailureAction != ""
-	if !isUpdating || svc.Stable == "" || svc.Bad != "" || hasOwnRule {
+	if !isUpdating || svc.Bad != "" || hasOwnRule {
 		p.Tolerated = 0
 		return time.Time{}, false
 	}
@@ -48,7 +48,7 @@ func Tolerate(v *state.View, key string, svc *state.Service, target *manifest.Se
 		}
 	}
 	switch {
-	case attempts > 0 && !hasReplacedNeighbor(v, key, svc, now):
+	case attempts > 0 && !hasReplacedNeighbor(v, key, svc, now) && !hasStartingDependency(v, key, target, now):
 	case attempts > 0 && now.Before(limit):
 		p.Tolerated = attempts
 		return limit, true
@@ -80,6 +80,22 @@ func hasReplacedNeighbor(v *state.View, key string, svc *state.Service, now time
 		}
 	}
 	return false
+}
+
+// hasStartingDependency reports whether a declared dependency has a new task that has not crashed, and that does not
+// listen yet although its image exposes a port.
+func hasStartingDependency(v *state.View, key string, target *manifest.Service, now time.Time) bool {
+	const reportDelay = 2 * time.Second // a crash may be reported after the port that the task has missed
+	isStarting := func(t rollout.Task) bool {
+		r := &t.Report
+		isNew := r.Running() && r.Failures == 0 && now.Before(t.Made.Add(neighborLimit))
+		isClosed := r.Sockets != nil && (len(r.Sockets.Open) == 0 || now.Before(t.Since.Add(reportDelay)))
+		return isNew && isClosed && len(r.Exposed) > 0
+	}
+	return slices.ContainsFunc(target.DependsOn, func(d manifest.Dependency) bool {
+		tasks := deployment.TasksOf(v, state.ServiceKey(lookup.StackName(key), d.Service))
+		return d.Condition == manifest.Started && slices.ContainsFunc(tasks, isStarting)
+	})
 }
 
 // Excuse makes a task whose crashes are tolerated count as starting, until it has run for its monitor period. It returns
