@@ -227,6 +227,11 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 	rollout.Retry(svc)
 	deployment.BeginRollout(svc, s.now.Log)
 	svc.Stage, svc.StageAt, svc.Metrics, svc.Asked, svc.Halted = 0, time.Time{}, nil, nil, nil
+	if stable := s.ix.spec(svc.Stable); stable != nil && next != nil && len(rollout.Steps(next)) > 0 {
+		if isSameVersion := manifest.EffectOf(stable, next) != manifest.Replace; isSameVersion { // added replicas are no canaries
+			svc.Stage = len(rollout.Steps(next))
+		}
+	}
 	if deployment.IsOneTimeJob(next) && !alreadyRan {
 		if _, failed := s.lastRun(s.key, last); failed {
 			svc.Restart++ // even an in-place change retries a failed job
