@@ -29,6 +29,8 @@ const (
 	renewDenial = time.Minute
 	// renewUnknown is the same for a plan that could not check everything, such as an image that is not pushed yet.
 	renewUnknown = 5 * time.Minute
+	// toleratedIntervals is how many intervals an outage of the forge lasts before it is reported. It may only restart.
+	toleratedIntervals = 3
 	// keepMerged is the number of merged pull requests that a source remembers.
 	keepMerged = 200
 )
@@ -46,6 +48,7 @@ type reviewer struct {
 	closedAt   string        // the base commit when closed pull requests were last listed
 	listClosed bool          // list them once more, because a forge marks a merge after pushing it
 	polls      int
+	downSince  time.Time // of the forge
 }
 
 // pull is a pull request with the results that are cached during one term.
@@ -139,7 +142,21 @@ func (r *reviewer) wait(ctx context.Context, polled *state.View, follow bool) (i
 	}
 }
 
+// tolerate records the result of a poll, and reports whether it is an outage that nobody needs to know of yet.
+func (r *reviewer) tolerate(cause error, now time.Time) bool {
+	const unreachable = 0
+	if !forge.HasStatus(cause, unreachable, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout) {
+		r.downSince = time.Time{}
+		return false
+	}
+	r.downSince = cmp.Or(r.downSince, now)
+	return now.Sub(r.downSince) < toleratedIntervals*min(r.interval, defaultInterval)
+}
+
 func (r *reviewer) recordError(ctx context.Context, cause error) {
+	if r.tolerate(cause, time.Now()) {
+		return
+	}
 	message := ""
 	if cause != nil {
 		message = fmt.Sprintf("%.1000s", cause)
