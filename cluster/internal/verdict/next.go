@@ -89,10 +89,15 @@ var stepRules = []struct {
 	}},
 }
 
-// condition begins the advice after a crash, which may have been a single kill.
+// condition begins the advice to roll back where that may be needless: a crash may have been a single kill, and the old
+// version may still serve after a failed job.
 func (f failure) condition() string {
-	if f.Phase == reconcile.UpdateCrashed {
+	cause := findService(f.stack, f.stack.Outcome.Reason.Cause.Service)
+	switch {
+	case f.Phase == reconcile.UpdateCrashed:
 		return "if it keeps crashing, "
+	case IsJob(cause) && f.stack.Down.ID == "" && !isDown(findService(f.stack, f.Service), nil):
+		return fmt.Sprintf("see `gitopsctl job logs %s/%s`, and correct the job; only if it has damaged the data, ", f.stack.Name, cause.Name)
 	}
 	return ""
 }
@@ -259,8 +264,11 @@ func (c *Concern) addSteps(own, culprit *reconcile.StackStatus) {
 	slices.SortStableFunc(c.Steps, func(a, b Step) int { return strings.Index(c.Next, a.command()) - strings.Index(c.Next, b.command()) })
 }
 
-// describeNow says what the clients of a service get, or those of a stack if service is empty.
+// describeNow says what the clients of a service get, or those of a stack if service is empty or a job.
 func describeNow(s *reconcile.StackStatus, service string) string {
+	if IsJob(findService(s, service)) {
+		service = ""
+	}
 	for i := range s.Services {
 		if svc := &s.Services[i]; (service == "" || svc.Name == service) && isDown(svc, nil) {
 			return "down: " + svc.Name + " has no ready task"

@@ -67,3 +67,19 @@ func TestDeploymentIDChangesWithTheResult(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedJobBesideAWorkingSiteNeedsNoRestore(t *testing.T) {
+	why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1", Cause: state.Cause{Service: "migrate"}}
+	got := Concerns(Evidence{Stacks: []reconcile.StackStatus{{
+		Name: "shop", Outcome: state.Outcome{Kind: state.Stalled, Reason: why},
+		Services: []reconcile.ServiceStatus{
+			{Stack: "shop", Name: "migrate", Mode: manifest.ReplicatedJob, Health: reconcile.Degraded, Reason: why},
+			{Stack: "shop", Name: "web", Step: state.StepPaused, Desired: 1, Ready: 1},
+		},
+		Sites:   []state.Site{{URL: "shop.test", Service: "web", Answer: "200", Grade: state.SiteWorking}},
+		Updates: []reconcile.Update{{Service: "web", Phase: reconcile.UpdateOpen, Checkpoint: time.Unix(1e9, 0)}},
+	}}})[0]
+	if !strings.HasPrefix(got.Next, "see `gitopsctl job logs shop/migrate`") || got.Now != "up: shop.test answers 200" {
+		t.Errorf("next %q, now %q", got.Next, got.Now)
+	}
+}
