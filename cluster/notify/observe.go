@@ -325,7 +325,7 @@ func isProblem(c api.Concern) bool {
 
 // outageOf names what a critical concern says is down. It ignores the reason of a task, which changes with each restart.
 func outageOf(c api.Concern) string {
-	if c.Reason == reconcile.ReasonRouteErrors {
+	if verdict.IsSiteOutage(c) {
 		return c.Subject + " " + c.Reason
 	}
 	return c.Subject

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -25,7 +26,8 @@ func (o observation) withoutStarts(v *state.View, all []api.Concern, e api.Evide
 	}
 	return slices.DeleteFunc(all, func(c api.Concern) bool {
 		isOfSite := c.Reason == reconcile.ReasonRouteErrors && c.Update == "" || c.Reason == api.ReasonSiteUnproven
-		isStarting := isAffected[c.Stack] && (c.IsWaiting() || isOfSite) && !strings.HasPrefix(c.CausedBy, "node ")
+		mayLoadCertificate := c.Reason == verdict.ReasonSiteCertificate
+		isStarting := isAffected[c.Stack] && (c.IsWaiting() || isOfSite || mayLoadCertificate) && !strings.HasPrefix(c.CausedBy, "node ")
 		if isStarting {
 			o.keepOpen(c.Stack)
 			o[noticePrefix+c.Reason+"/"+c.Stack] = signal{unsettled: true}

@@ -27,6 +27,15 @@ func TestSiteMayStartSlowlyAfterAReboot(t *testing.T) {
 			tasks := []reconcile.TaskStatus{{Task: state.Task{Node: e.Stacks[i].Name}}}
 			e.Stacks[i].Services = []reconcile.ServiceStatus{{Name: "web", Health: reconcile.Healthy, Tasks: tasks}}
 		}
+		for _, stack := range e.Stacks {
+			for i := range stack.Sites {
+				stack.Sites[i].Certificate.Status = state.CertificateMismatched
+			}
+		}
+		warning := observe(state.New().View(), e)["notice/site.certificate/edge"].problem
+		if isProxyStarting := c.node == "edge"; (warning == nil) != isProxyStarting {
+			t.Errorf("%s after the reboot of %s: got %+v", c.after, c.node, warning)
+		}
 		if hasAlarm := observe(state.New().View(), e)["health/shop"].problem != nil; hasAlarm != c.wantsAlarm {
 			t.Errorf("%s after the reboot of %s: alarm %v, want %v", c.after, c.node, hasAlarm, c.wantsAlarm)
 		}

@@ -43,6 +43,10 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 		switch condition {
 		case "web", "db":
 			s.Services = append(s.Services, down)
+		case "rejected":
+			down.Name = "web"
+			down.Reason = failure
+			s.Services = append(s.Services, down)
 		case "proxy":
 			edge.Services = append(edge.Services, down)
 		case "stalled":
@@ -98,6 +102,7 @@ func TestEachCauseIsSentOnceAndEndsOnlyWithEvidence(t *testing.T) {
 		"errors typo typo+errors":                  "degraded notice degraded",
 		"doubted unknown doubted":                  "notice - -",
 		"unproxied unproxied well":                 "- - -",
+		"web rejected":                             "degraded -",
 		"web web+db":                               "degraded degraded",
 		"proxy proxy+errors":                       "degraded -",
 		"outside unserved outside well":            "- - - -",

@@ -71,6 +71,11 @@ func siteOutage(s *reconcile.StackStatus) Concern {
 	return c
 }
 
+// IsSiteOutage reports whether a concern is about a site that fails, and not about the tasks behind it.
+func IsSiteOutage(c Concern) bool {
+	return c.Reason == reconcile.ReasonRouteErrors && c.Title != c.Subject+" is down"
+}
+
 // adviseOnOutage names the logs of the task at fault, and the way to keep an answer such as a maintenance page.
 func adviseOnOutage(s *reconcile.StackStatus) string {
 	stack, _, _ := strings.Cut(s.Down.Cause.Task, "/")
