@@ -101,11 +101,18 @@ func hasStartingDependency(v *state.View, key string, target *manifest.Service, 
 // Excuse makes a task whose crashes are tolerated count as starting, until it has run for its monitor period. It returns
 // when that is, or zero.
 func Excuse(t *rollout.Task, svc *state.Service, target *manifest.Service, now time.Time) time.Time {
-	r := &t.Report
-	if r.Failures == 0 || r.Failures > svc.Probation.Tolerated || r.Phase == state.PhaseFailed {
+	if !IsTolerated(svc, &t.Report) {
 		return time.Time{}
 	}
+	if t.Report.Reason.ID == converge.ReasonCrashLoop { // its node reports when it has run for long enough
+		t.Report.Health = state.HealthStarting
+	}
 	return awaitSteady(t, target, now)
+}
+
+// IsTolerated reports whether a task has crashed, but only while a server was down for the same commit.
+func IsTolerated(svc *state.Service, r *state.Report) bool {
+	return r.Failures > 0 && r.Failures <= svc.Probation.Tolerated && r.Phase != state.PhaseFailed
 }
 
 // awaitSteady hides the exits of a task from its rollout, which then monitors the current attempt.

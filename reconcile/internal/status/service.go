@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/internal/scaling"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -149,6 +150,10 @@ func (b *statusBuilder) addTasks(key string) {
 		ts := TaskStatus{Task: t.Value, Report: r.Value, NodeName: v.NodeName(t.Value.Node), Since: r.At}
 		if spec := v.Specs.Ref(t.Value.Spec); spec != nil {
 			ts.Image, ts.Pod = spec.Value.Service.Main().Image, podName(&spec.Value.Service, &ts.Task)
+		}
+		if b.svc.Stable == "" && probation.IsTolerated(&b.svc, &ts.Report) { // it has never served, so this is no outage
+			ts.Report.Retry = false
+			ts.Report.Reason = plan.Reasonf(converge.ReasonStarting, "is restarted, because it exited while another service was starting")
 		}
 		ts.Earlier = runs.IsEarlier(t.Value, r.Value)
 		b.st.Tasks = append(b.st.Tasks, ts)
