@@ -89,6 +89,8 @@ func observe(v *state.View, e api.Evidence) observation {
 		o.deferStall(&e.Stacks[i], &verdicts[i], e.Now)
 		if s := o["health/"+status.Name]; s.problem != nil {
 			s.isAftermath = isAftermath(status, all, e.Now)
+			hasEnded := verdicts[i].Applied != ""
+			s.unsettled = s.unsettled || s.isAftermath && hasEnded && hasRestartedDependency(&e.Stacks[i], e.Now)
 			s.change = status.Revision.Commit + status.Outcome.Release
 			o["health/"+status.Name] = s
 		}

@@ -3,6 +3,7 @@ package notify
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
@@ -77,4 +78,20 @@ func stacksNeeding(nodes []string, stacks []reconcile.StackStatus) map[string]bo
 		needs[stacks[i].Name] = slices.ContainsFunc(needed, func(name string) bool { return runsThere[name] })
 	}
 	return needs
+}
+
+// hasRestartedDependency reports whether a service that another needs has just started since the last deployment, as
+// after a boot or a backup.
+func hasRestartedDependency(stack *reconcile.StackStatus, now time.Time) bool {
+	var needed []string
+	for i := range stack.Services {
+		needed = append(needed, stack.Services[i].DependsOn...)
+	}
+	isRestarted := func(t reconcile.TaskStatus) bool {
+		started := time.Unix(t.Report.StartedUnix, 0)
+		return started.After(stack.Outcome.Ended) && now.Sub(started).Abs() < returnGrace
+	}
+	return slices.ContainsFunc(stack.Services, func(svc reconcile.ServiceStatus) bool {
+		return slices.Contains(needed, svc.Name) && slices.ContainsFunc(svc.Tasks, isRestarted)
+	})
 }

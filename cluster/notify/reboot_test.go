@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -38,6 +39,31 @@ func TestSiteMayStartSlowlyAfterAReboot(t *testing.T) {
 		}
 		if hasAlarm := observe(state.New().View(), e)["health/shop"].problem != nil; hasAlarm != c.wantsAlarm {
 			t.Errorf("%s after the reboot of %s: alarm %v, want %v", c.after, c.node, hasAlarm, c.wantsAlarm)
+		}
+	}
+}
+
+func TestServiceMayExitWhileItsDependencyRestarts(t *testing.T) {
+	for name, c := range map[string]struct {
+		stack      string
+		uptime     time.Duration // of the dependency
+		wantsAlarm bool
+	}{
+		"after a backup":     {"web", returnGrace / 2, false},
+		"for too long":       {"web", returnGrace * 2, true},
+		"after a deployment": {"web+just", returnGrace / 2, true},
+		"in a deployment":    {"web+deploying", returnGrace / 2, true},
+	} {
+		e := shopWith(c.stack, time.Now())
+		shop := &e.Stacks[slices.IndexFunc(e.Stacks, func(s reconcile.StackStatus) bool { return s.Name == "shop" })]
+		shop.Services[0].Stack = shop.Name
+		shop.Services[0].DependsOn = []string{"db"}
+		shop.Services[0].Reason = state.Reason{ID: "task.exited", Message: "exited with code 1"}
+		report := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy, StartedUnix: e.Now.Add(-c.uptime).Unix()}
+		db := reconcile.ServiceStatus{Name: "db", Health: reconcile.Healthy, Tasks: []reconcile.TaskStatus{{Report: report}}}
+		shop.Services = append(shop.Services, db)
+		if sent := (receiver{}).receive(state.New().View(), e); (len(sent) > 0) != c.wantsAlarm {
+			t.Errorf("%s: sent %+v", name, sent)
 		}
 	}
 }
