@@ -93,8 +93,9 @@ func (c *converter) convertStack() bool {
 		SecretFile: func(key string) (string, bool) { return c.Tree.Rel(c.project.Secrets[key].File) },
 	}
 	sealer.Seal()
-	c.markWorkCopies() // after Finish, like the next five, so that an upgrade does not run the hooks again
+	c.markWorkCopies() // after Finish, like the next six, so that an upgrade does not run the hooks again
 	c.nestWrittenPaths()
+	c.runAwaitedJobsOnce()
 	c.applyDefaultOrder()
 	c.ApplyDefaultBackup()
 	c.markContainerFiles(parts)
@@ -120,6 +121,25 @@ func findAwaited(parts map[string]*part) map[string]bool {
 		}
 	}
 	return out
+}
+
+// runAwaitedJobsOnce gives the jobs under depends_on the default of Docker Compose, instead of Swarm's endless retries. A
+// migration that has failed halfway may damage data if it is repeated.
+func (c *converter) runAwaitedJobsOnce() {
+	isAwaited := map[string]bool{}
+	for dependent := range c.project.Services {
+		for name, d := range c.project.Services[dependent].DependsOn {
+			isAwaited[name] = isAwaited[name] || d.Condition == string(manifest.Completed)
+		}
+	}
+	for i := range c.Out.Services {
+		s := &c.Out.Services[i]
+		in := c.project.Services[s.Name]
+		hasPolicy := in.Restart != "" || in.Deploy != nil && in.Deploy.RestartPolicy != nil
+		if isAwaited[s.Name] && s.Job() && s.Schedule == nil && !hasPolicy {
+			s.Restart = manifest.RestartPolicy{Condition: manifest.RestartNever}
+		}
+	}
 }
 
 // describeDisabledProfiles names the profiles that would enable services.

@@ -147,7 +147,7 @@ var supportTable = []support{
 	{"services.*.pull_refresh_after", idle, "",
 		"images are not refreshed by age; change the tag or run `gitopsctl refresh`"},
 	{"services.*.read_only", works, "", ""},
-	{"services.*.restart", works, "", ""},
+	{"services.*.restart", works, "", "default: on-failure, or no for a job under depends_on"},
 	{"services.*.runtime", works, "", "runc, nvidia (through CDI), or a containerd shim such as io.containerd.runsc.v1"},
 	{"services.*.scale", works, "", ""},
 	{"services.*.secrets", works, "[].source [].target [].uid [].gid [].mode", "on a tmpfs"},
