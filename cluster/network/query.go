@@ -14,7 +14,7 @@ import (
 )
 
 // This file has the netlink queries that repeat for each task of an idle node. The usual library allocates 64 KiB for
-// each reply, which would cause most of that node's garbage collections.
+// each reply.
 
 const queryTimeout = time.Minute
 
