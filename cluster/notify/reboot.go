@@ -89,7 +89,8 @@ func hasRestartedDependency(stack *reconcile.StackStatus, now time.Time) bool {
 	}
 	isRestarted := func(t reconcile.TaskStatus) bool {
 		started := time.Unix(t.Report.StartedUnix, 0)
-		return started.After(stack.Outcome.Ended) && now.Sub(started).Abs() < returnGrace
+		hasExitedItself := t.Report.Ended.Is(state.ClassCrash) // it may do so every minute, which would hide an outage for good
+		return !hasExitedItself && started.After(stack.Outcome.Ended) && now.Sub(started).Abs() < returnGrace
 	}
 	return slices.ContainsFunc(stack.Services, func(svc reconcile.ServiceStatus) bool {
 		return slices.Contains(needed, svc.Name) && slices.ContainsFunc(svc.Tasks, isRestarted)

@@ -47,12 +47,15 @@ func TestServiceMayExitWhileItsDependencyRestarts(t *testing.T) {
 	for name, c := range map[string]struct {
 		stack      string
 		uptime     time.Duration // of the dependency
+		ended      string        // its previous attempt
 		wantsAlarm bool
 	}{
-		"after a backup":     {"web", returnGrace / 2, false},
-		"for too long":       {"web", returnGrace * 2, true},
-		"after a deployment": {"web+just", returnGrace / 2, true},
-		"in a deployment":    {"web+deploying", returnGrace / 2, true},
+		"after a backup":     {"web", returnGrace / 2, "", false},
+		"after a boot":       {"web", returnGrace / 2, "task.lost", false},
+		"beside a worker":    {"web", returnGrace / 2, "task.exited", true},
+		"for too long":       {"web", returnGrace * 2, "", true},
+		"after a deployment": {"web+just", returnGrace / 2, "", true},
+		"in a deployment":    {"web+deploying", returnGrace / 2, "", true},
 	} {
 		e := shopWith(c.stack, time.Now())
 		shop := &e.Stacks[slices.IndexFunc(e.Stacks, func(s reconcile.StackStatus) bool { return s.Name == "shop" })]
@@ -60,6 +63,7 @@ func TestServiceMayExitWhileItsDependencyRestarts(t *testing.T) {
 		shop.Services[0].DependsOn = []string{"db"}
 		shop.Services[0].Reason = state.Reason{ID: "task.exited", Message: "exited with code 1"}
 		report := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy, StartedUnix: e.Now.Add(-c.uptime).Unix()}
+		report.Ended.ID = c.ended
 		db := reconcile.ServiceStatus{Name: "db", Health: reconcile.Healthy, Tasks: []reconcile.TaskStatus{{Report: report}}}
 		shop.Services = append(shop.Services, db)
 		if sent := (receiver{}).receive(state.New().View(), e); (len(sent) > 0) != c.wantsAlarm {
