@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
@@ -72,7 +73,7 @@ func (s *serviceRun) gatherSlots(
 		s.markDisplaced(&t, &svc, target, node)
 		if !t.Outdated && t.Spec != svc.Target && t.Spec != svc.Instead {
 			s.compareWithTarget(&t, target, effects)
-			if t.Current && t.Desired != state.DesiredStop && !absent {
+			if t.Current && t.Desired != state.DesiredStop && !absent && !s.needsStableSpec(&t, &svc, target) {
 				adopt = append(adopt, t)
 			}
 		}
@@ -113,6 +114,13 @@ func (s *serviceRun) gatherSlots(
 		slices.SortFunc(slots[i].Tasks, func(a, b rollout.Task) int { return cmp.Compare(a.Gen, b.Gen) })
 	}
 	return slots, adopt
+}
+
+// needsStableSpec reports whether an in-place update would keep a new task from starting: only the deployed version
+// stops waiting for a dependency.
+func (s *serviceRun) needsStableSpec(t *rollout.Task, svc *state.Service, target *manifest.Service) bool {
+	isNewAndDeployed := t.Done.IsZero() && t.Spec == svc.Stable && !target.Job()
+	return isNewAndDeployed && s.dry == nil && dependency.GateOfUpdate(s.v, s.name, target).ID != ""
 }
 
 // markDisplaced records that a task must leave its node.

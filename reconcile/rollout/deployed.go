@@ -59,7 +59,7 @@ func (m *machine) fillSlot(slot Slot) {
 // withdrawGated stops a slot's only task if it has never started and the update has stalled behind another service.
 // The deployed version then fills the slot. It reports whether it did.
 func (m *machine) withdrawGated(slot Slot, cur *Task, old []*Task) bool {
-	if cur == nil || len(old) > 0 || m.out.Service.Step != state.StepPaused || m.in.Gate.ID == "" {
+	if cur == nil || m.isDeployed(cur) || len(old) > 0 || m.out.Service.Step != state.StepPaused || m.in.Gate.ID == "" {
 		return false
 	}
 	isGated := cur.Report.Phase == state.PhaseWaiting && converge.Gated(cur.Report.Reason)
