@@ -43,7 +43,7 @@ func lostMembers(in *Input) (n int) {
 func (m *machine) awaitsLostMember(slot Slot, busy int) bool {
 	lost := lostMembers(&m.in)
 	limit := m.policy.Parallelism
-	if lost == 0 || limit == 0 || lost+busy < limit || !anyServing(slot.Tasks) {
+	if lost == 0 || limit == 0 || lost+busy < limit || !mayServe(slot.Tasks) {
 		return false
 	}
 	if lost >= limit && m.in.Away.ID != ReasonLease { // a lease expires within seconds

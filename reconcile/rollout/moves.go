@@ -140,8 +140,7 @@ func stoppingTask(tasks []Task) *Task {
 // down.
 func Full(tasks []Task) bool {
 	most, there := 2, 0
-	mayServe := func(t *Task) bool { return isServing(t) || t.IsUnheard && t.Desired == state.DesiredRun }
-	if findTask(tasks, mayServe) == nil {
+	if !mayServe(tasks) {
 		most++
 	}
 	for i := range tasks {
@@ -155,12 +154,12 @@ func Full(tasks []Task) bool {
 // scaleDown stops the tasks of a surplus slot once the disruption budget allows it, and no member of an ordered set is
 // on a lost node.
 func (m *machine) scaleDown(slot Slot) {
-	if (m.spare < 0 || m.in.Target.Stateful && lostMembers(&m.in) > 0) && anyServing(slot.Tasks) && !m.in.Dry {
+	if (m.spare < 0 || m.in.Target.Stateful && lostMembers(&m.in) > 0) && mayServe(slot.Tasks) && !m.in.Dry {
 		m.spare++
 		m.needed = append(m.needed, slot.Number)
 		return
 	}
-	if anyServing(slot.Tasks) && m.isServedOnlyBySurplus() {
+	if mayServe(slot.Tasks) && m.isServedOnlyBySurplus() {
 		return
 	}
 	for _, t := range slot.Tasks {
@@ -331,7 +330,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 // takeDisruption reports whether a slot may stop serving, and charges the disruption budget if so. Its
 // new task must be able to start. A slot that waits past its deadline pauses the rollout.
 func (m *machine) takeDisruption(slot Slot, cur *Task) bool {
-	if !anyServing(slot.Tasks) {
+	if !mayServe(slot.Tasks) {
 		return m.isDeployed(cur) || !m.runsDeployed(slot) || !m.awaitsGate(cur)
 	}
 	if m.hasFailedRun() || m.awaitsGate(cur) || m.awaitsLostMember(slot, 0) || m.awaitsUnreadyMember(cur) {

@@ -248,6 +248,11 @@ func Spare(target *manifest.Service, slots []Slot, aside []string) int {
 // anyServing reports whether any of the tasks is running and ready.
 func anyServing(tasks []Task) bool { return findTask(tasks, isServing) != nil }
 
+// mayServe is like anyServing, but includes a task whose node is silent: it keeps running while its agent restarts.
+func mayServe(tasks []Task) bool {
+	return findTask(tasks, func(t *Task) bool { return isServing(t) || t.IsUnheard && t.Desired == state.DesiredRun }) != nil
+}
+
 func isServing(t *Task) bool { return t.Desired == state.DesiredRun && t.Report.Ready() }
 
 // findTask returns the first matching task, or nil. Unlike slices.IndexFunc, it does not copy the
@@ -268,7 +273,7 @@ func resumeIfUnblocked(in Input) state.Service {
 		slices.ContainsFunc(in.Slots, func(slot Slot) bool {
 			cur, _ := splitCurrent(slot.Tasks)
 			return cur != nil && cur.Desired == state.DesiredReady && cur.Gate.ID != "" &&
-				(cur.TakesOver || anyServing(slot.Tasks))
+				(cur.TakesOver || mayServe(slot.Tasks))
 		})
 	if svc.Reason.ID == converge.ReasonDependedOn && in.Hold.ID != ReasonDependency { // otherwise it is being repaired
 		waits = waits || in.Gate.ID != ""

@@ -211,7 +211,7 @@ func (r *Rotation) handOver(slot Slot, next, old *Task) (isBusy bool) {
 
 // mayInterrupt reports whether a slot may stop serving until its successor is ready, and charges the budget if so.
 func (r *Rotation) mayInterrupt(slot Slot, next *Task) bool {
-	if !anyServing(slot.Tasks) {
+	if !mayServe(slot.Tasks) {
 		return true
 	}
 	isOtherDown := slices.ContainsFunc(r.Slots, func(s Slot) bool {
