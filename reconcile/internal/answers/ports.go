@@ -61,7 +61,7 @@ func CheckPorts(s Service) PortResult {
 		if len(s.Target.Ports)+len(s.Target.Routes) > 0 {
 			s.checkEntrances(&out, &c)
 		}
-		s.checkNewSites(&out)
+		s.checkNewSites(&out, &c)
 		if why := findUnpublished(s.View, s.Key, svc); why.ID != "" {
 			out.Down = why
 			out.Failure = cmp.Or(out.Failure, s.asFailure(why))
@@ -125,7 +125,7 @@ func (s *Service) checkUpdate(out *PortResult, c *clock) {
 func (s *Service) checkEntrances(out *PortResult, c *clock) {
 	open, newest := findOpenEntrances(s.View, s.Key, s.Planned.Target, s.Target)
 	if newest == nil {
-		s.checkUnproven(out)
+		s.checkUnproven(out, c)
 		return
 	}
 	all := converge.Entrances(s.Target, &newest.Value)
@@ -204,27 +204,38 @@ func (s *Service) findWorstClosed(b *state.Baseline, all []converge.Entrance, op
 }
 
 // checkUnproven handles a service that is without a ready task before any of its entrances has worked.
-func (s *Service) checkUnproven(out *PortResult) {
+func (s *Service) checkUnproven(out *PortResult, c *clock) {
 	if out.Baseline != nil && len(out.Baseline.Entrances) > 0 || mayForward(s.Target) {
 		return
 	}
-	for _, t := range s.View.TasksOf(s.Key) {
+	for id, t := range s.View.TasksOf(s.Key) {
 		r := imagecheck.ReportOf(s.View, &t.Value)
 		hasExited := t.Value.Desired == state.DesiredRun && !r.Ready() && (r.Attempt > 1 || r.Ended.ID != "")
 		isTCP := func(e converge.Entrance) bool { return strings.HasSuffix(e.Port, "/tcp") }
 		if !hasExited || nodes.IsAbsent(s.View, t.Value.Node) || !slices.ContainsFunc(converge.Entrances(s.Target, r), isTCP) {
 			continue
 		}
-		if r.Reason.ID == converge.ReasonCrashLoop || r.HasFinished() {
-			out.Failure = s.asFailure(cmp.Or(r.Reason, r.Ended))
+		if why := s.findLastingFailure(id, c); why.ID != "" {
+			out.Failure = why
 			return
 		}
 		out.IsPending = true
 	}
 }
 
+// findLastingFailure returns why a task that has exited is no longer awaited, or nothing while it may still recover.
+func (s *Service) findLastingFailure(id string, c *clock) state.Reason {
+	e, _ := s.View.Reports.Get(id)
+	r := &e.Value
+	hasFailed := r.Reason.ID == converge.ReasonCrashLoop || r.HasFinished()
+	if !hasFailed && !c.hasPassed(e.At.Add(s.Target.Update.Deadline.Std())) {
+		return state.Reason{}
+	}
+	return s.asFailure(cmp.Or(r.Reason, r.Ended, plan.Reasonf(ReasonDown, "%s has exited, and is not ready again", id)))
+}
+
 // checkNewSites handles a service that crashes before its new site has worked. Such a site has no grade.
-func (s *Service) checkNewSites(out *PortResult) {
+func (s *Service) checkNewSites(out *PortResult, c *clock) {
 	isNew := func(site state.Site) bool { return site.Service == s.Name && site.AddedBy == site.Stack }
 	for id, t := range s.View.TasksOf(s.Key) {
 		r := lookup.Report(s.View, id)
@@ -232,10 +243,10 @@ func (s *Service) checkNewSites(out *PortResult) {
 		switch {
 		case !hasCrashed || isServing(s.View, s.Key, nil) || !slices.ContainsFunc(sites.Of(s.View, t.Value.Stack), isNew):
 		case change.StableSpec(s.View, lookup.Stack(s.View, t.Value.Stack), s.Name) == s.Planned.Target:
-		case r.Reason.ID == converge.ReasonCrashLoop || r.HasFinished():
-			out.Failure = cmp.Or(out.Failure, s.asFailure(cmp.Or(r.Reason, r.Ended)))
 		default:
-			out.IsPending = true
+			why := s.findLastingFailure(id, c)
+			out.Failure = cmp.Or(out.Failure, why)
+			out.IsPending = out.IsPending || why.ID == ""
 		}
 	}
 }
