@@ -1,7 +1,10 @@
 package reconcile
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -26,14 +29,17 @@ type serviceProgress struct {
 func (s *stackRun) progressOf(name string) serviceProgress {
 	svc, want := s.plannedService(name), s.release.Services[name]
 	p := serviceProgress{stack: s, name: name, svc: svc, turn: turnNow}
-	isUnstarted := svc.Target != want && svc.Bad != want
+	isUnstarted := s.isUnstarted(name)
 	p.isUnfinished = s.services[name] == nil || svc.Step != state.StepDone
 	p.hasSucceeded = svc.Step == state.StepDone && svc.Bad == ""
 	p.isRolledBack = svc.Bad != "" && svc.Bad == want
 	p.isDenied = (p.isUnfinished || isUnstarted) && deployment.PolicyDenial(&s.next).ID != ""
-	if isUnstarted && !p.isDenied {
+	switch {
+	case isUnstarted && !p.isDenied:
 		p.turn = s.turnOf(name)
-	} else if p.hasSucceeded {
+	case !p.isDenied && s.awaitsHeldDependency(name, svc):
+		p.turn = turnNever
+	case p.hasSucceeded:
 		var why state.Reason
 		if p.turn, why = s.hookResult(name, *svc); p.turn == turnNever {
 			p.turn = turnNow
@@ -43,6 +49,19 @@ func (s *stackRun) progressOf(name string) serviceProgress {
 		}
 	}
 	return p
+}
+
+// isUnstarted reports whether a service has not begun its update to the applied release.
+func (s *stackRun) isUnstarted(name string) bool {
+	svc := s.plannedService(name)
+	return svc.Target != s.release.Services[name] && svc.Bad != s.release.Services[name]
+}
+
+// awaitsHeldDependency reports whether a rollout from an earlier commit waits for an update that a failure holds back.
+func (s *stackRun) awaitsHeldDependency(name string, svc *state.Service) bool {
+	isHeld := func(other string) bool { return s.isUnstarted(other) && s.turnOf(other) == turnNever }
+	return svc.Step == state.StepUpdating && slices.ContainsFunc(lookup.WithDependencies(s.v, &s.release, name), isHeld) &&
+		s.holdReason(svc, s.v.ServiceSpec(svc.Target)).ID == rollout.ReasonDependency
 }
 
 func (p *serviceProgress) key() string { return state.ServiceKey(p.stack.name, p.name) }
