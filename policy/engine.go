@@ -40,7 +40,7 @@ var setNames = []string{Baseline, Restricted, Custom}
 // setDefaults are the levels of sets that nobody set.
 var setDefaults = map[string]Level{Baseline: Enforce, Restricted: Off, Custom: Enforce}
 
-// DefaultTimeout is how long one review may take when [Options] say nothing else. The built-in sets take well under a thousandth of it.
+// DefaultTimeout is how long one rule set may take when [Options] say nothing else. The built-in sets take well under a thousandth of it.
 const DefaultTimeout = 2 * time.Second
 
 // MaxFindings is how many findings a verdict holds, the worst first. The decision counts them all.
@@ -61,7 +61,7 @@ type Options struct {
 	Source Source
 	// Private are the agent's own directories: its keys, the cluster's log and the data of all stacks. They are sensitive wherever they are.
 	Private []string
-	// Timeout is the time limit of one review; 0 is DefaultTimeout.
+	// Timeout is the time limit of each rule set in a review; 0 is DefaultTimeout.
 	Timeout time.Duration
 	// Print receives what rules print. If it is nil, those calls are ignored.
 	Print io.Writer
@@ -496,8 +496,6 @@ func concerns(f Finding, s *manifest.Stack, starts map[string]bool) bool {
 
 // ask evaluates the sets that are on for the stack.
 func (e *Engine) ask(ctx context.Context, in *Input, items []Item, level Level) ([]Finding, error) {
-	limited, cancel := context.WithTimeout(ctx, e.opts.Timeout)
-	defer cancel()
 	var out []Finding
 	var val ast.Value
 	for _, set := range setNames {
@@ -511,14 +509,14 @@ func (e *Engine) ask(ctx context.Context, in *Input, items []Item, level Level) 
 				return nil, err
 			}
 		}
-		fs, err := e.eval(limited, set, val)
+		fs, err := e.eval(ctx, set, val)
 		switch {
 		case ctx.Err() != nil:
 			return nil, fmt.Errorf("evaluate policy for stack %s: %w", in.Stack.Name, ctx.Err())
-		case limited.Err() != nil && set != Custom:
+		case errors.Is(err, context.DeadlineExceeded) && set != Custom:
 			return nil, fmt.Errorf("evaluate policy for stack %s: the built-in rules took longer than %s, "+
 				"so the stack is blocked; check whether the machine is overloaded", in.Stack.Name, e.opts.Timeout)
-		case limited.Err() != nil:
+		case errors.Is(err, context.DeadlineExceeded):
 			return nil, fmt.Errorf("evaluate policy for stack %s: the %s rules took longer than %s, "+
 				"so the stack is blocked; simplify the rules (nested loops are the usual cause)",
 				in.Stack.Name, set, e.opts.Timeout)
@@ -553,7 +551,13 @@ func (e *Engine) eval(ctx context.Context, set string, input ast.Value) ([]Findi
 	if err != nil {
 		return nil, explain(err)
 	}
+	// The limit begins here, because the first use compiles a set, which takes seconds on a slow machine.
+	ctx, cancel := context.WithTimeout(ctx, e.opts.Timeout)
+	defer cancel()
 	rs, err := q.Eval(ctx, rego.EvalParsedInput(input), rego.EvalPrintHook(topdown.NewPrintHook(e.opts.Print)))
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
 	if err != nil {
 		var te *topdown.Error
 		if errors.As(err, &te) && te.Location != nil {

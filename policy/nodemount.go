@@ -91,8 +91,6 @@ func (e *Engine) Behind(ctx context.Context, s *manifest.Stack, written, real st
 func (e *Engine) mountFindings(
 	ctx context.Context, s *manifest.Stack, host string, readOnly bool, config configFacts,
 ) ([]Finding, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.opts.Timeout)
-	defer cancel()
 	m := manifest.Mount{Kind: manifest.MountBind, Source: host, Target: "/", ReadOnly: readOnly}
 	c := manifest.Container{Name: "the task", Mounts: []manifest.Mount{m}} // the name begins the message
 	services := []manifest.Service{{Name: c.Name, Containers: []manifest.Container{c}}}
