@@ -155,7 +155,9 @@ func Full(tasks []Task) bool {
 // on a lost node.
 func (m *machine) scaleDown(slot Slot) {
 	if (m.spare < 0 || m.in.Target.Stateful && lostMembers(&m.in) > 0) && mayServe(slot.Tasks) && !m.in.Dry {
-		m.spare++
+		if anyServing(slot.Tasks) { // a task on a silent node must not let another one stop
+			m.spare++
+		}
 		m.needed = append(m.needed, slot.Number)
 		return
 	}
