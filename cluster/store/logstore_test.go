@@ -175,7 +175,7 @@ func TestLogStoreIsAMap(t *testing.T) {
 			},
 			"reopen": func(*rapid.T) { reopen(path) },
 			"crash": func(t *rapid.T) {
-				b, err := os.ReadFile(path)
+				b, err := readUsedPages(l)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -333,4 +333,21 @@ func TestDamagedLogIsToldOf(t *testing.T) {
 	if told == 0 {
 		t.Error("no damage was found in any run")
 	}
+}
+
+// readUsedPages returns the file of a log, without the megabytes that it has only reserved.
+func readUsedPages(l *logStore) ([]byte, error) {
+	tx, err := l.db.Begin(false)
+	if err != nil {
+		return nil, err
+	}
+	defer tx.Rollback()
+	file, err := os.Open(l.db.Path())
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	pages := make([]byte, tx.Size())
+	_, err = file.ReadAt(pages, 0)
+	return pages, err
 }
