@@ -35,6 +35,9 @@ func (p *taskPlanner) planMissing(rep state.Report) state.Report {
 
 // planCreate creates an attempt. Containers are created ahead of their start, to shorten it.
 func (p *taskPlanner) planCreate(rep state.Report, attempt, streak, failures int) state.Report {
+	if t := p.mem.Trouble; t != nil {
+		rep.Reason = t.Reason // until a retry succeeds; rep.Ended says why the previous attempt ended
+	}
 	if rep.Phase == "" {
 		rep.Phase = state.PhasePulling
 		if p.a.Last.Phase == state.PhaseCreated {
