@@ -122,7 +122,7 @@ lint: check ## check formatting, vet and lint, and the GitHub workflows
 fmt: check ## format all Go files
 	gofmt -w $(folders)
 
-compat: check ## compare exported names with each release
+compat: check ## compare exported names with the last release
 	@.ci/compat
 
 vuln: check ## check both modules for known vulnerabilities; needs the online database

@@ -16,8 +16,9 @@ package state
 //	9  ties between stacks, one-off tasks, kept host names
 //	10 site checks, checkpoints, backups of host paths
 //	11 listed stacks, superseded paths, probation
-//	12 unreleased
-const Format = 12
+//	12 polled sites, local stops, jobs before a refresh
+//	13 unreleased
+const Format = 13
 
 // MachinesFormat is the first log format with stacks that are listed for a node, and whose nodes answer a [HostLook].
 const MachinesFormat = 11
