@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -113,13 +114,12 @@ func (l *leader) restartServices(
 		if restarted = append(restarted, name); isRefreshed(name) {
 			continue
 		}
-		next.Restart++
+		rollout.Restart(&next, l.Now().Log)
 		if spec := &target.Value.Service; op.Fresh {
 			next.Fresh = next.Restart
 		} else if spec.ContainerFiles == manifest.KeepFiles && (spec.Update.StartFirst || spec.BlueGreen != nil) {
 			startsFresh = append(startsFresh, name)
 		}
-		next.Step, next.Started, next.Failed = state.StepUpdating, l.Now().Log, nil
 		items = append(items, state.Item{state.Put(key, e.Version, next)})
 		if why := reconcile.RestartDelay(v, st.Value, next); why.ID != "" && delay == "" {
 			delay = describeDelay(op.Stack, name, why)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -58,8 +59,9 @@ func (s *serviceRun) rotateCredentials(
 	s.plan.WakeAt(s.name, out.Wake)
 	svc.Unrotated = out.Problem
 	// A successor without a place must not pause or fail the rollout, so its reason is kept apart.
-	apart, unplaced := *svc, s.unplacedSlots
-	apart.Step, apart.Reason, s.unplacedSlots = state.StepDone, state.Reason{}, nil
+	apart := transition.WithoutRollout(*svc)
+	unplaced := s.unplacedSlots
+	s.unplacedSlots = nil
 	steps := len(s.plan.Steps)
 	item = append(item, s.applyMoves(&apart, target, slots, out.Moves, nil)...)
 	if len(s.unplacedSlots) > 0 {

@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -36,14 +37,7 @@ func (s *serviceRun) restartAfterDependencies(svc *state.Service, target *manife
 		}
 		if newest > seen && s.plannedService(dep.Service).Step == state.StepDone && deployment.PolicyDenial(&s.next).ID == "" {
 			seen = newest
-			svc.Restart++
-			svc.Started, svc.Failed = s.now.Log, nil
-			if svc.Step != state.StepRollback {
-				svc.Step = state.StepUpdating
-			}
-			if svc.Bad == "" {
-				svc.Reason = state.Reason{}
-			}
+			transition.RestartForDependency(svc, s.now.Log)
 			s.addStep(Step{Action: ActReplace, Cause: CauseRevision, Service: s.service, Revision: svc.Revision,
 				Reason: plan.Reasonf(rollout.ReasonRestart, "dependency %s was replaced (depends_on with restart: true)",
 					dep.Service)})

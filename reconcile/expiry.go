@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -35,11 +35,7 @@ func (s *serviceRun) restartAfterExpiry(svc *state.Service, target *manifest.Ser
 	hasWaited := svc.Step == state.StepPaused && svc.Reason.ID == state.ReasonExpired
 	if hasWaited && s.holdReason(svc, target).ID == "" {
 		svc.Restart++
-		svc.Reason = s.rollbackReason(*svc)
-		deployment.BeginRollout(svc, s.now.Log)
-		if svc.Bad != "" {
-			svc.Step = state.StepRollback
-		}
+		transition.Resume(svc, s.rollbackReason(*svc), s.now.Log)
 	}
 }
 

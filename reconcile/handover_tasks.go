@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -203,7 +204,7 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 		s.handedOver[r.Service] = true
 		if isFirstTask && !change.WasHandedOver(&e.Value) {
 			was := e.Value
-			was.Step, was.Stable, was.StableRevision = state.StepDone, "", manifest.Revision{}
+			transition.HandOver(&was)
 			was.Baseline = cmp.Or(answers.Baseline(s.v, r.Service), was.Baseline) // in case it returns
 			item = append(item, state.Put(r.Service, e.Version, was))
 		}

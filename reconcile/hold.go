@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -31,7 +32,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 		cause = CauseRevision
 		if svc.Step == state.StepDone && !target.Job() { // the deployment must see it work again
 			svc.Baseline = cmp.Or(answers.Baseline(s.v, s.key), svc.Baseline)
-			deployment.BeginRollout(svc, s.now.Log)
+			transition.Begin(svc, s.now.Log)
 		}
 	}
 	for id, e := range s.v.TasksOf(s.key) {

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -26,7 +27,7 @@ const maxRetainedTasks = 10
 // prepareJob finishes a job's rollback without running anything, and picks up a manual run request.
 func (s *serviceRun) prepareJob(svc *state.Service) {
 	if from, ok := s.spec(svc.Bad); svc.Step == state.StepRollback && ok && from.Job() {
-		svc.Step, svc.Instead = state.StepDone, svc.Bad
+		transition.SkipRun(svc, svc.Bad)
 	}
 	if svc.Asked != nil {
 		s.run.Request = svc.Asked.Request
@@ -171,9 +172,9 @@ func (s *serviceRun) decideSchedule(svc *state.Service, target *manifest.Service
 		return nil
 	}
 	isNew := svc.Step != state.StepDone
-	svc.Step, svc.Failed, svc.Stage, svc.StageAt = state.StepDone, nil, 0, time.Time{}
-	svc.Aside, svc.After, svc.Watches = nil, nil, false
-	svc.Stable, svc.StableRevision, svc.Kept = svc.Target, svc.Revision, nil
+	transition.Settle(svc)
+	svc.After = nil
+	svc.Watches = false
 	if s.dry != nil {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -35,7 +36,7 @@ func (s *stackRun) collectResults() (r serviceResults) {
 	}
 	for _, name := range s.names { // these come first, because the rollouts of their dependents stay pending
 		if why := s.dataBlockers[name]; why.ID != "" && !s.isFailureHook(name) {
-			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: plan.OfService(name, why)}}
+			return serviceResults{stalled: transition.Paused(plan.OfService(name, why))}
 		}
 	}
 	for _, name := range s.names {
@@ -69,7 +70,7 @@ func (r *serviceResults) add(p serviceProgress) {
 	case p.isDenied:
 		r.denied = true
 	case p.hasFailedReload():
-		r.stalled = cmp.Or(r.stalled, &state.Service{Step: state.StepPaused, Reason: p.stack.failedReload(p.name)})
+		r.stalled = cmp.Or(r.stalled, transition.Paused(p.stack.failedReload(p.name)))
 	case p.isInProgress():
 		r.pending = true
 	case p.isRolledBack:

@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -44,8 +45,7 @@ func (s *stackRun) progressOf(name string) serviceProgress {
 		if p.turn, why = s.hookResult(name, *svc); p.turn == turnNever {
 			p.turn = turnNow
 			p.svc = new(*svc)
-			p.svc.Step = state.StepPaused
-			p.svc.Reason = why
+			transition.Pause(p.svc, why)
 		}
 	}
 	return p

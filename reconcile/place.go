@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
@@ -116,7 +117,7 @@ func (s *serviceRun) checkPlacementDeadline(svc *state.Service, target *manifest
 	if waits {
 		return false
 	}
-	svc.Step, svc.Failed = state.StepPaused, nil
+	transition.PauseForPlacement(svc)
 	if s.loss.unplaced {
 		svc.Reason.ID = rollout.ReasonAway // resumes when there is room or the node returns
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -74,7 +75,7 @@ func (s *serviceRun) decideService() {
 	}
 	if s.preempted[s.key] && s.dry == nil { // this plan already changes its tasks
 		if svc.Target != want && svc.Bad != want {
-			svc.Step = state.StepUpdating // dependents must not take the new spec as deployed
+			transition.Continue(&svc) // dependents must not take the new spec as deployed
 		}
 		s.services[s.service] = &svc
 		return
@@ -159,7 +160,7 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 	case held && svc.Target != want: // keep healing the current spec
 	case !known:
 		*svc = state.Service{Target: want, Revision: revision, Gen: s.retired, Baseline: s.inheritedBaseline(want)}
-		deployment.BeginRollout(svc, s.now.Log)
+		transition.Begin(svc, s.now.Log)
 	case returning:
 		if svc.Target != want {
 			svc.Baseline = nil
@@ -175,7 +176,7 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 			Ticks:    jobs.SuspendedTicks(svc.Ticks),
 			Baseline: svc.Baseline,
 		}
-		deployment.BeginRollout(svc, s.now.Log)
+		transition.Begin(svc, s.now.Log)
 	case svc.Target != want && svc.Bad != want:
 		if why := s.checkUpdate(svc, want); why.ID != "" {
 			s.blockUpdate(why)
@@ -186,7 +187,7 @@ func (s *serviceRun) selectTarget(svc *state.Service, known bool, want string) b
 		rollout.Retry(svc)
 		svc.Revision = revision
 		if svc.Step != state.StepDone {
-			deployment.BeginRollout(svc, s.now.Log)
+			transition.Begin(svc, s.now.Log)
 		}
 	}
 	return true
@@ -225,7 +226,7 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 	last, alreadyRan := cmp.Or(svc.Instead, svc.Target), s.completedBefore(*svc, want)
 	svc.Target, svc.Revision, svc.Instead = want, s.next.Applied.Revision, ""
 	rollout.Retry(svc)
-	deployment.BeginRollout(svc, s.now.Log)
+	transition.Begin(svc, s.now.Log)
 	svc.Stage, svc.StageAt, svc.Metrics, svc.Asked, svc.Halted = 0, time.Time{}, nil, nil, nil
 	if stable := s.ix.spec(svc.Stable); stable != nil && next != nil && len(rollout.Steps(next)) > 0 {
 		if isSameVersion := manifest.EffectOf(stable, next) != manifest.Replace; isSameVersion { // added replicas are no canaries
@@ -242,7 +243,9 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 		svc.Stable, svc.StableRevision, svc.Aside = want, svc.Revision, nil
 	}
 	if alreadyRan && last != want {
-		svc.Step, svc.Instead, svc.Stable, svc.StableRevision = state.StepDone, last, want, svc.Revision
+		transition.SkipRun(svc, last)
+		svc.Stable = want
+		svc.StableRevision = svc.Revision
 	}
 }
 
@@ -265,7 +268,7 @@ func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, i
 	withSuccessors, inPlace := s.gatherSlots(*svc, target)
 	slots := rollout.HideSuccessors(withSuccessors)
 	if svc.Step == state.StepDone && hasSkippedSlot(slots) {
-		deployment.BeginRollout(svc, s.now.Log)
+		transition.Begin(svc, s.now.Log)
 	}
 	item = s.updateInPlace(svc, target, inPlace, append(item, s.cleanUpLostTasks()...))
 	migrated := !target.Job() && migration.MayHaveMigrated(s.v, s.key, svc)

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -258,13 +258,10 @@ func (s *serviceRun) assignTask(
 		return nil, why
 	}
 	if isPausedForPlacement(svc) { // there is room again
-		svc.Step, svc.Started = state.StepUpdating, s.now.Log
-		if svc.Bad != "" {
-			svc.Step = state.StepRollback
-		}
+		transition.Resume(svc, svc.Reason, s.now.Log)
 	}
 	if svc.Step == state.StepDone && svc.Reason.ID == rollout.ReasonAway { // the slot no longer waits for its node
-		deployment.BeginRollout(svc, s.now.Log)
+		transition.Begin(svc, s.now.Log)
 	}
 	if plan.IsUnschedulable(svc.Reason) && svc.Bad == "" { // a rolled-back service keeps the cause
 		svc.Reason = state.Reason{}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -195,7 +196,7 @@ func (m *machine) finishStep() {
 	if m.isBefore(PausedUntil(*svc, &m.in.Target)) {
 		return
 	}
-	advanceStage(svc, m.in.Now)
+	transition.AdvanceStage(svc, m.in.Now)
 	m.wakeAt(m.in.Now)
 }
 
@@ -333,10 +334,7 @@ func PausedUntil(svc state.Service, target *manifest.Service) time.Time {
 // GoBack starts a rollback from the given spec to the stable one. The caller sets the service's
 // Reason. tasks are the service's tasks on reachable nodes.
 func GoBack(svc *state.Service, from *manifest.Service, tasks []Task, now time.Time) {
-	svc.Bad, svc.BadRevision = svc.Target, svc.Revision
-	svc.Target, svc.Revision = svc.Stable, svc.StableRevision
-	svc.Step, svc.Started, svc.Failed = state.StepRollback, now, nil
-	svc.Stage, svc.StageAt, svc.Metrics, svc.Halted = 0, time.Time{}, nil, nil
+	transition.RollBack(svc, now)
 	if from.BlueGreen != nil && slices.Contains(svc.Aside, svc.Stable) {
 		served := !slices.Contains(svc.Aside, svc.Bad)
 		svc.Aside = nil
@@ -385,7 +383,7 @@ func Promote(svc *state.Service, target *manifest.Service, full bool, now time.T
 	if !Canary(*svc, target) || svc.Step == state.StepPaused || greenStarting {
 		return halted
 	}
-	advanceStage(svc, now)
+	transition.AdvanceStage(svc, now)
 	switch {
 	case full && target.BlueGreen == nil:
 		svc.Stage = len(steps)
@@ -401,7 +399,5 @@ func Retry(svc *state.Service) {
 	svc.BadReason = state.Reason{}
 }
 
-func advanceStage(svc *state.Service, now time.Time) {
-	svc.Stage++
-	svc.StageAt, svc.Metrics, svc.Step = now, nil, state.StepUpdating
-}
+// Restart starts a rollout that replaces all tasks of the service.
+func Restart(svc *state.Service, now time.Time) { transition.Restart(svc, now) }

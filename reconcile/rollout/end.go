@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -18,8 +19,7 @@ func (m *machine) updateStep() {
 		return
 	}
 	if why := m.blockedReason(); why.ID != "" {
-		svc.Step, svc.Reason = state.StepPaused, why
-		m.out.Ended = true
+		m.pause(why)
 		return
 	}
 	if m.blueGreen && m.isGreenReady() {
@@ -30,19 +30,18 @@ func (m *machine) updateStep() {
 	lost := m.lost > 0 || onlyBrokenLeft && (m.blueGreen || !m.hasSurplusTasks())
 	quiet := m.busy == 0 && len(m.out.Moves) == 0
 	if m.outdated == m.queued && lost && quiet {
-		svc.Step = state.StepPaused
-		m.out.Ended = true
+		m.pause(svc.Reason)
 		return
 	}
 	if m.hasWorkLeft() {
 		if svc.Step == state.StepMonitoring {
-			svc.Step = state.StepUpdating
+			transition.Continue(svc)
 		}
 		return
 	}
 	if m.isBefore(m.monitorEnd()) {
 		if svc.Step == state.StepUpdating {
-			svc.Step = state.StepMonitoring
+			transition.Monitor(svc)
 		}
 		return
 	}
@@ -50,8 +49,7 @@ func (m *machine) updateStep() {
 		return
 	}
 	if hasUnreachedSlot(m.in.Slots) {
-		svc.Step, svc.Reason = state.StepPaused, m.in.Away
-		m.out.Ended = true
+		m.pause(m.in.Away)
 		return
 	}
 	if m.canary {
@@ -85,19 +83,19 @@ func (m *machine) recoverFromPause() {
 	m.complete()
 }
 
+func (m *machine) pause(why state.Reason) {
+	transition.Pause(&m.out.Service, why)
+	m.out.Ended = true
+}
+
 func (m *machine) complete() {
-	svc := &m.out.Service
-	if svc.Bad == "" { // a rolled-back service keeps the cause
-		svc.Reason = state.Reason{}
-	}
-	svc.Step, svc.Migrated = state.StepDone, false
-	svc.Failed, svc.Stage, svc.StageAt, svc.Metrics, svc.Aside, svc.Halted = nil, 0, time.Time{}, nil, nil, nil
-	svc.Stable, svc.StableRevision, svc.Kept = svc.Target, svc.Revision, nil
+	var kept *state.Kept
 	for _, slot := range m.in.Slots { // the last held slot wins, because updates reach it first
 		if slot.Held != nil {
-			svc.Kept = slot.Held
+			kept = slot.Held
 		}
 	}
+	transition.Complete(&m.out.Service, kept)
 	m.out.Ended = true
 }
 

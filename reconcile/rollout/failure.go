@@ -63,7 +63,7 @@ func (m *machine) evaluateFailures() {
 	case held:
 		svc.Reason.ID = converge.ReasonDependedOn // resumes when the dependency recovers
 	}
-	svc.Step, m.out.Ended = state.StepPaused, true
+	m.pause(svc.Reason)
 }
 
 // checkRolloutDeadline reports whether the whole rollout is overdue, and sets the service's reason

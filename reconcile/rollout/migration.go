@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -38,9 +39,11 @@ func resumeAfterMigration(in Input) state.Service {
 			return slot.Held == nil && cur != nil && is(&cur.Report)
 		})
 	}
+	start := svc.Started
 	if !hasTask(HasCrashed) || hasTask(func(r *state.Report) bool { return r.Ready() && !HasCrashed(r) }) {
-		svc.Started = in.Now
+		start = in.Now
 	}
-	svc.Step, svc.Failed, svc.Reason = state.StepUpdating, nil, state.Reason{}
+	transition.Begin(&svc, start)
+	svc.Reason = state.Reason{}
 	return svc
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -33,7 +34,7 @@ func resumeAfterRefusal(in Input) state.Service {
 		}
 	}
 	if recovered > 0 {
-		svc.Step, svc.Started, svc.Failed, svc.Reason = state.StepUpdating, in.Now, nil, state.Reason{}
+		transition.Resume(&svc, state.Reason{}, in.Now)
 	}
 	return svc
 }

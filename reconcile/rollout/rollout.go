@@ -19,6 +19,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -296,12 +297,11 @@ func resumeIfUnblocked(in Input) state.Service {
 	if svc.Step != state.StepPaused || !isExternalCause(svc.Reason) || waits {
 		return svc
 	}
-	svc.Step = state.StepUpdating
-	svc.Started, svc.Failed, svc.Reason = in.Now, nil, state.Reason{}
+	var why state.Reason
 	if svc.Bad != "" { // the pause overwrote the original cause
-		svc.Step = state.StepRollback
-		svc.Reason = plan.Reasonf(ReasonFailed, "%s failed, and its rollback was delayed", svc.BadRevision)
+		why = plan.Reasonf(ReasonFailed, "%s failed, and its rollback was delayed", svc.BadRevision)
 	}
+	transition.Resume(&svc, why, in.Now)
 	return svc
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -182,8 +183,8 @@ func isRetargeted(v *state.View, stack string) bool {
 func rerunJobs(v *state.View, stack string, now time.Time) (item state.Item) {
 	for key, e := range v.Services.Below(stack + "/") {
 		if svc := e.Value; svc.Instead != "" && !reconcile.IsSpared(v, &svc) {
-			svc.Restart++
-			svc.Instead, svc.Step, svc.Started, svc.Failed = "", state.StepUpdating, now, nil
+			svc.Instead = ""
+			rollout.Restart(&svc, now)
 			item = append(item, state.Put(key, e.Version, svc))
 		}
 	}

@@ -4,21 +4,19 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // BeginRollout starts a new rollout of the service's target.
-func BeginRollout(svc *state.Service, now time.Time) {
-	svc.Step, svc.Started, svc.Failed = state.StepUpdating, now, nil
-}
+func BeginRollout(svc *state.Service, now time.Time) { transition.Begin(svc, now) }
 
 // Restart starts a rollout that replaces all tasks of the service, and clears its reason.
 func Restart(svc *state.Service, now time.Time) {
-	svc.Restart++
 	svc.Reason = state.Reason{}
-	BeginRollout(svc, now)
+	transition.Restart(svc, now)
 }
 
 // IsRollingOut reports whether a rollout is in progress at this step.
@@ -56,8 +54,7 @@ func RestartRelocated(v *state.View, stack *state.Stack, to state.Release, now t
 			continue
 		}
 		next := e.Value
-		next.Restart++
-		BeginRollout(&next, now)
+		transition.Restart(&next, now)
 		item = append(item, state.Put(state.ServiceKey(stack.Name, name), e.Version, next))
 	}
 	return item

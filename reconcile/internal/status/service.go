@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/internal/scaling"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -44,9 +45,10 @@ func serviceStatus(v *state.View, stack state.Stack, name, wanted string) Servic
 	e, known := v.Services.Get(key)
 	svc := e.Value
 	if !known && stack.Applied != nil && !stack.Removing { // its rollout has not started
-		svc = state.Service{Target: wanted, Revision: stack.Applied.Revision, Step: state.StepUpdating}
+		svc = state.Service{Target: wanted, Revision: stack.Applied.Revision}
+		transition.Continue(&svc)
 		if stack.Outcome.Kind == state.Stalled {
-			svc.Step, svc.Reason = state.StepPaused, stack.Outcome.Reason
+			transition.Pause(&svc, stack.Outcome.Reason)
 		}
 	}
 	if rollout.Waits(&svc) { // the stored reason may be stale, so it is derived again
