@@ -41,7 +41,7 @@ func (s *serviceRun) rotationRules(hash string) rollout.RotationRules {
 func (s *serviceRun) rotateCredentials(
 	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move, item state.Item,
 ) state.Item {
-	if s.dry != nil || !s.v.HasCredentials() {
+	if !s.v.HasCredentials() {
 		return item
 	}
 	isLeased := func(t rollout.Task) bool { return s.rotationRules(t.Spec).Needs.Newest > 0 }

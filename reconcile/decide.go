@@ -47,14 +47,14 @@ func (d *decision) decideStacks(stacks iter.Seq2[string, state.Entry[state.Stack
 	var runs []*stackRun
 	for name, e := range stacks {
 		s := &stackRun{decision: d, name: name, entry: e, next: e.Value}
-		s.prepare()
+		runSteps(d, prepareSteps, s)
 		runs = append(runs, s)
 	}
 	for _, rank := range slices.Backward(ranksOf(runs)) {
 		for _, s := range runs {
 			s.decideServices(rank)
 			if rank == s.lowest {
-				s.decideStack()
+				runSteps(d, stackSteps, s)
 			}
 		}
 	}
@@ -73,35 +73,36 @@ func ranksOf(runs []*stackRun) []int {
 	return ranks
 }
 
-// prepare loads the applied release and orders its services. It loads nothing if they are left to the next plan.
-func (s *stackRun) prepare() {
-	if s.next.Removing || s.cancelVolumeRemovals() || s.resumeStarted() || s.passGate() || s.awaitsBaseline() {
-		return
-	}
-	rel := s.ix.applied(s.next)
-	if rel == nil { // it has none, or it arrives in a later entry
-		return
-	}
-	if s.retryUndone() || s.advanceRefreshes() {
-		return
-	}
-	s.release = *rel
-	s.names = rel.Names()
+func (s *stackRun) isRemoving() bool { return s.next.Removing }
+
+// lacksRelease reports whether the stack has no applied release, or that release arrives in a later entry.
+func (s *stackRun) lacksRelease() bool { return s.ix.applied(s.next) == nil }
+
+// loadRelease loads the applied release, whose services this plan then decides.
+func (s *stackRun) loadRelease() {
+	s.release = *s.ix.applied(s.next)
+	s.names = s.release.Names()
 	s.services = map[string]*state.Service{}
-	if change.IsKept(&s.next) { // keepServices decides them
-		return
-	}
-	s.checkTies()
-	s.next.ClusterIPs = s.vips.ClusterIPs(s.v, &s.next, &rel.Stack)
-	s.next.KeptClaims = volumes.KeptClaims(s.v, &s.next, &rel.Stack)
-	s.awaitsSnapshot = rel.Stack.HasBackups && s.dry == nil && volumes.IsSnapshotAwaited(s.v, &s.next)
-	s.vacated = s.findVacatedNetworks()
-	s.order, s.rank = s.orderServices(rel, s.names)
-	s.findTurns()
-	if s.dry != nil {
-		lateness := func(name string) int { return slices.Index(s.dry.late, state.ServiceKey(s.name, name)) }
-		slices.SortStableFunc(s.order, func(a, b string) int { return lateness(a) - lateness(b) })
-	}
+}
+
+// isOnlyKept reports whether only its ties keep the stack from being removed. keepServices then decides its services.
+func (s *stackRun) isOnlyKept() bool { return change.IsKept(&s.next) }
+
+func (s *stackRun) trackClusterIPsAndClaims() {
+	declarations := &s.ix.applied(s.next).Stack
+	s.next.ClusterIPs = s.vips.ClusterIPs(s.v, &s.next, declarations)
+	s.next.KeptClaims = volumes.KeptClaims(s.v, &s.next, declarations)
+}
+
+func (s *stackRun) checkSnapshot() {
+	s.awaitsSnapshot = s.release.Stack.HasBackups && volumes.IsSnapshotAwaited(s.v, &s.next)
+}
+
+func (s *stackRun) checkNetworks() { s.vacated = s.findVacatedNetworks() }
+
+// rankServices orders the services, and finds the rank after which the stack itself is decided.
+func (s *stackRun) rankServices() {
+	s.order, s.rank = s.orderServices(&s.release, s.names)
 	if len(s.rank) > 0 {
 		s.lowest = manifest.MaxPriority
 		for _, name := range s.order {
@@ -110,7 +111,7 @@ func (s *stackRun) prepare() {
 	}
 }
 
-// decideServices decides the services of one rank, dependencies first. service.go has the steps for each.
+// decideServices decides the services of one rank, dependencies first.
 func (s *stackRun) decideServices(rank int) {
 	for _, name := range s.order {
 		if s.rank[name] == rank {
@@ -121,39 +122,37 @@ func (s *stackRun) decideServices(rank int) {
 	}
 }
 
-// decideStack decides the stack itself, after all its services.
-func (s *stackRun) decideStack() {
-	s.trackWorkingSites()
+func (s *stackRun) removeKeepOrConclude() {
 	switch {
 	case s.entry.Value.Removing:
 		s.removeStack()
 	case s.services == nil:
-	case change.IsKept(&s.next):
+	case s.isOnlyKept():
 		s.keepServices()
 	default:
-		s.conclude()
+		runSteps(s.decision, concludeSteps, s)
 	}
+}
+
+func (s *stackRun) trackSitesOfNewOutcome() {
 	if s.next.Outcome.Kind != s.entry.Value.Outcome.Kind {
 		s.trackWorkingSites()
 	}
-	s.storeLook()
+}
+
+func (s *stackRun) storeStack() {
 	if !s.deleted && !reflect.DeepEqual(state.ForFormat(&s.next, s.v.Format), &s.entry.Value) {
 		s.plan.Items = append(s.plan.Items, append(s.relocations, state.PutRef(s.name, s.entry.Version, &s.next)))
 	}
 }
 
-// conclude draws the consequences of the services' rollouts. After a rollback, the next plan continues.
-func (s *stackRun) conclude() {
-	s.requestUndos()
-	s.trackUndone()
-	if s.rollBackStack(nil) {
-		return
-	}
-	routes := s.checkAnswers(s.prune())
-	if s.rollBackStack(&routes) || s.requestUndoForSite(&routes) {
-		return
-	}
-	s.updateOutcome(&routes)
-	s.trackUndone()
-	s.dropTies()
+func (s *stackRun) rollBackForServices() bool { return s.rollBackStack(nil) }
+
+func (s *stackRun) pruneAndCheckAnswers() { s.stackAnswers = s.checkAnswers(s.prune()) }
+
+// rollBackForAnswers starts a rollback, or requests the checkpoint that it needs. It reports whether it did.
+func (s *stackRun) rollBackForAnswers() bool {
+	return s.rollBackStack(&s.stackAnswers) || s.requestUndoForSite(&s.stackAnswers)
 }
+
+func (s *stackRun) recordOutcome() { s.updateOutcome(&s.stackAnswers) }

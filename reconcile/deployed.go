@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -30,8 +29,8 @@ func (s *serviceRun) mayRunStable(svc *state.Service, target *manifest.Service, 
 
 // specForMove returns the spec of a task that replaces one on a draining node, or nil for the target.
 func (s *serviceRun) specForMove(svc *state.Service, target *manifest.Service, slot rollout.Slot) *state.Kept {
-	isUpdate := slot.Held == nil && s.dry == nil && deployment.CanRollBack(s.v, svc) && !s.hasMovedAway(svc, target)
-	if isUpdate && dependency.GateOfUpdate(s.v, s.name, target).ID != "" && s.mayRunStable(svc, target, slot.Number) {
+	isUpdate := slot.Held == nil && deployment.CanRollBack(s.v, svc) && !s.hasMovedAway(svc, target)
+	if isUpdate && s.isGated && s.mayRunStable(svc, target, slot.Number) {
 		return &state.Kept{Spec: svc.Stable, Revision: svc.StableRevision}
 	}
 	return slot.Held

@@ -23,6 +23,7 @@
 //	sites        which sites there are, when they are requested, and what they answer
 //	ties         what a deployment waits for in other stacks, and which of their failures it shares
 //	deployment   outcomes, pins and holds
+//	transition   the state machine of a service's rollout: the only writer of its step
 //	dependency, jobs, migration   waits for other services, schedules, and data that a new image may have changed
 //	retry, subnets   which rolled-back changes a commit tries again, and which networks it recreates
 //	machine      what a service uses of its host, and which nodes have that
@@ -33,9 +34,12 @@
 //
 // # The files of Decide
 //
-// Start with decide.go, which lists the steps for a stack, and service.go, which lists those for a service. Package
-// rollout sets the pace of an update, and package schedule picks nodes.
+// Start with steps.go, which lists the steps for a stack and for a service, and marks those that a dry run skips or adds.
+// Package rollout sets the pace of an update, and package schedule picks nodes.
 //
+//	decide.go                    the order of stacks and services, and the steps for a stack
+//	service.go, service_rollout.go   the steps that select the target of a service, and those that roll it out
+//	dryrun.go                    what a dry run assumes and records
 //	run.go, index.go, due.go     the state of one decision, what is kept between them, and which stacks need one
 //	gate.go, hook.go, dependency.go, order.go, hold.go, refresh.go   what an update waits for
 //	slots.go, tasks.go, job.go   from tasks to a rollout, and from its moves back to tasks

@@ -2,20 +2,36 @@ package reconcile
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// dryRun records a simulated decision in which every rollout succeeds at once.
+// dryRun records a simulated decision in which every rollout succeeds at once. steps.go marks the steps
+// that it skips or adds.
 type dryRun struct {
 	places map[string][]Placement       // by service
-	gone   map[string]bool              // tasks that have left the board
 	specs  map[string]*manifest.Service // of tasks that are changed in place
 	looks  map[string]state.HostLook    // the findings that each stack needs
 	late   []string                     // services that are decided after the others of their stack
 }
+
+// decideLateServicesLast models that services without a place try again after others have freed resources.
+func (s *stackRun) decideLateServicesLast() {
+	lateness := func(name string) int { return slices.Index(s.dry.late, state.ServiceKey(s.name, name)) }
+	slices.SortStableFunc(s.order, func(a, b string) int { return lateness(a) - lateness(b) })
+}
+
+// admitAllTasks assumes that all withheld tasks have answered.
+func (s *serviceDraft) admitAllTasks() {
+	s.svc.AwaitsCaller = false
+	s.svc.Withheld = nil
+}
+
+// noteLook records the findings that the stack's placements need.
+func (s *stackRun) noteLook() { s.dry.looks[s.name] = s.hostLooker().Needed() }
 
 // noteCreated records a new task. In a dry run, it also removes the tasks that the new one
 // replaces.
@@ -47,10 +63,10 @@ func (s *stackRun) noteUnplaced(key string, slot int) {
 
 // simulateStop frees the resources of a stopped task in a dry run.
 func (d *decision) simulateStop(t state.Task) {
-	if d.dry == nil || d.dry.gone[t.ID] || !t.Ended.IsZero() {
+	if d.dry == nil || d.released[t.ID] || !t.Ended.IsZero() {
 		return
 	}
-	d.dry.gone[t.ID] = true
+	d.released[t.ID] = true
 	if spec := cmp.Or(d.dry.specs[t.ID], d.ix.spec(t.Spec)); spec != nil {
 		d.board().Release(t.Node, t.Key(), spec)
 	}
@@ -68,15 +84,16 @@ func (d *decision) simulateUpdate(t state.Task, spec *manifest.Service) {
 // simulate implements [forecast.Simulator].
 func simulate(v *state.View, now Now, late []string) *forecast.DryRun {
 	d := NewIndex(v).decision(now)
+	d.moveLimit = 1 << 30 // in effect, none
+	d.released = map[string]bool{}
 	d.dry = &dryRun{
 		places: map[string][]Placement{},
-		gone:   map[string]bool{},
 		specs:  map[string]*manifest.Service{},
 		looks:  map[string]state.HostLook{},
 		late:   late,
 	}
 	d.decideStacks(v.Stacks.All())
 	return &forecast.DryRun{
-		Steps: d.plan.Steps, Places: d.dry.places, Gone: d.dry.gone, Looks: d.dry.looks, HomeOf: d.homeOfTask,
+		Steps: d.plan.Steps, Places: d.dry.places, Gone: d.released, Looks: d.dry.looks, HomeOf: d.homeOfTask,
 	}
 }

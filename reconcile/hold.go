@@ -22,8 +22,7 @@ import (
 func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, item *state.Item) bool {
 	ofNetworks := s.networkHolds(s.service, target)
 	holds := append(deployment.HoldsOn(s.v, s.name, s.service), ofNetworks...)
-	if len(holds) == 0 || s.dry != nil { // a plan shows what happens after the release
-		s.resumeAfterHold(svc, target)
+	if len(holds) == 0 {
 		return false
 	}
 	svc.Hold = state.HoldStopped
@@ -67,7 +66,7 @@ func (s *serviceRun) applyHolds(svc *state.Service, target *manifest.Service, it
 // resumeStarted opens a deployment again that has ended without a stopped service, once that is to start. The update
 // thus gets its checks. It reports whether it did, which leaves the services to the next plan.
 func (s *stackRun) resumeStarted() bool {
-	if s.next.Outcome.Kind != state.Deployed || s.next.Applied == nil || s.dry != nil {
+	if s.next.Outcome.Kind != state.Deployed || s.next.Applied == nil {
 		return false
 	}
 	if !lookup.HasService(s.v, s.name, func(svc *state.Service) bool { return svc.Hold == state.HoldStopped }) {

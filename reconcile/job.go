@@ -166,22 +166,37 @@ func (s *stackRun) countActiveTasks(slots []rollout.Slot) int {
 	return n
 }
 
-// decideSchedule returns the task changes of a scheduled service, which has no rollout.
-func (s *serviceRun) decideSchedule(svc *state.Service, target *manifest.Service) state.Item {
-	if s.rollBackWithOthers(svc) {
-		return nil
+// cleanUpRuns ends the runs of a job that must end, and deletes the oldest finished ones.
+func (s *serviceDraft) cleanUpRuns() {
+	if s.target.Job() {
+		s.item = append(s.item, s.endJobs(s.svc, s.target, s.slots, s.item)...)
+		s.item = append(s.item, s.trimRunHistory()...)
 	}
-	isNew := svc.Step != state.StepDone
-	transition.Settle(svc)
-	svc.After = nil
-	svc.Watches = false
-	if s.dry != nil {
-		return nil
+}
+
+// runScheduleSteps decides a service that has a schedule, and reports whether it has one.
+func (s *serviceDraft) runScheduleSteps() bool {
+	if s.target.Schedule == nil {
+		return false
 	}
+	runSteps(s.decision, scheduleSteps, s)
+	return true
+}
+
+// settleSchedule makes the target the stable spec at once.
+func (s *serviceDraft) settleSchedule() {
+	s.isNewSchedule = s.svc.Step != state.StepDone
+	transition.Settle(s.svc)
+	s.svc.After = nil
+	s.svc.Watches = false
+}
+
+// decideRuns starts and ends the runs of a scheduled service.
+func (s *serviceDraft) decideRuns() {
 	createTask := func(m rollout.Move, tick time.Time, request string) state.Item {
 		s.run = state.Task{Tick: tick, Request: request}
-		return s.createTask(svc, target, m)
+		return s.createTask(s.svc, s.target, m)
 	}
 	in := jobs.Schedule{View: s.v, Now: s.now, Stack: s.name, Service: s.service, CreateTask: createTask}
-	return in.Decide(&s.plan, svc, target, isNew)
+	s.item = append(s.item, in.Decide(&s.plan, s.svc, s.target, s.isNewSchedule)...)
 }

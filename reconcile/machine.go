@@ -37,9 +37,7 @@ func (s *stackRun) hostLooker() *machine.Looker {
 
 // storeLook asks for the findings that the stack's placements need, and drops the others.
 func (s *stackRun) storeLook() {
-	if s.dry != nil {
-		s.dry.looks[s.name] = s.hostLooker().Needed()
-	} else if item := s.hostLooker().Change(); len(item) > 0 {
+	if item := s.hostLooker().Change(); len(item) > 0 {
 		s.plan.Items = append(s.plan.Items, item)
 	}
 }
@@ -47,7 +45,7 @@ func (s *stackRun) storeLook() {
 // trackResidence returns the change that records the node of a service that uses its host. It belongs in the service's
 // item, so that no task is deleted before that.
 func (s *serviceRun) trackResidence(isKnown bool, target *manifest.Service) state.Item {
-	if use := machine.UseOf(s.declarations, target); !use.IsAny() || s.v.Format < state.RecordsFormat || s.dry != nil {
+	if use := machine.UseOf(s.declarations, target); !use.IsAny() || s.v.Format < state.RecordsFormat {
 		return nil
 	}
 	stored, exists := state.Residences.Get(s.v, s.key)

@@ -21,7 +21,7 @@ import (
 // isOrdered reports whether the stack's services wait for each other, and for those of other stacks.
 func (s *stackRun) isOrdered() bool {
 	isUnfinished := s.next.Outcome.Kind == "" || s.next.Outcome.Kind == state.Stalled
-	return isUnfinished && s.dry == nil && s.next.Pinned == nil && s.v.Format >= state.TiesFormat
+	return isUnfinished && s.next.Pinned == nil && s.v.Format >= state.TiesFormat
 }
 
 // findTurns records which services may not begin their updates yet.

@@ -37,7 +37,7 @@ func (d *decision) node(id string) *schedule.Node { return d.ix.nodes.Get(id) }
 func (s *stackRun) slotOccupants(key string, slot int) []schedule.Held {
 	var out []schedule.Held
 	for _, t := range s.v.TasksIn(state.SlotKey(key, slot)) {
-		if s.dry != nil && s.preempted[key] && s.dry.gone[t.Value.ID] { // already preempted
+		if s.preempted[key] && s.released[t.Value.ID] { // already preempted
 			continue
 		}
 		if spec, ok := s.spec(t.Value.Spec); ok && t.Value.Ended.IsZero() {

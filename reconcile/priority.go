@@ -108,9 +108,8 @@ func (s *serviceRun) preempt(
 	var of []evictionCandidate
 	for _, r := range s.preemptionCandidates() {
 		own := r.task.Key() == ask.Service && r.task.Slot == slot
-		gone := s.dry != nil && s.dry.gone[r.task.ID]
 		protected := !r.Leaving && (r.Priority >= priority || r.task.Key() == ask.Service)
-		if own || gone || protected {
+		if own || s.released[r.task.ID] || protected {
 			continue
 		}
 		list, of = append(list, r.Evictable), append(of, r)

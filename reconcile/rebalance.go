@@ -86,8 +86,7 @@ func (e *projectedBoard) count(ix *Index, v *state.View, slot string, by int) {
 func (s *serviceRun) rebalance(svc *state.Service, target *manifest.Service, slots []rollout.Slot) state.Item {
 	immovable := target.Exclusive || target.Job() || target.IsGlobal()
 	unsettled := svc.Step != state.StepDone || svc.Bad != "" || svc.Reason.ID != ""
-	if !target.Placement.Rebalance || immovable || unsettled || s.dry != nil ||
-		deployment.PolicyDenial(&s.next).ID != "" {
+	if !target.Placement.Rebalance || immovable || unsettled || deployment.PolicyDenial(&s.next).ID != "" {
 		return nil
 	}
 	first := s.startsFirst(target)

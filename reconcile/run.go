@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file has the state of one decision. decide.go has its steps.
+// This file has the state of one decision. steps.go lists its steps.
 
 // decision is one run of Decide. Addresses, ports and subnets count as taken as soon as it
 // allocates them.
@@ -54,7 +54,14 @@ type decision struct {
 	handedOver, written map[string]bool
 	plannedWriters      []plannedWriter     // see claimData
 	keptTasks           []evictionCandidate // see outgoingTasks; built on first use
-	dry                 *dryRun             // nil unless this is a dry run
+
+	// One service and one stack are decided at a time, so these are reused.
+	draft        serviceDraft
+	stackAnswers answers.Result // of the ports and sites of the stack
+
+	moveLimit int             // see maxMoves
+	released  map[string]bool // tasks that have left the board before their end, which only a dry run assumes
+	dry       *dryRun         // nil unless this is a dry run
 }
 
 // finish restores the index and returns the plan.
@@ -79,6 +86,7 @@ func (ix *Index) decision(now Now) *decision {
 		ties:           ties.Checker{View: ix.v},
 		sites:          sites.Groups{View: ix.v},
 		now:            now,
+		moveLimit:      maxMoves,
 		retired:        retired.Value.Gen,
 		taken:          map[string][]address.Subnet{},
 		nets:           map[string]*state.Network{},

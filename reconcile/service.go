@@ -2,19 +2,15 @@ package reconcile
 
 import (
 	"cmp"
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
-	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
@@ -38,6 +34,7 @@ type serviceRun struct {
 	unplacedSlots map[int]bool      // slots that this plan could not place
 	cannotPreempt bool              // no task can be preempted for this service
 	portConflict  bool              // another service holds a port that an in-place update needs
+	isGated       bool              // a dependency would keep a task of the unfinished update from starting
 	exclusion     rollout.Exclusion
 	digests       map[string]string // image pins that this plan changes, by key
 	loss          nodeLoss
@@ -62,79 +59,128 @@ func (s *stackRun) newServiceRun(name string) *serviceRun {
 	return &serviceRun{stackRun: s, service: name, key: state.ServiceKey(s.name, name)}
 }
 
+// serviceDraft is the next state of a service, and what each of its steps leaves for the later ones. steps.go lists them.
+type serviceDraft struct {
+	*serviceRun
+	stored  *state.Entry[state.Service] // zero unless isKnown
+	isKnown bool
+	want    string // the spec that Git asks for
+	svc     *state.Service
+	target  *manifest.Service
+	item    state.Item // the changes so far
+	pins    state.Item // where its data and host files are; they follow the changes of tasks in the item
+	lastGen int        // of the newest task before this plan
+
+	isNewSchedule bool         // the scheduled service has just got its target
+	isTolerating  bool         // probation must see changes of other services while the rollout lasts
+	gate          state.Reason // see serviceRun.isGated
+
+	slots          []rollout.Slot
+	withSuccessors []rollout.Slot // slots, including the tasks of a rotation
+	inPlace        []rollout.Task // tasks that get the target without a restart
+	isMigrated     bool           // a new image may have changed local data
+
+	out            rollout.Output
+	failedBefore   int  // the number of failed tasks before the step of the rollout
+	hasTaskChanges bool // before those of a rotation
+}
+
 // decideService plans the next changes of the service.
 func (s *serviceRun) decideService() {
-	e := s.v.Services.Ref(s.key)
-	known := e != nil
-	if !known {
-		e = &state.Entry[state.Service]{}
+	stored := s.v.Services.Ref(s.key)
+	isKnown := stored != nil
+	if !isKnown {
+		stored = &state.Entry[state.Service]{}
 	}
-	svc, want := e.Value, s.release.Services[s.service]
+	svc := stored.Value
+	want := s.release.Services[s.service]
 	if s.isKept {
 		want = s.keptSpec(s.service, &svc)
 	}
-	if s.preempted[s.key] && s.dry == nil { // this plan already changes its tasks
-		if svc.Target != want && svc.Bad != want {
-			transition.Continue(&svc) // dependents must not take the new spec as deployed
-		}
-		s.services[s.service] = &svc
-		return
+	s.draft = serviceDraft{serviceRun: s, stored: stored, isKnown: isKnown, want: want, svc: &svc}
+	runSteps(s.decision, serviceSteps, &s.draft)
+}
+
+// yieldToPreemption reports whether this plan already takes tasks from the service, which then waits for the next one.
+func (s *serviceDraft) yieldToPreemption() bool {
+	if !s.preempted[s.key] {
+		return false
 	}
-	if !s.selectTarget(&svc, known, want) {
-		return
+	if s.svc.Target != s.want && s.svc.Bad != s.want {
+		transition.Continue(s.svc) // dependents must not take the new spec as deployed
 	}
-	target, ok := s.spec(svc.Target)
-	if !ok {
-		return
+	s.services[s.service] = s.svc
+	return true
+}
+
+// lacksTarget selects and loads the spec that the tasks should have, and reports whether there is none yet.
+func (s *serviceDraft) lacksTarget() bool {
+	if s.selectTarget(s.svc, s.isKnown, s.want) {
+		s.target = s.ix.spec(s.svc.Target)
 	}
-	var item state.Item
-	if known && svc.Target != e.Value.Target {
-		item = s.inheritDigests(&e.Value, svc.Target)
+	return s.target == nil
+}
+
+// adoptTarget gives the service the digests, baseline, ports and addresses that go with its target.
+func (s *serviceDraft) adoptTarget() {
+	svc := s.svc
+	if s.isKnown && svc.Target != s.stored.Value.Target {
+		s.item = s.inheritDigests(&s.stored.Value, svc.Target)
 	}
 	knowsNoPort := svc.Baseline == nil || len(svc.Baseline.Open) == 0 // a node may report the first one late
 	if isRestarting := svc.Step == state.StepUpdating && svc.Stable == svc.Target; isRestarting && knowsNoPort {
 		svc.Baseline = cmp.Or(answers.Baseline(s.v, s.key), svc.Baseline)
 	}
 	s.declarations = s.stackOf(s.service, svc.Target)
-	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), target)
-	s.trackFormer(&svc, target)
-	s.vips.Assign(s.v, &s.next, &svc, target)
-	pins := append(s.trackCopies(&svc, target), s.trackResidence(known, target)...)
-	s.admitTasks(&svc)
-	lastGen := svc.Gen
-	s.resetFindings(&svc)
-	switch {
-	case s.applyHolds(&svc, target, &item):
-	case s.recordOwnStarts(&item):
-	case target.Schedule != nil:
-		item = append(item, s.decideSchedule(&svc, target)...)
-	default:
-		item = s.decideTasks(&svc, target, item)
+	svc.Ports = s.hostPorts(s.retainedPorts(svc.Ports), s.target)
+	s.trackFormer(svc, s.target)
+	s.vips.Assign(s.v, &s.next, svc, s.target)
+}
+
+func (s *serviceDraft) trackPins() {
+	s.pins = append(s.trackCopies(s.svc, s.target), s.trackResidence(s.isKnown, s.target)...)
+}
+
+func (s *serviceDraft) admitAnsweringTasks() { s.admitTasks(s.svc) }
+
+// resetFindings clears the fields that each decision derives again, and remembers what was stored.
+func (s *serviceDraft) resetFindings() {
+	s.lastGen = s.svc.Gen
+	s.downSince = s.svc.DownSince
+	s.unrotated = s.svc.Unrotated
+	s.svc.Down = state.Reason{}
+	s.svc.DownSince = time.Time{}
+	s.svc.Unrotated = state.Reason{}
+}
+
+func (s *serviceDraft) runTaskSteps() { runSteps(s.decision, taskSteps, s) }
+
+func (s *serviceDraft) withholdNewTasks() { s.withholdTasks(s.svc, s.target, s.lastGen) }
+
+// trackProbation records whether the last update has worked.
+func (s *serviceDraft) trackProbation() {
+	if s.isTolerating && deployment.IsRollingOut(s.svc.Step) {
+		s.svc.Watches = true
 	}
-	s.withholdTasks(&svc, target, lastGen)
-	if s.dry == nil && s.v.Format >= state.MachinesFormat && !target.Job() {
-		s.plan.WakeAt(s.name, probation.Track(s.v, s.key, &svc, e.Value.Stable, s.now))
-	}
-	item = append(item, pins...)
-	_, isBlocked := s.dataBlockers[s.service]
-	svc.Watches = svc.Watches || isBlocked
-	s.services[s.service] = &svc
-	if !known || !state.ForFormat(&svc, s.v.Format).Equal(&e.Value) {
-		item = append(item, state.PutRef(s.key, e.Version, &svc))
-		item = append(item, address.Remember(s.v, &s.next, &e.Value, &svc)...)
-	}
-	if len(item) > 0 {
-		s.plan.Items = append(s.plan.Items, item)
+	if s.v.Format >= state.MachinesFormat && !s.target.Job() {
+		s.plan.WakeAt(s.name, probation.Track(s.v, s.key, s.svc, s.stored.Value.Stable, s.now))
 	}
 }
 
-// resetFindings clears the fields that each decision derives again, and remembers what was stored.
-func (s *serviceRun) resetFindings(svc *state.Service) {
-	s.downSince = svc.DownSince
-	s.unrotated = svc.Unrotated
-	svc.Down = state.Reason{}
-	svc.DownSince = time.Time{}
-	svc.Unrotated = state.Reason{}
+// storeService adds the service and all its changes to the plan, as one item.
+func (s *serviceDraft) storeService() {
+	svc := s.svc
+	s.item = append(s.item, s.pins...)
+	_, isBlocked := s.dataBlockers[s.service]
+	svc.Watches = svc.Watches || isBlocked
+	s.services[s.service] = svc
+	if !s.isKnown || !state.ForFormat(svc, s.v.Format).Equal(&s.stored.Value) {
+		s.item = append(s.item, state.PutRef(s.key, s.stored.Version, svc))
+		s.item = append(s.item, address.Remember(s.v, &s.next, &s.stored.Value, svc)...)
+	}
+	if len(s.item) > 0 {
+		s.plan.Items = append(s.plan.Items, s.item)
+	}
 }
 
 // selectTarget points the service at the wanted spec if its rollout may start. It returns false if
@@ -247,199 +293,4 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 		svc.Stable = want
 		svc.StableRevision = svc.Revision
 	}
-}
-
-// decideTasks advances a service that has no schedule, and appends the task changes to item.
-func (s *serviceRun) decideTasks(svc *state.Service, target *manifest.Service, item state.Item) state.Item {
-	svc.Ticks = jobs.SuspendedTicks(svc.Ticks)
-	if target.Autoscale == nil && svc.Step == state.StepDone && svc.Bad == "" {
-		svc.Scale = nil
-	}
-	if target.Job() {
-		s.prepareJob(svc)
-	}
-	s.restartAfterDependencies(svc, target)
-	s.restartAfterExpiry(svc, target)
-	if s.dry == nil && s.v.Format >= state.MachinesFormat {
-		wake, watches := probation.Tolerate(s.v, s.key, svc, target, s.now.Log)
-		s.plan.WakeAt(s.name, wake)
-		defer func() { svc.Watches = svc.Watches || watches && deployment.IsRollingOut(svc.Step) }() // after the rollout's step
-	}
-	withSuccessors, inPlace := s.gatherSlots(*svc, target)
-	slots := rollout.HideSuccessors(withSuccessors)
-	if svc.Step == state.StepDone && hasSkippedSlot(slots) {
-		transition.Begin(svc, s.now.Log)
-	}
-	item = s.updateInPlace(svc, target, inPlace, append(item, s.cleanUpLostTasks()...))
-	migrated := !target.Job() && migration.MayHaveMigrated(s.v, s.key, svc)
-	svc.Migrated = migrated && s.v.Format >= state.DataSafetyFormat
-	s.exclusion = data.ExclusionOf(s.ix.spec, s.declarations, target, slots).Scope
-	if s.rollBackWithOthers(svc) {
-		return item
-	}
-	failedBefore := len(svc.Failed)
-	out := s.stepRollout(svc, target, slots, migrated)
-	*svc = out.Service
-	out.Moves = s.holdForImageData(svc, out.Moves)
-	awaitsPredecessor := slices.ContainsFunc(slots, func(slot rollout.Slot) bool { return slot.Behind != nil })
-	svc.Watches = target.Placement.Rebalance || s.portConflict || s.hasMovablePorts(svc.Ports) || awaitsPredecessor
-	svc.Watches = svc.Watches || len(s.release.Stack.DependsOn) > 0 && deployment.CanRollBack(s.v, svc)
-	s.plan.WakeAt(s.name, out.Wake)
-	if out.Rollback {
-		s.rollback(svc)
-	} else if len(inPlace) == 0 || s.dry != nil { // a plan can write each task only once
-		item = s.changeTasks(svc, target, slots, out.Moves, item)
-		hasChanges := len(item) > 0
-		item = s.rotateCredentials(svc, target, withSuccessors, out.Moves, item)
-		item = s.authorizeSuccessors(svc, target, slots, out.Moves, item)
-		item = s.storeImageWaits(item)
-		if out.Ended && s.dry == nil {
-			s.requestStackRollback(svc, target)
-		}
-		if len(svc.Failed) <= failedBefore { // a new failure keeps its reason for the next decision
-			s.reportAwaitedNodes(svc)
-		}
-		out.Ended = s.checkPlacementDeadline(svc, target, hasChanges) || out.Ended
-	}
-	if out.Ended {
-		s.reportRolloutEnd(*svc)
-	}
-	if s.dry == nil {
-		s.checkPorts(svc, target, slots)
-	}
-	return item
-}
-
-// checkPorts records whether clients can reach the service.
-func (s *serviceRun) checkPorts(svc *state.Service, target *manifest.Service, slots []rollout.Slot) {
-	r := answers.CheckPorts(answers.Service{
-		View: s.v, Now: s.now.Log, Wall: s.now.Wall, Key: s.key, Name: s.service,
-		Planned: svc, Target: target, Slots: slots, DownSince: s.downSince,
-	})
-	svc.Down = r.Down
-	svc.DownSince = r.DownSince
-	svc.Baseline = r.Baseline
-	s.found = r.Answer
-	s.plan.WakeAt(s.name, r.Wake)
-}
-
-// updateInPlace gives the target spec to tasks that need no restart, and appends the changes to item.
-func (s *serviceRun) updateInPlace(
-	svc *state.Service, target *manifest.Service, tasks []rollout.Task, item state.Item,
-) state.Item {
-	var fields []manifest.Change
-	becomesJob := false
-	for i, t := range tasks {
-		if s.isItemFull(item) {
-			break
-		}
-		if i == 0 || t.Spec != tasks[i-1].Spec {
-			old, _ := s.spec(t.Spec)
-			_, fields = manifest.Compare(old, target)
-			becomesJob = !old.Job() && target.Job()
-		}
-		if becomesJob && !t.Report.HasFinished() { // the job's deadline starts now
-			t.Made = s.now.Log
-		}
-		s.simulateUpdate(t.Task, target)
-		t.Spec, t.Revision = svc.Target, svc.Revision
-		item = append(item, state.Put(t.ID, t.Version, t.Task))
-		step := plan.TaskStep(ActUpdate, CauseRevision, &t.Task, plan.InPlaceReason)
-		step.Fields = fields
-		s.addStep(step)
-	}
-	return item
-}
-
-// stepRollout runs the rollout state machine once.
-func (s *serviceRun) stepRollout(
-	svc *state.Service, target *manifest.Service, slots []rollout.Slot, migrated bool,
-) rollout.Output {
-	in := rollout.Input{
-		Target:         *target,
-		Service:        *svc,
-		Slots:          slots,
-		Hold:           cmp.Or(s.holdReason(svc, target), s.holdRerun(svc, target)),
-		Away:           s.loss.why,
-		HasStaleMember: s.hasStaleMember(svc, target, slots),
-		Unplaced:       isPausedForPlacement(svc) && s.dry == nil,
-		CanRollBack:    deployment.CanRollBack(s.v, svc) && !target.Job() && !s.hasMovedAway(svc, target),
-		Exclusion:      s.exclusion,
-		Migrated:       migrated,
-		Migrating:      func() string { return migration.MigratingData(s.v, svc, slots) },
-		Now:            s.now.Log,
-	}
-	if svc.Step == state.StepPaused {
-		in.ProvenAt = probation.ProvenAt(s.v, s.key, svc)
-	}
-	in.Target.Replicas = deployment.WantedReplicas(s.v, svc, target)
-	if s.holdsHostPorts(target) {
-		in.Target.Update.StartFirst = false
-		in.Target.Rollback.StartFirst = false
-	}
-	in.SkipOverlappingSteps()
-	if s.dry != nil { // a dry run replaces everything at once
-		in.Target.Update.Parallelism, in.Target.Rollback.Parallelism, in.Hold = 0, 0, deployment.PolicyDenial(&s.next)
-		in.Target.Canary, in.Target.BlueGreen, in.Dry = nil, nil, true
-		return rollout.Next(in)
-	}
-	s.markPredecessors(svc, target, slots)
-	if in.CanRollBack {
-		in.Gate = dependency.GateOfUpdate(s.v, s.name, target)
-		in.MayRunStable = func(slot int) bool { return s.mayRunStable(svc, target, slot) }
-		rollout.Hold(in.Service, target, slots)
-		if stable, ok := s.spec(svc.Stable); ok && (target.BlueGreen != nil || target.Autoscale != nil) {
-			in.InPlace = manifest.EffectOf(stable, target) != manifest.Replace
-		}
-	}
-	return rollout.Next(in)
-}
-
-// changeTasks appends the rollout's moves to item, then evacuation, rebalancing and job cleanup.
-func (s *serviceRun) changeTasks(
-	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move, item state.Item,
-) state.Item {
-	item = append(item, s.stopDuplicates()...)
-	item = append(item, s.applyMoves(svc, target, slots, moves, s.tendTasks(slots))...)
-	item = append(item, s.evacuate(svc, target, slots, moves)...)
-	if len(item) == 0 {
-		item = s.rebalance(svc, target, slots)
-	}
-	if svc.Step == state.StepDone && plan.IsUnschedulable(svc.Reason) && len(s.unplacedSlots) == 0 {
-		svc.Reason = s.rollbackReason(*svc)
-	}
-	if target.Job() && s.dry == nil {
-		item = append(item, s.endJobs(svc, target, slots, item)...)
-		item = append(item, s.trimRunHistory()...)
-	}
-	return item
-}
-
-func (s *serviceRun) reportRolloutEnd(svc state.Service) {
-	st := Step{
-		Action:   ActFinish,
-		Cause:    CauseRevision,
-		Service:  s.service,
-		Revision: svc.Revision,
-		Reason:   state.Reason{ID: ReasonDone, Message: "all tasks are healthy"},
-	}
-	if spec, ok := s.spec(svc.Target); ok && spec.Job() {
-		st.Reason.Message = "all tasks completed"
-		if goesOn, _ := dependency.JobProgress(s.v, s.key, &svc); goesOn {
-			st.Reason.Message = "the job is still running; the rollout no longer waits for it"
-		}
-	}
-	switch {
-	case svc.Step == state.StepPaused:
-		st.Reason = state.Reason{
-			ID:      cmp.Or(svc.Reason.ID, rollout.ReasonPaused),
-			Message: "rollout paused: " + migration.ExplainPause(s.v, s.key, &svc).Message,
-		}
-	case svc.Bad != "":
-		st.Reason = state.Reason{
-			ID:      cmp.Or(svc.Reason.ID, ReasonRolledBack),
-			Message: fmt.Sprintf("rolled back to %s: %s", svc.Revision, svc.Reason.Message),
-		}
-	}
-	s.addStep(st)
 }

@@ -20,7 +20,7 @@ import (
 func (s *serviceRun) mayAuthorize(node string, spec *manifest.Service) bool {
 	isListed := s.release.Stack.Node != "" && s.release.Stack.Node == s.v.NodeName(node)
 	needsLeader := spec.Exclusive || spec.Job() || spec.Stateful || spec.Placement.Preempt
-	if !isListed || needsLeader || s.dry != nil || s.v.Format < state.LeaderlessFormat {
+	if !isListed || needsLeader || s.v.Format < state.LeaderlessFormat {
 		return false
 	}
 	for _, e := range s.v.TasksOf(s.key) {
@@ -100,9 +100,6 @@ func (s *serviceRun) successorAfterBackup(svc *state.Service, old *state.Task, h
 // recordOwnStarts appends the changes for the authorized tasks that their node has started, and reports whether there are
 // any. The rollout sees them in the next plan.
 func (s *serviceRun) recordOwnStarts(item *state.Item) (found bool) {
-	if s.dry != nil {
-		return false
-	}
 	for id, e := range s.v.TasksOf(s.key) {
 		if !e.Value.IsAuthorized || e.Value.Desired != state.DesiredReady || !converge.HasBegun(*lookup.Report(s.v, id)) {
 			continue

@@ -17,12 +17,12 @@ import (
 // This file turns a rollout's moves into changes of tasks.
 
 // maxMoves limits the task creations, and separately the task updates, of one service in one plan.
-// This keeps log entries small; the next plan continues.
+// This keeps log entries small; the next plan continues. A dry run writes no entry, and lifts the limit.
 const maxMoves = 100
 
-// isItemFull reports whether an item has reached maxMoves, and requests another decision if so.
+// isItemFull reports whether an item has reached that limit, and requests another decision if so.
 func (s *stackRun) isItemFull(item state.Item) bool {
-	if len(item) < maxMoves || s.dry != nil {
+	if len(item) < s.moveLimit {
 		return false
 	}
 	s.plan.WakeAt(s.name, s.now.Log)
@@ -77,7 +77,7 @@ func (s *serviceRun) applyMoves(
 		}
 		switch m.Verb {
 		case rollout.Make:
-			if made == maxMoves && s.dry == nil {
+			if made == s.moveLimit {
 				s.plan.WakeAt(s.name, s.now.Log)
 				continue
 			}

@@ -56,7 +56,7 @@ func CheckpointLeftBy(v *state.View, stack string, spec *manifest.Service) *stat
 func (s *stackRun) requestUndos() {
 	for _, name := range s.names {
 		svc := s.plannedService(name)
-		if s.dry != nil || !deployment.HasFailed(svc) {
+		if !deployment.HasFailed(svc) {
 			continue
 		}
 		key := state.ServiceKey(s.name, name)

@@ -24,7 +24,7 @@ func (s *stackRun) isUndoneEarlier(name string) bool {
 // leaves the services to the next plan.
 func (s *stackRun) retryUndone() bool {
 	due := retry.Due(s.v, &s.next)
-	if len(due) == 0 || s.dry != nil {
+	if len(due) == 0 {
 		return false
 	}
 	s.relocations = retry.Begin(s.v, &s.next)
@@ -42,7 +42,7 @@ func (s *stackRun) isRetrying(name string) bool {
 // trackUndone records the updates that a rolled-back deployment has ended without. It forgets those that Git has
 // changed, and those that a user retries. An automatic retry keeps them, so that its failure fails no other change.
 func (s *stackRun) trackUndone() {
-	if s.dry != nil || s.v.Format < state.MachinesFormat {
+	if s.v.Format < state.MachinesFormat {
 		return
 	}
 	isRolledBack := s.next.Outcome.Kind == state.RolledBack && !deployment.IsUnfinishedRollback(s.next.Outcome)
@@ -88,7 +88,7 @@ func (s *stackRun) unappliedServices() []string {
 func (s *stackRun) storeWorkingRelease(kind state.OutcomeKind) string {
 	isPartial := kind == state.Deployed && len(s.next.Undone) > 0 ||
 		kind == state.RolledBack && len(deployment.StillNew(s.v, &s.next)) > 0
-	if !isPartial || s.dry != nil || s.v.Format < state.MachinesFormat {
+	if !isPartial || s.v.Format < state.MachinesFormat {
 		return ""
 	}
 	working := state.Release{Stack: s.release.Stack, Services: maps.Clone(s.release.Services)}

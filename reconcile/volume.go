@@ -99,7 +99,7 @@ const ReasonRemovalCanceled = "volume.removal-canceled"
 // cancelVolumeRemovals keeps the volumes that the stack uses again, as after a revert. It reports
 // whether there were any; the next plan then decides the services.
 func (s *stackRun) cancelVolumeRemovals() (canceled bool) {
-	if s.dry != nil || s.v.Records.Len() == 0 {
+	if s.v.Records.Len() == 0 {
 		return false
 	}
 	for _, c := range s.ix.volumeIndex().Removing() {
