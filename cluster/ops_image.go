@@ -42,6 +42,33 @@ func (n *Node) resolveImages(
 	return resolved, err
 }
 
+// resolveTags is resolveImages for a command. If a tag that no task uses cannot be resolved, as that of an update which
+// failed for lack of its image, the others still are, and the note says so.
+func (n *Node) resolveTags(
+	ctx context.Context, v *state.View, stack state.Stack, refs []reconcile.ImageRef,
+) (resolved []reconcile.ImageRef, note string, err error) {
+	spec := admission.AppliedSpec(v, stack)
+	if reconcile.WentBack(stack) && len(stack.History) > 0 { // a new digest deploys the failed release again
+		if failed, isStored := reconcile.Rendered(v, stack.History[0].Release); isStored {
+			spec = failed
+		}
+	}
+	if resolved, err = n.resolveImages(ctx, spec, refs); err == nil {
+		return resolved, "", nil
+	}
+	inUse := slices.DeleteFunc(slices.Clone(refs), func(ref reconcile.ImageRef) bool {
+		svc, _ := v.Services.Get(state.ServiceKey(stack.Name, ref.Service))
+		c := v.ServiceSpec(svc.Value.Target).Container(ref.Container)
+		return c == nil || c.Image != ref.Image
+	})
+	if len(inUse) == 0 || len(inUse) == len(refs) {
+		return nil, "", err
+	}
+	note = "; left out " + err.Error()
+	resolved, err = n.resolveImages(ctx, spec, inUse)
+	return resolved, note, err
+}
+
 // refreshImages resolves the image tags of a stack or service again and rolls out those that moved.
 func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result, error) {
 	v := n.View()
@@ -49,38 +76,25 @@ func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result,
 	if !ok {
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
-	spec := admission.AppliedSpec(v, st.Value)
-	refs, err := n.resolveImages(ctx, spec, reconcile.ImageRefs(v, op.Stack, op.Service))
+	refs, note, err := n.resolveTags(ctx, v, st.Value, reconcile.ImageRefs(v, op.Stack, op.Service))
 	if err != nil {
 		return api.Result{}, err
 	}
 	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
 		v := l.View()
-		items, message := reconcile.Refresh(v, op.Stack, refs, l.Now().Log)
-		if len(items) == 0 {
-			return api.Result{Index: v.Index, Message: message}, nil
+		r, err := reconcile.PlanRefresh(v, reconcile.RefreshRequest{Stack: op.Stack, Images: refs, IsCanary: op.Canary}, l.Now().Log)
+		if err != nil {
+			return api.Result{}, api.Conflictf("%v", err)
 		}
-		var moved []string
-		for i, ref := range refs {
-			if len(reconcile.PinImages(v, op.Stack, refs[i:i+1])) > 0 {
-				moved = append(moved, ref.Service)
-			}
+		if len(r.Changes) == 0 {
+			return api.Result{Index: v.Index, Message: r.Message + note}, nil
 		}
-		runs := jobRuns(op.Stack, reconcile.JobsBefore(v, op.Stack, refs, l.Now().Log))
-		if err := l.permit(ctx, op.Stack, append(requested(policy.ActionReplace, op.Stack, moved...), runs...)); err != nil {
+		runs := requested(policy.ActionStart, op.Stack, r.Jobs...)
+		if err := l.permit(ctx, op.Stack, append(requested(policy.ActionReplace, op.Stack, r.Replaced...), runs...)); err != nil {
 			return api.Result{}, err
 		}
-		return l.commitRevision(ctx, op, st.Value.Outcome.Revision, message, items...)
+		return l.commitRevision(ctx, op, st.Value.Outcome.Revision, r.Message+note, r.Changes)
 	})
-}
-
-// jobRuns returns what policy must allow for the jobs that services await.
-func jobRuns(stack string, awaited map[string][]string) []policy.Item {
-	var jobs []string
-	for _, service := range state.Keys(awaited) {
-		jobs = append(jobs, awaited[service]...)
-	}
-	return requested(policy.ActionStart, stack, jobs...)
 }
 
 // restart resolves the images with pull_policy: always and restarts the services. If that lookup

@@ -49,7 +49,7 @@ func (n *Node) checkRollbackImages(
 
 // isRepeatedRollback keeps two operators who react to one incident from going back twice.
 func isRepeatedRollback(s *state.Stack, op api.Operation) bool {
-	isRolledBack := s.Pinned != nil && s.Pinned.ID == reconcile.ReasonPinned && s.Applied != nil
+	isRolledBack := s.IsRollback() && s.Pinned.ID == reconcile.ReasonPinned && s.Applied != nil
 	hasFailed := s.Outcome.Kind == state.Stalled || s.Outcome.Kind == state.RolledBack
 	return isRolledBack && !hasFailed && op.Revision == ""
 }
@@ -99,8 +99,10 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 		undone = reconcile.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
 	}
 	undone += warnOfNewerData(v, op.Stack, to)
-	if rendered == nil && next.Outcome.Trigger.IsValue() {
+	if isRefresh := next.Outcome.Trigger.Digests != ""; isRefresh || rendered == nil && next.Outcome.Trigger.IsValue() {
 		undone += "; this also undoes " + next.Outcome.Change()
+	} else if next.Outcome.Trigger.Kind == state.TriggerImage {
+		undone += "; unchanged tags keep their digests, because the last refresh has not recorded the earlier ones"
 	}
 	pin := fmt.Sprintf("%s rolled it back to %s%s", op.Actor, to.Revision, describeReason(op))
 	item = append(item, reconcile.RollBackStack(v, &next, to, pin, l.Now().Log)...)
@@ -121,7 +123,7 @@ func describePin(v *state.View, s *state.Stack) string {
 	for slices.ContainsFunc(older.History, isApplied) {
 		older.History = older.History[1:]
 	}
-	if o, found := reconcile.RollbackTarget(v, older, ""); found && len(older.History) < len(s.History) {
+	if o, found := reconcile.RollbackTarget(v, older, ""); found && len(older.History) < len(s.History) && o.Revision != s.Applied.Revision {
 		message += fmt.Sprintf("; to roll back further, run `gitopsctl rollback %s %.8s`", s.Name, o.Revision.Commit)
 	}
 	return message
@@ -139,6 +141,10 @@ func findRollbackTarget(
 		return state.Applied{Revision: rendered.Revision, Release: release}, item, err
 	}
 	o, found := reconcile.RollbackTarget(v, *s, revision)
+	if !found && s.Outcome.Trigger.Kind == state.TriggerImage && s.Outcome.Trigger.Digests == "" {
+		return state.Applied{}, nil, api.Conflictf("cannot undo %s, because that refresh has not recorded the earlier digest; "+
+			"write the digest that you want into image:, or name a commit to roll back to", s.Outcome.Change())
+	}
 	if !found {
 		return state.Applied{}, nil, api.Conflictf("%s has no earlier deployed revision to roll back to", s.Name)
 	}

@@ -35,6 +35,7 @@ func (n *Node) renderRollback(
 		return nil, api.Conflictf("%s ran with other secrets or variables, and cannot get the current ones: %v; "+
 			"revert to it in Git, or add --force to return to its values too", target.Revision, err)
 	}
+	rendered.Stack = new(reconcile.WithDigestsOf(v, rendered.Stack, target.Release))
 	return rendered, nil
 }
 

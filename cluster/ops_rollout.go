@@ -25,7 +25,7 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 	var items []state.Item
 	var known, changed []string
 	var rev manifest.Revision
-	halted := false
+	var halted, hasSkippedSteps bool
 	for key, e := range v.Services.Below(op.Stack + "/") {
 		name := key[len(op.Stack)+1:]
 		known = append(known, name)
@@ -34,6 +34,8 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 		}
 		next := e.Value
 		halted = halted || next.Halted != nil
+		isLatest := !next.Started.Before(v.Stacks.Ref(op.Stack).Value.Outcome.Started)
+		hasSkippedSteps = hasSkippedSteps || next.SkipsSteps && isLatest
 		target, _ := v.Specs.Get(next.Target)
 		var item state.Item
 		switch {
@@ -66,6 +68,9 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 	switch {
 	case op.Service != "" && !slices.Contains(known, op.Service):
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
+	case len(items) == 0 && op.Kind == api.OpPromote && hasSkippedSteps:
+		return api.Result{Index: v.Index, Message: "nothing to promote: the latest deployment of " + what +
+			" skips its canary or blue-green steps"}, nil
 	case len(items) == 0 && op.Kind == api.OpPromote:
 		return api.Result{}, api.Conflictf("%s has no rollout step to promote; see `gitopsctl status %s`", what,
 			op.Stack)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -27,6 +28,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		reason = "by " + op.Actor
 	}
 	var message string
+	var item state.Item
 	switch op.Kind {
 	case api.OpSuspend:
 		next.Suspended = new(state.Reason{ID: reconcile.ReasonSuspended, Message: "suspended: " + reason}.
@@ -42,7 +44,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 		if next.Pinned == nil {
 			return api.Result{}, api.Conflictf("%s is not pinned", op.Stack)
 		}
-		next.Pinned = nil
+		item = reconcile.Unpin(v, &next)
 	}
 	if message == "" { // resume or unpin
 		message = op.Stack + " syncs from Git again"
@@ -56,7 +58,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 	if next.Applied != nil {
 		rev = next.Applied.Revision
 	}
-	res, err := l.commitRevision(ctx, op, rev, message+describeReason(op), state.Item{state.Put(op.Stack, e.Version, next)})
+	res, err := l.commitRevision(ctx, op, rev, message+describeReason(op), append(item, state.Put(op.Stack, e.Version, next)))
 	if err != nil {
 		return res, err
 	}
@@ -81,20 +83,16 @@ func (l *leader) restartServices(
 	var known, restarted []string
 	var jobs, startsFresh []string
 	var delay, leaving string
-	awaited := reconcile.JobsBefore(v, op.Stack, images, l.Now().Log)
-	isRefreshed := func(service string) bool {
-		_, awaitsJobs := awaited[service]
-		return awaitsJobs && !op.Fresh
+	request := reconcile.RefreshRequest{Stack: op.Stack, Images: images, IsRestart: true, IsFresh: op.Fresh}
+	refresh, err := reconcile.PlanRefresh(v, request, l.Now().Log)
+	if err != nil {
+		refresh.Message = err.Error()
 	}
-	var refreshed, pinned []reconcile.ImageRef
-	for _, ref := range images {
-		if isRefreshed(ref.Service) {
-			refreshed = append(refreshed, ref)
-		} else {
-			pinned = append(pinned, ref)
-		}
+	isRefreshed := func(service string) bool { return slices.Contains(refresh.Waiting, service) && !op.Fresh }
+	var items []state.Item
+	if slices.ContainsFunc(refresh.Waiting, isRefreshed) && len(refresh.Changes) > 0 {
+		items = []state.Item{nil} // the refresh is added below
 	}
-	items, refreshMessage := reconcile.Refresh(v, op.Stack, refreshed, l.Now().Log)
 	for key, e := range v.Services.Below(op.Stack + "/") {
 		name := key[len(op.Stack)+1:]
 		known = append(known, name)
@@ -126,8 +124,8 @@ func (l *leader) restartServices(
 		}
 	}
 	switch {
-	case len(items) == 0 && len(refreshed) > 0:
-		return api.Result{}, api.Conflictf("%s", refreshMessage)
+	case len(items) == 0 && len(refresh.Waiting) > 0:
+		return api.Result{}, api.Conflictf("%s", refresh.Message)
 	case len(items) == 0 && leaving != "":
 		return api.Result{}, api.Conflictf("%s has left Git and does not serve; revert its removal to run it again", leaving)
 	case len(items) == 0 && len(jobs) > 0:
@@ -135,11 +133,11 @@ func (l *leader) restartServices(
 	case len(items) == 0:
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
 	}
-	changes := append(requested(policy.ActionReplace, op.Stack, restarted...), jobRuns(op.Stack, awaited)...)
+	changes := append(requested(policy.ActionReplace, op.Stack, restarted...), requested(policy.ActionStart, op.Stack, refresh.Jobs...)...)
 	if err := l.permit(ctx, op.Stack, changes); err != nil {
 		return api.Result{}, err
 	}
-	items[0] = append(reconcile.PinImages(v, op.Stack, pinned), items[0]...)
+	items[0] = append(refresh.Changes, items[0]...)
 	what := op.Stack
 	if op.Service != "" {
 		what += "/" + op.Service
@@ -154,8 +152,8 @@ func (l *leader) restartServices(
 	} else if len(startsFresh) > 0 {
 		message += "; " + state.ListSome(startsFresh) + " will not keep files that were written outside mounts"
 	}
-	if len(refreshed) > 0 {
-		message += "; " + refreshMessage
+	if refresh.Message != "" {
+		message += "; " + refresh.Message
 	}
 	return l.commitRevision(ctx, op, rev, message, items...)
 }

@@ -126,6 +126,8 @@ func enrich(doc map[string]any, s *manifest.Stack) {
 		containers := objects(services[i]["containers"])
 		for j := range s.Services[i].Containers {
 			c, o := &s.Services[i].Containers[j], containers[j]
+			delete(o, "imageDigest") // rules see what is in Git
+			delete(o, "nextImageDigest")
 			o["imageRef"] = splitImage(c.Image).object()
 			o["secretEnv"] = secretEnv(c.Env)
 			mask(o["env"], "env")

@@ -14,7 +14,7 @@ import (
 // mayRunStable reports whether a slot of a service with an unfinished update may get a task of the stable spec.
 func (s *serviceRun) mayRunStable(svc *state.Service, target *manifest.Service, slot int) bool {
 	stable := s.v.ServiceSpec(svc.Stable)
-	isRejected := s.next.Pinned != nil // the stack is leaving that version, perhaps with its data
+	isRejected := s.next.IsRollback() // the stack is leaving that version, perhaps with its data
 	if isRejected || stable.Mode != target.Mode || stable.Job() || deployment.IsScaledToZero(svc, stable) {
 		return false
 	}

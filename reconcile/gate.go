@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
@@ -70,8 +71,8 @@ func (s *stackRun) passGate() bool {
 		return true
 	}
 	s.recordBuildPlatforms()
-	s.relocations = deployment.RestartRelocated(s.v, st, *rel, s.now.Log)
-	deployment.Follow(st, state.Applied{Revision: w.Revision, Release: w.Release}, s.now.Log)
+	s.relocations = append(accept.UpdateWanted(s.v, st), deployment.RestartRelocated(s.v, st, *rel, s.now.Log)...)
+	deployment.Follow(st, state.Applied{Revision: w.Revision, Release: st.Wanted.Release}, s.now.Log)
 	addStep(ActAccept, CauseRevision, plan.Reasonf(ReasonRevision, "deploying %s", st.Outcome.Change()))
 	return true
 }

@@ -109,7 +109,7 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 
 // skipsHooks reports whether the service takes its pinned spec without waiting for its turn.
 func (s *serviceRun) skipsHooks() bool {
-	return s.next.Pinned != nil && !s.isFailureHook(s.service) &&
+	return s.next.IsRollback() && !s.isFailureHook(s.service) &&
 		slices.ContainsFunc(deployment.HoldsOn(s.v, s.name, s.service), func(h state.Hold) bool { return h.SkipHooks })
 }
 

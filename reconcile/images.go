@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
@@ -22,13 +21,16 @@ func (s *serviceRun) inheritDigests(from *state.Service, to string) state.Item {
 	for i := range next.Containers {
 		c := &next.Containers[i]
 		key, have := images.PinKey(s.name, to, c.Name), images.PinOf(s.v, s.name, to, c.Name)
+		if c.RefreshedDigest() != "" {
+			continue
+		}
 		if have != "" && s.next.Pinned != nil {
 			continue // a rollback returns to the digest that the spec ran with
 		}
 		digest := images.CurrentDigest(s.v, s.name, next.Name, c)
 		switch {
-		case images.FollowsTag(c) && manifest.EffectOf(old, next) == manifest.Replace,
-			digest == "" && dropsDigest(old.Container(c.Name), c):
+		case images.ResolvesAgain(old, next, c),
+			digest == "" && images.DropsDigest(old.Container(c.Name), c):
 			digest = ""
 			for _, k := range []string{key, to + "/" + c.Name} {
 				// Drop a digest from an earlier deployment of this spec. A newer one is the digest
@@ -50,11 +52,6 @@ func (s *serviceRun) inheritDigests(from *state.Service, to string) state.Item {
 		s.digests[key] = digest
 	}
 	return item
-}
-
-// dropsDigest reports whether a container that named a digest follows a tag again. old may be nil.
-func dropsDigest(old, next *manifest.Container) bool {
-	return old != nil && strings.Contains(old.Image, "@") && !strings.Contains(next.Image, "@")
 }
 
 // pinnedDigests returns the known digests of a spec's images, by container.
@@ -109,7 +106,7 @@ func (s *serviceRun) holdForImageData(svc *state.Service, moves []rollout.Move) 
 	isHandover := func(m rollout.Move) bool {
 		return m.Verb == rollout.Run || m.Verb == rollout.Stop && m.Why.ID == rollout.ReasonUpdate
 	}
-	if s.dry != nil || !slices.ContainsFunc(moves, isHandover) {
+	if !slices.ContainsFunc(moves, isHandover) {
 		return moves
 	}
 	_, problem := migration.FindMovedImageData(s.v, &s.next, s.key, svc)
@@ -120,6 +117,9 @@ func (s *serviceRun) holdForImageData(svc *state.Service, moves []rollout.Move) 
 		Advise("to start without that data, run `gitopsctl approve %s`", s.name))
 	return slices.DeleteFunc(moves, isHandover)
 }
+
+// ReasonEarlierDigest is the note of a deployment that returns to the digest that a tag had before.
+const ReasonEarlierDigest = images.ReasonEarlierDigest
 
 // DigestOf returns the digest that a container of a stored spec has run in a stack, or "" if none is known.
 func DigestOf(v *state.View, stack, spec, container string) string {

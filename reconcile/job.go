@@ -43,7 +43,7 @@ func (s *serviceRun) prepareJob(svc *state.Service) {
 func (s *serviceRun) completedBefore(svc state.Service, want string) bool {
 	was, _ := s.spec(svc.Target)
 	next, _ := s.spec(want)
-	if s.entry.Value.Pinned == nil || !deployment.IsOneTimeJob(next) || !deployment.IsOneTimeJob(was) {
+	if !s.entry.Value.IsRollback() || !deployment.IsOneTimeJob(next) || !deployment.IsOneTimeJob(was) {
 		return false
 	}
 	for _, t := range s.v.TasksOf(s.key) {

@@ -1,13 +1,17 @@
 package reconcile
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -21,7 +25,7 @@ import (
 // isOrdered reports whether the stack's services wait for each other, and for those of other stacks.
 func (s *stackRun) isOrdered() bool {
 	isUnfinished := s.next.Outcome.Kind == "" || s.next.Outcome.Kind == state.Stalled
-	return isUnfinished && s.next.Pinned == nil && s.v.Format >= state.TiesFormat
+	return isUnfinished && !s.next.IsRollback() && s.v.Format >= state.TiesFormat
 }
 
 // findTurns records which services may not begin their updates yet.
@@ -37,7 +41,7 @@ func (s *stackRun) findTurns() {
 		if hasBegun || spec == nil || s.isFailureHook(name) {
 			continue
 		}
-		t := s.ownTurn(spec)
+		t := max(s.ownTurn(spec), s.turnAfterRefreshedJobs(spec))
 		for _, dependency := range spec.DependsOn {
 			if !s.mayIgnore(dependency.Service, name) {
 				t = max(t, s.turns[dependency.Service])
@@ -61,12 +65,41 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 		s.next.Delay = ties.ExplainWait(s.tie.Pending, nil)
 		return turnWaits
 	}
-	why := s.awaitedUpdate(spec)
+	why := cmp.Or(s.awaitedRun(spec), s.awaitedUpdate(spec))
 	if why.ID == "" {
 		return turnNow
 	}
 	s.next.Delay = why
 	return turnWaits
+}
+
+// turnAfterRefreshedJobs returns the turn of a service whose new digest awaits jobs, also through unchanged services.
+func (s *stackRun) turnAfterRefreshedJobs(spec *manifest.Service) turn {
+	t := turnNow
+	if !spec.IsRefreshed() {
+		return t
+	}
+	for _, name := range images.AwaitedJobs(s.v, s.name, spec.Name) {
+		want := s.release.Services[name]
+		if s.v.ServiceSpec(want).IsRefreshed() && want != change.StableSpec(s.v, &s.next, name) && !s.mayIgnore(name, spec.Name) {
+			t = max(t, s.rolloutResult(name))
+		}
+	}
+	return t
+}
+
+// awaitedRun returns why a job does not get a new digest yet, or the zero reason. A refresh interrupts no run.
+func (s *stackRun) awaitedRun(spec *manifest.Service) state.Reason {
+	if !deployment.IsOneTimeJob(spec) || !spec.IsRefreshed() {
+		return state.Reason{}
+	}
+	key := state.ServiceKey(s.name, spec.Name)
+	job := lookup.Service(s.v, key)
+	isRunning, _ := dependency.JobProgress(s.v, key, job)
+	if !isRunning || job.Step == state.StepPaused || deployment.ChangeOf(s.v.ServiceSpec(job.Target), spec) != deployment.NewDigests {
+		return state.Reason{}
+	}
+	return plan.Reasonf(plan.ReasonWaiting, "%s gets its new image once its current run has ended", spec.Name)
 }
 
 // awaitedUpdate returns why a service waits for another one, or the zero reason.

@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
@@ -253,7 +254,7 @@ func (s *stackRun) rollbackResult(svc *state.Service) deployment.Result {
 func (s *stackRun) finish(r deployment.Result) {
 	r.Working = s.storeWorkingRelease(r.Kind)
 	if r.Kind == state.Deployed {
-		r.Why = cmp.Or(r.Why, migration.NoteSkipped(s.v, s.name))
+		r.Why = cmp.Or(r.Why, migration.NoteSkipped(s.v, s.name), images.NoteEarlier(s.v, &s.next))
 	}
 	deployment.Transition(&s.next.Outcome, r, s.now.Log)
 	ended := s.next.Outcome

@@ -316,8 +316,8 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		}
 	case "unpin":
 		e, _ := w.view().Stacks.Get(arg(0))
-		e.Value.Pinned = nil
-		w.put(state.Put(arg(0), e.Version, e.Value))
+		item := reconcile.Unpin(w.view(), &e.Value)
+		w.put(append(item, state.Put(arg(0), e.Version, e.Value))...)
 	case "promote":
 		e, _ := w.view().Services.Get(arg(0))
 		next := e.Value
@@ -882,7 +882,7 @@ func (w *world) nodes() bool {
 		case strings.HasPrefix(image, "fail"):
 			r.Phase, r.ExitCode, r.Failures, r.Reason = state.PhaseFailed, 1, 1, state.Reason{ID: "task.exited", Message: "exited with code 1"}
 		case strings.HasPrefix(image, "crash"), e.Value.Key() == w.crashes,
-			e.Value.Images[e.Value.Service] == "sha256:crashes-"+e.Value.Service, w.hasBadCredentials(&e.Value):
+			e.Value.Images[e.Value.Service] == "sha256:crashes-"+e.Value.Service, w.hasBadCredentials(&e.Value), w.hasBadSecret(&e.Value):
 			r.Phase, r.Failures, r.Retry, r.Reason = state.PhaseWaiting, 1, true, state.Reason{ID: "task.exited", Message: "exited with code 1"}
 			r.Failures = w.countCrashes(&e.Value)
 		case strings.HasPrefix(image, "sick"):

@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -22,7 +23,7 @@ func JobsBefore(v *state.View, stack string, refs []ImageRef, now time.Time) map
 // advanceRefreshes starts those jobs, or the services that have waited for them. It reports whether it did, which leaves
 // the services to the next plan.
 func (s *stackRun) advanceRefreshes() bool {
-	if s.dry != nil || deployment.PolicyDenial(&s.next).ID != "" {
+	if deployment.PolicyDenial(&s.next).ID != "" {
 		return false
 	}
 	item := images.Advance(s.v, &s.next, s.now.Log)
@@ -55,7 +56,7 @@ func (s *stackRun) withRefreshes(r serviceResults) serviceResults {
 		switch w := images.WaitOf(s.v, s.name, refresh.Service, incoming); {
 		case isStopped(refresh.Service):
 		case w.Failure.ID != "":
-			return serviceResults{stalled: &state.Service{Step: state.StepPaused, Reason: w.Failure}}
+			return serviceResults{stalled: transition.Paused(w.Failure)}
 		default:
 			r.pending = r.pending || len(w.Jobs) > 0
 		}

@@ -19,9 +19,24 @@ type releaseWorld struct {
 	commits int
 }
 
+// formatWithPins is the last log format in which a refresh overwrites the digests of the running specs.
+const formatWithPins = state.DigestsFormat - 1
+
+// inBothFormats runs a test of what a refresh does during an upgrade, too.
+func inBothFormats(t *testing.T, test func(t *testing.T)) {
+	t.Parallel()
+	for _, format := range []int{formatWithPins, state.Format} {
+		t.Run(fmt.Sprint("format ", format), test)
+	}
+}
+
 func newReleaseWorld(t *testing.T, stacks string) *releaseWorld {
 	t.Parallel()
-	w, run := threeNodes(t)
+	format := state.Format
+	if strings.Contains(t.Name(), fmt.Sprint("/format_", formatWithPins)) {
+		format = formatWithPins
+	}
+	w, run := threeNodesInFormat(t, format)
 	w.gates = true
 	w.defersIndexCheck = true
 	r := &releaseWorld{world: w, do: run}
@@ -85,15 +100,32 @@ func (r *releaseWorld) end(job, phase string) {
 }
 
 func (r *releaseWorld) refresh(service, digest string) string {
+	return r.refreshWith(reconcile.RefreshRequest{}, service, digest)
+}
+
+func (r *releaseWorld) refreshWith(req reconcile.RefreshRequest, service, digest string) string {
+	r.t.Helper()
 	r.do("advance 1s", "")
 	r.do("tag ends:main "+digest, "")
-	refs := reconcile.ImageRefs(r.view(), "shop", service)
-	for i := range refs {
-		refs[i].Digest = r.resolve(refs[i].Image)
+	req.Stack = "shop"
+	req.Images = reconcile.ImageRefs(r.view(), "shop", service)
+	for i := range req.Images {
+		req.Images[i].Digest = r.resolve(req.Images[i].Image)
 	}
-	items, message := reconcile.Refresh(r.view(), "shop", refs, r.now)
-	r.apply(state.Command{At: r.now, Items: items})
-	return message
+	result, err := reconcile.PlanRefresh(r.view(), req, r.now)
+	if err != nil {
+		return err.Error()
+	}
+	r.put(result.Changes...)
+	return result.Message
+}
+
+// failedRefresh returns the failures after the refresh of a service that crashes.
+func (r *releaseWorld) failedRefresh() string {
+	if r.format == formatWithPins {
+		return "shop Stalled"
+	}
+	return "shop RolledBack"
 }
 
 const migratingShop = `shop
@@ -110,7 +142,9 @@ func newMigratedShop(t *testing.T, stack string) *releaseWorld {
 	return r
 }
 
-func TestRefreshRunsAwaitedJobsFirst(t *testing.T) {
+func TestRefreshRunsAwaitedJobsFirst(t *testing.T) { inBothFormats(t, testRefreshRunsAwaitedJobsFirst) }
+
+func testRefreshRunsAwaitedJobsFirst(t *testing.T) {
 	for name, c := range map[string]struct{ stack, service string }{
 		"the stack":   {migratingShop, ""},
 		"one service": {migratingShop, "web"},
@@ -136,7 +170,9 @@ func TestRefreshRunsAwaitedJobsFirst(t *testing.T) {
 	}
 }
 
-func TestRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) {
+func TestRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) { inBothFormats(t, testRefreshKeepsTheOldDigestAfterAFailedJob) }
+
+func testRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) {
 	for name, c := range map[string]struct {
 		repair func(*releaseWorld)
 		want   string
@@ -166,7 +202,9 @@ func TestRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) {
 	}
 }
 
-func TestRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) {
+func TestRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) { inBothFormats(t, testRefreshInterruptsNoJobAndKeepsTheirOrder) }
+
+func testRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) {
 	r := newReleaseWorld(t, "")
 	r.deploy("shop\n migrate ends:main job\n fill ends:main job after=migrate:completed\n web ends:main after=fill:completed", "shop open")
 	r.end("migrate", "complete")
@@ -190,7 +228,9 @@ func TestRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) {
 	r.expectDigests("web", "v3")
 }
 
-func TestRefreshOfAJobAloneRunsNothing(t *testing.T) {
+func TestRefreshOfAJobAloneRunsNothing(t *testing.T) { inBothFormats(t, testRefreshOfAJobAloneRunsNothing) }
+
+func testRefreshOfAJobAloneRunsNothing(t *testing.T) {
 	r := newMigratedShop(t, migratingShop)
 	r.refresh("migrate", "v2")
 	r.do("restart shop/web", "")
@@ -225,7 +265,9 @@ func TestPullPolicyRunsAwaitedJobsFirst(t *testing.T) {
 
 const shopWithWorker = migratingShop + "\n  worker ends:main after=migrate:completed"
 
-func TestWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) {
+func TestWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) { inBothFormats(t, testWaitingServicesGetTheDigestThatTheirJobRan) }
+
+func testWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) {
 	r := newMigratedShop(t, shopWithWorker)
 	r.refresh("", "v2")
 	r.expect("shop open")
@@ -238,12 +280,14 @@ func TestWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) {
 	r.expectDigests("worker", "v3")
 }
 
-func TestRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) {
+func TestRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) { inBothFormats(t, testRefreshIsNotBlamedForTheImageThatItRepairs) }
+
+func testRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) {
 	r := newMigratedShop(t, shopWithWorker)
 	r.refresh("", "crashes-worker")
 	r.expect("shop open")
 	r.end("migrate", "complete")
-	r.expect("shop Stalled")
+	r.expect(r.failedRefresh())
 	r.refresh("", "v3")
 	r.expect("shop open")
 	r.end("migrate", "complete")
@@ -254,24 +298,34 @@ func TestRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) {
 	r.expectDigests("worker", "v3")
 }
 
-func TestRemovingADigestResolvesTheTag(t *testing.T) {
+func TestRemovingADigestResolvesTheTag(t *testing.T) { inBothFormats(t, testRemovingADigestResolvesTheTag) }
+
+func testRemovingADigestResolvesTheTag(t *testing.T) {
 	const stack = "shop\n  web ends:main"
 	r := newReleaseWorld(t, stack)
 	r.refresh("", "crashes-web")
-	r.expect("shop Stalled")
+	r.expect(r.failedRefresh())
 	r.deploy(stack+"@sha256:old", "")
 	r.do("tag ends:main fixed", "")
 	r.deploy(stack, "")
 	r.expectDigests("web", "fixed")
 }
 
-func TestRefreshNamesATagThatWasRolledBack(t *testing.T) {
+func TestRefreshNamesATagThatWasRolledBack(t *testing.T) { inBothFormats(t, testRefreshNamesATagThatWasRolledBack) }
+
+func testRefreshNamesATagThatWasRolledBack(t *testing.T) {
 	r := newReleaseWorld(t, "shop\n  web web:1")
 	r.deploy("shop\n  web crash:2", "shop RolledBack")
-	r.expectText(r.refresh("", "v2"), "shop/web was rolled back from crash:2, which is not refreshed")
+	want := "shop/web: crash:2 is still at sha256:crash:2, which was rolled back"
+	if r.format == formatWithPins {
+		want = "shop/web was rolled back from crash:2, which is not refreshed"
+	}
+	r.expectText(r.refresh("", "v2"), want)
 }
 
-func TestRefreshSaysThatItSkipsCanarySteps(t *testing.T) {
+func TestRefreshSaysThatItSkipsCanarySteps(t *testing.T) { inBothFormats(t, testRefreshSaysThatItSkipsCanarySteps) }
+
+func testRefreshSaysThatItSkipsCanarySteps(t *testing.T) {
 	r := newReleaseWorld(t, "shop\n  web ends:main replicas=3 canary=1,promote")
 	r.expectText(r.refresh("", "v2"), "WITHOUT its canary")
 }

@@ -125,9 +125,29 @@ func PinImages(v *state.View, stack string, refs []ImageRef) state.Item {
 	return images.Pin(v, stack, refs)
 }
 
-// Refresh pins newly resolved digests and restarts the services whose images changed.
+// Refresh deploys the newly resolved digests of a stack's tags.
 func Refresh(v *state.View, stack string, refs []ImageRef, now time.Time) (items []state.Item, message string) {
-	return images.Refresh(v, stack, refs, now)
+	r, err := operate.Refresh(v, RefreshRequest{Stack: stack, Images: refs}, now)
+	switch {
+	case err != nil:
+		return nil, err.Error()
+	case len(r.Changes) == 0:
+		return nil, r.Message
+	}
+	return []state.Item{r.Changes}, r.Message
+}
+
+// PlanRefresh is [Refresh] with options, and with the details that policy needs.
+func PlanRefresh(v *state.View, req RefreshRequest, now time.Time) (RefreshResult, error) {
+	return operate.Refresh(v, req, now)
+}
+
+// Unpin lets a stack follow Git again. The caller writes the stack in one item with the returned changes.
+func Unpin(v *state.View, s *state.Stack) state.Item { return operate.Unpin(v, s) }
+
+// WithDigestsOf returns a rendered stack whose tags have the digests that they ran with in an earlier release.
+func WithDigestsOf(v *state.View, rendered *manifest.Stack, release string) manifest.Stack {
+	return images.WithDigestsOf(v, rendered, release)
 }
 
 // OpenUpdateGate returns the changes that start the update and the refreshes that a snapshot covers.

@@ -35,6 +35,10 @@ type (
 	LeaseWatch = lease.Watch
 	// ImageRef is the image of one container of a deployed service.
 	ImageRef = images.Ref
+	// RefreshRequest asks for the digests that tags point to now.
+	RefreshRequest = images.Request
+	// RefreshResult is what a refresh does.
+	RefreshResult = images.Result
 	// BuildPhase is the state of a build.
 	BuildPhase = builds.BuildPhase
 	// Build is the record of one image, by [BuildName].

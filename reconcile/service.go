@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -261,6 +262,7 @@ func (s *serviceRun) blockUpdate(why state.Reason) {
 
 // beginUpdate starts the rollout of another spec.
 func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
+	before := *svc
 	old, next := s.ix.spec(svc.Target), s.ix.spec(want)
 	if old != nil && next != nil {
 		svc.Scale = deployment.InitialScale(*svc, old, next)
@@ -274,12 +276,8 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 	rollout.Retry(svc)
 	transition.Begin(svc, s.now.Log)
 	svc.Stage, svc.StageAt, svc.Metrics, svc.Asked, svc.Halted = 0, time.Time{}, nil, nil, nil
-	if stable := s.ix.spec(svc.Stable); stable != nil && next != nil && len(rollout.Steps(next)) > 0 {
-		if isSameVersion := manifest.EffectOf(stable, next) != manifest.Replace; isSameVersion { // added replicas are no canaries
-			svc.Stage = len(rollout.Steps(next))
-		}
-	}
-	if deployment.IsOneTimeJob(next) && !alreadyRan {
+	s.selectSteps(svc, &before)
+	if deployment.IsOneTimeJob(next) && !alreadyRan && !images.ChangesOnlyNextRun(old, next) {
 		if _, failed := s.lastRun(s.key, last); failed {
 			svc.Restart++ // even an in-place change retries a failed job
 		}
@@ -287,6 +285,7 @@ func (s *serviceRun) beginUpdate(svc *state.Service, want string) {
 	// The stack returns to a version that has served. That needs no canary, and must not fall back to the failed one.
 	if deployment.WentBack(s.next) && next != nil && !next.Job() {
 		svc.Stable, svc.StableRevision, svc.Aside = want, svc.Revision, nil
+		svc.FormerStable = ""
 	}
 	if alreadyRan && last != want {
 		transition.SkipRun(svc, last)

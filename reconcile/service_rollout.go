@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -151,6 +152,9 @@ func (s *serviceDraft) replaceAllAtOnce(in *rollout.Input) {
 // addWaits adds what the rollout waits for, and which slots keep the stable spec meanwhile.
 func (s *serviceDraft) addWaits(in *rollout.Input) {
 	in.Hold = cmp.Or(s.holdReason(s.svc, s.target), s.holdRerun(s.svc, s.target))
+	if isRotating := s.svc.FormerStable != ""; isRotating && in.Hold.ID == rollout.ReasonHalted { // the step still stays
+		in.Hold = state.Reason{}
+	}
 	in.Unplaced = isPausedForPlacement(s.svc)
 	s.markPredecessors(s.svc, s.target, s.slots)
 	if !in.CanRollBack {
@@ -159,8 +163,8 @@ func (s *serviceDraft) addWaits(in *rollout.Input) {
 	in.Gate = s.gate
 	in.MayRunStable = func(slot int) bool { return s.mayRunStable(s.svc, s.target, slot) }
 	rollout.Hold(in.Service, s.target, s.slots)
-	if stable, ok := s.spec(s.svc.Stable); ok && (s.target.BlueGreen != nil || s.target.Autoscale != nil) {
-		in.InPlace = manifest.EffectOf(stable, s.target) != manifest.Replace
+	if s.target.BlueGreen != nil || s.target.Autoscale != nil {
+		in.InPlace = images.EffectOf(s.v, s.name, s.svc.Stable, s.target) != manifest.Replace
 	}
 }
 

@@ -58,9 +58,6 @@ func UncheckedServices(in Intake, p Plan) []string {
 
 // awaitsBaseline reports whether a deployment must change nothing yet, because its sites are being requested.
 func (s *stackRun) awaitsBaseline() bool {
-	if s.dry != nil {
-		return false
-	}
 	until := answers.AwaitedBaseline(&s.sites, &s.entry, s.now.Log)
 	s.plan.WakeAt(s.name, until)
 	return !until.IsZero()
@@ -68,9 +65,7 @@ func (s *stackRun) awaitsBaseline() bool {
 
 // trackWorkingSites updates the set of sites by which the deployment is evaluated.
 func (s *stackRun) trackWorkingSites() {
-	if s.dry == nil {
-		s.next.Sites = answers.WorkingSites(&s.sites, &s.next, s.now.Log)
-	}
+	s.next.Sites = answers.WorkingSites(&s.sites, &s.next, s.now.Log)
 }
 
 // checkAnswers returns what clients get from the ports of the stack, and from the sites on its networks.
@@ -156,7 +151,7 @@ func (s *stackRun) watchRemoval(isLast bool) bool {
 
 // updateExemptions decides which failures of checks, ports and sites do not count against the service's tasks.
 func (s *serviceRun) updateExemptions(svc *state.Service) {
-	if s.dry != nil || s.v.Format < state.ImageChecksFormat {
+	if s.v.Format < state.ImageChecksFormat {
 		return
 	}
 	svc.WaivedCheck = answers.WaivedCheck(s.v, s.key, svc)
@@ -179,7 +174,7 @@ func (s *serviceRun) admitTasks(svc *state.Service) {
 	svc.Withheld = nil
 	for _, e := range s.v.TasksOf(s.key) {
 		isWithheld := slices.Contains(before, e.Value.Gen) && e.Value.Desired != state.DesiredStop
-		if isWithheld && s.dry == nil && !answers.HasPassed(&s.sites, &e.Value, s.trialsOf(&e.Value)) {
+		if isWithheld && !answers.HasPassed(&s.sites, &e.Value, s.trialsOf(&e.Value)) {
 			svc.Withheld = append(svc.Withheld, e.Value.Gen)
 			isSuccessor := svc.Stable == "" // the service that it replaces may still serve
 			svc.AwaitsCaller = svc.AwaitsCaller || !isSuccessor && s.mayAwaitCaller(&e.Value)
@@ -206,7 +201,7 @@ func (s *serviceRun) mayAwaitCaller(t *state.Task) bool {
 
 // withholdTasks keeps traffic from the tasks that this plan has created after a generation, if they must answer first.
 func (s *serviceRun) withholdTasks(svc *state.Service, target *manifest.Service, after int) {
-	isUpdate := svc.Step == state.StepUpdating && svc.Bad == "" && s.next.Pinned == nil && deployment.IsOpen(&s.next)
+	isUpdate := svc.Step == state.StepUpdating && svc.Bad == "" && !s.next.IsRollback() && deployment.IsOpen(&s.next)
 	if svc.Gen == after || !isUpdate || s.isKept || !s.hasSites() || len(s.sites.Trials(&s.next, target, "")) == 0 {
 		return
 	}
@@ -238,7 +233,7 @@ func (s *stackRun) databasesOfWorkingImage(svc *state.Service, old, spec *manife
 	failsItself := func(site state.Site) bool {
 		return site.Service == spec.Name && site.Proxy == "" && site.Grade == state.SiteFailing
 	}
-	if old.Main().Image == spec.Main().Image || deployment.HasFailed(svc) || slices.ContainsFunc(sites.Of(s.v, s.name), failsItself) {
+	if old.Main().Reference() == spec.Main().Reference() || deployment.HasFailed(svc) || slices.ContainsFunc(sites.Of(s.v, s.name), failsItself) {
 		return ""
 	}
 	return strings.Join(migration.MigratableDatabases(s.v, s.name, spec), ", ")

@@ -6,9 +6,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
-	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -120,7 +120,7 @@ func (s *serviceRun) gatherSlots(
 // stops waiting for a dependency.
 func (s *serviceRun) needsStableSpec(t *rollout.Task, svc *state.Service, target *manifest.Service) bool {
 	isNewAndDeployed := t.Done.IsZero() && t.Spec == svc.Stable && !target.Job()
-	return isNewAndDeployed && s.dry == nil && dependency.GateOfUpdate(s.v, s.name, target).ID != ""
+	return isNewAndDeployed && s.isGated
 }
 
 // markDisplaced records that a task must leave its node.
@@ -148,10 +148,7 @@ func (s *serviceRun) compareWithTarget(t *rollout.Task, target *manifest.Service
 	t.Alone = ok && t.Current && was.Exclusive
 	effect, compared := effects[t.Spec]
 	if !compared {
-		effect = manifest.Replace
-		if ok {
-			effect = manifest.EffectOf(was, target)
-		}
+		effect = images.EffectOf(s.v, s.name, t.Spec, target)
 		effects[t.Spec] = effect
 	}
 	t.Outdated = effect == manifest.Replace || ok && t.Report.Phase == state.PhaseFailed && deployment.MayRepairJob(was, target)

@@ -32,6 +32,7 @@ var serviceSteps = []decisionStep[serviceDraft]{
 	{endIf: (*serviceDraft).yieldToPreemption, dryRun: skips},
 	{endIf: (*serviceDraft).lacksTarget},
 	{do: (*serviceDraft).adoptTarget},
+	{endIf: (*serviceDraft).rotateStableSpec, dryRun: skips},
 	{do: (*serviceDraft).trackPins, dryRun: skips},
 	{do: (*serviceDraft).admitAnsweringTasks, dryRun: skips},
 	{do: (*serviceDraft).admitAllTasks, dryRun: adds},

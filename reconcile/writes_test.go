@@ -89,7 +89,12 @@ func TestWrittenFilesKeepAReplicaOnItsNode(t *testing.T) {
 
 // threeNodes returns a world, and a function that runs a command of the scenario files in it.
 func threeNodes(t *testing.T) (w *world, run func(line, input string) string) {
+	return threeNodesInFormat(t, state.Format)
+}
+
+func threeNodesInFormat(t *testing.T, format int) (w *world, run func(line, input string) string) {
 	w = &world{t: t, state: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), last: map[string]reconcile.Intake{}}
+	w.format = format
 	run = func(line, input string) string {
 		cmd, args, _ := datadriven.ParseLine(line)
 		return w.run(t, &datadriven.TestData{Cmd: cmd, CmdArgs: args, Input: input})

@@ -60,7 +60,7 @@ const (
 	OpRotate          OperationKind = "rotate"            // What: new keys for authority, gossip or overlay
 	OpAccessCreate    OperationKind = "access.create"     // Access
 	OpAccessRemove    OperationKind = "access.remove"     // Token: the name or id of an access token
-	OpRefresh         OperationKind = "refresh"           // Stack, Service (empty = all): resolve image tags again
+	OpRefresh         OperationKind = "refresh"           // Stack, Service (empty = all), Canary: resolve image tags again
 	OpNetworkEnable   OperationKind = "network.enable"    // Stack, Service (empty = all), Network
 	OpNetworkDisable  OperationKind = "network.disable"   // Stack, Service (empty = all)
 	OpRestoreApprove  OperationKind = "restore.approve"   // Node (optional): a restricted worker to trust
@@ -84,6 +84,7 @@ type Operation struct {
 	Force      bool          `json:"force,omitempty"`  // although services use it, the node has data, or nodes need the old authority
 	Full       bool          `json:"full,omitempty"`   // all steps of the canary
 	Fresh      bool          `json:"fresh,omitempty"`  // restart without the files that the containers wrote
+	Canary     bool          `json:"canary,omitempty"` // refresh with the canary or blue-green steps
 	Node       string        `json:"node,omitempty"`   // id or name
 	// Labels are set, Unlabel are names of those that are taken away. All other labels of the node stay.
 	Labels  map[string]string `json:"labels,omitempty"`

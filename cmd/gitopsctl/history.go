@@ -109,10 +109,26 @@ func (c *cli) subjectsOf(ctx context.Context, stack string) map[string]string {
 
 func outcomeReason(o state.Outcome) string {
 	if o.Reason.ID == "" && o.Reason.Message == "" {
-		return o.Trigger.String()
+		return describeTrigger(o.Trigger)
 	}
 	if o.Trigger.Kind != "" && o.Kind != "" {
-		return o.Trigger.String() + ": " + reason(o.Reason)
+		return describeTrigger(o.Trigger) + ": " + reason(o.Reason)
 	}
 	return reason(o.Reason)
+}
+
+// describeTrigger names a change with its whole digests, which can be written into image:.
+func describeTrigger(t state.Trigger) string {
+	switch {
+	case t.Kind != state.TriggerImage:
+		return t.String()
+	case t.Digests == "":
+		return t.String() + " (digest not recorded)"
+	}
+	return "the new image " + t.Digests
+}
+
+// isNote reports whether a reason only adds information to a Deployed outcome.
+func isNote(why state.Reason) bool {
+	return why.ID == reconcile.ReasonCheckpointSkipped || why.ID == reconcile.ReasonEarlierDigest
 }

@@ -12,10 +12,10 @@ func (c *cli) rollbackCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollback STACK [REVISION]",
 		Short: "Roll a stack back and pin it",
-		Long: `Roll a stack back to the last Deployed revision, or to any earlier commit of its source, following
-the rollback policy of its services. The stack ignores new commits until you run unpin. To roll back
-further, specify a commit. Undoing the last deployment also restores its secrets and variables. An
-earlier commit gets the current ones.
+		Long: `Roll a stack back to the last Deployed revision, or to any earlier commit of its source. Services
+are replaced by their update policy, without canary or blue-green steps. The stack ignores new commits
+until you run unpin. To roll back further, specify a commit. Undoing the last deployment also restores
+its secrets, variables and digests. An earlier commit gets the current secrets and variables.
 
 A revision that the current policy denies is not started. One that would need approval as a commit,
 such as one that puts data at risk, needs --force. It then runs with the values that it had.

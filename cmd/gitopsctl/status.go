@@ -320,7 +320,7 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 		out.text = cmp.Or(api.LabelOf(&s), activity(s.Outcome))
 	}
 	field("Outcome", out)
-	if s.Outcome.Reason.ID == reconcile.ReasonCheckpointSkipped {
+	if isNote(s.Outcome.Reason) {
 		field("Note", text(s.Outcome.Reason.Message))
 	}
 	field("Revision", text(runs(&s)))

@@ -186,7 +186,9 @@ func (m *machine) isScaledToZero() bool {
 // finishStep advances past a healthy step once its pause and analysis are over.
 func (m *machine) finishStep() {
 	svc := &m.out.Service
-	step := Steps(&m.in.Target)[svc.Stage]
+	m.endRotation()
+	steps := Steps(&m.in.Target)
+	step := steps[svc.Stage]
 	if step.Promote || svc.Halted != nil || m.isScaledToZero() {
 		return
 	}
@@ -197,7 +199,38 @@ func (m *machine) finishStep() {
 		return
 	}
 	transition.AdvanceStage(svc, m.in.Now)
+	if svc.SkipsSteps { // the new tasks of a blue-green rollout are ready, so the switch follows
+		svc.Stage = max(svc.Stage, len(steps)-1)
+	}
 	m.wakeAt(m.in.Now)
+}
+
+// endRotation makes the stable spec with its new secrets the one to roll back to, once no task has the former ones.
+func (m *machine) endRotation() {
+	svc := &m.out.Service
+	isUnrotated := func(t *Task) bool { return t.Spec == svc.FormerStable && t.Desired != state.DesiredStop }
+	if !slices.ContainsFunc(m.in.Slots, func(slot Slot) bool { return findTask(slot.Tasks, isUnrotated) != nil }) {
+		svc.FormerStable = ""
+	}
+}
+
+// isRotating reports whether a held slot is getting the stable spec with new secrets.
+func (m *machine) isRotating(slot Slot) bool {
+	return m.in.Service.FormerStable != "" && slot.Held.Spec == m.in.Service.Stable
+}
+
+// displaceUnrotatedTasks has the serving tasks of a blue-green rollout replaced for new secrets, as for a drain.
+func (m *machine) displaceUnrotatedTasks() {
+	if m.in.Service.FormerStable == "" || !m.isBeforeSwitch() {
+		return
+	}
+	for _, slot := range m.in.Slots {
+		for i := range slot.Tasks {
+			if t := &slot.Tasks[i]; t.Spec == m.in.Service.FormerStable {
+				t.Displaced = true
+			}
+		}
+	}
 }
 
 // isGreenReady reports whether every slot has a ready new task that has passed the monitor period.
@@ -325,7 +358,7 @@ func (m *machine) keepStableServing(slot Slot, cur *Task, old []*Task) bool {
 // PausedUntil returns the log time at which the current step's pause ends, or zero if it has none.
 func PausedUntil(svc state.Service, target *manifest.Service) time.Time {
 	pause := Steps(target)[svc.Stage].Pause.Std()
-	if pause == 0 {
+	if pause == 0 || svc.SkipsSteps {
 		return time.Time{}
 	}
 	return cmp.Or(svc.StageAt, svc.Started).Add(pause) // the first step has no StageAt

@@ -213,6 +213,7 @@ func Next(in Input) Output {
 	if m.blueGreen = m.canary && in.Target.BlueGreen != nil; m.blueGreen {
 		m.policy.StartFirst, m.policy.Parallelism, m.policy.Delay = true, 0, 0
 	}
+	m.displaceUnrotatedTasks()
 	m.evaluateFailures()
 	if m.out.Rollback {
 		return m.out

@@ -103,6 +103,11 @@ type Service struct {
 	AcceptedPorts []string `json:"acceptedPorts,omitempty" since:"12"`
 	// MayMigrate is set if the latest update of a service with sites has access to data, which a new image may migrate.
 	MayMigrate bool `json:"mayMigrate,omitempty" since:"12"`
+	// SkipsSteps is set if the latest update leaves out the canary or blue-green steps.
+	SkipsSteps bool `json:"skipsSteps,omitempty" since:"13"`
+	// FormerStable is the stable spec with its earlier secrets, until its tasks work with the new ones. Only a change of
+	// secrets during the steps of an update sets it.
+	FormerStable string `json:"formerStable,omitempty" since:"13"`
 }
 
 // Probation follows the crashes of a service during an update, and for some minutes after it. No rollout waits for it.
@@ -140,7 +145,8 @@ func (s *Service) Equal(o *Service) bool {
 		s.Asleep == o.Asleep && s.Baseline.Equal(o.Baseline) && s.Down == o.Down && s.DownSince.Equal(o.DownSince) &&
 		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former &&
 		slices.Equal(s.Withheld, o.Withheld) && s.AwaitsCaller == o.AwaitsCaller && s.Probation.equal(o.Probation) &&
-		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate
+		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate &&
+		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

@@ -138,8 +138,15 @@ type Stack struct {
 	// Undone has the updates that a deployment has ended without, while Git still has them. Later ones leave them out.
 	Undone []Undone `json:"undone,omitempty" since:"11"`
 	// Refreshes has the new digests that services get once the jobs that they await have run, oldest first.
+	// Only a refresh before [DigestsFormat] adds any.
 	Refreshes []Refresh `json:"refreshes,omitempty" since:"12"`
+	// RolledBackImages has the digests that earlier releases were rolled back from. A refresh leaves them out.
+	RolledBackImages []Refresh `json:"rolledBackImages,omitempty" since:"13"`
 }
+
+// IsRollback reports whether the applied release is an earlier one, to which the stack has returned. A refresh of a
+// pinned stack is an update.
+func (s *Stack) IsRollback() bool { return s.Pinned != nil && s.Outcome.Trigger.Digests == "" }
 
 // Refresh is a new digest for the image of a container.
 type Refresh struct {

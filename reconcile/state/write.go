@@ -81,6 +81,8 @@ func (w writer) service(s *Service) writer {
 		w = w.key("acceptedPorts").value(s.AcceptedPorts)
 	}
 	w = w.valueIfSet("mayMigrate", s.MayMigrate, true)
+	w = w.valueIfSet("skipsSteps", s.SkipsSteps, true)
+	w = w.textIfSet("formerStable", s.FormerStable)
 	return append(w, '}')
 }
 

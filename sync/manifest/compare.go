@@ -52,7 +52,7 @@ var inPlacePaths = []string{
 	"containers[].restart", "allow", "srv", "containers[].logging.sink",
 	"containers[].resources.memory", "containers[].resources.memorySwap", "containers[].resources.cpu",
 	"containers[].resources.pids", "containers[].resources.reserveMemory", "containers[].resources.reserveCPU",
-	"containers[].resources.generic", "containers[].preStop", "containers[].stopDelay",
+	"containers[].resources.generic", "containers[].preStop", "containers[].stopDelay", "containers[].nextImageDigest",
 }
 
 // Compare returns the largest effect of the changes from old to new, and the changed fields in path order. It omits the

@@ -8,6 +8,11 @@ type Container struct {
 	Runtime    string `json:"runtime,omitempty"`    // containerd shim, such as io.containerd.runsc.v1; empty = runc
 	PullPolicy string `json:"pullPolicy,omitempty"` // "" (missing), always, never
 
+	// Digest is the digest of Image that a refresh has chosen. It does not come from Git.
+	Digest string `json:"imageDigest,omitempty" since:"13"`
+	// NextDigest overrides Digest for the next run of a one-time job. A change of it starts no run.
+	NextDigest string `json:"nextImageDigest,omitempty" since:"13"`
+
 	// Builds produce the image. The last one yields it; the others are its additional contexts.
 	Builds []Build `json:"builds,omitempty"`
 

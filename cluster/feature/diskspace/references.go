@@ -77,7 +77,7 @@ func findReferences(v *state.View) references {
 				if c.IsBuilt() {
 					build, _ := reconcile.Builds.Get(v, reconcile.BuildName(stack, &c))
 					images.add(build.Value.Digest, ref.depth, stack)
-				} else if _, digest, isPinned := strings.Cut(c.Image, "@"); isPinned {
+				} else if _, digest, isPinned := strings.Cut(c.Reference(), "@"); isPinned {
 					images.add(digest, ref.depth, stack)
 				}
 			}

@@ -440,7 +440,7 @@ func (p *planner) startBeforeUpdate(name string) {
 func imagesOf(spec *manifest.Service) string {
 	var images []string
 	for i := range spec.Containers {
-		images = append(images, spec.Containers[i].Image)
+		images = append(images, spec.Containers[i].Reference())
 	}
 	return strings.Join(images, " ")
 }

@@ -48,13 +48,13 @@ func CheckpointFor(v *state.View, t state.Task, digests map[string]string) (api.
 	if spec.Job() { // whatever its own image, it may migrate for another service
 		before := stableRelease(v, stack)
 		request.Previous = imagesOf(v.ServiceSpec(before.Services[t.Service]))
-		return request, stack.Pinned == nil && !hasImages(v, rel, releaseImages(v, before))
+		return request, !stack.IsRollback() && !hasImages(v, rel, releaseImages(v, before))
 	}
 
 	previous := predecessorOf(v, t)
 	if previous == nil { // it was stopped; after a failure or a rollback, the data may not be the stable version's
 		request.Previous = imagesOf(stable)
-		isKnown := request.Previous != "" && !svc.Value.Migrated && stack.Pinned == nil
+		isKnown := request.Previous != "" && !svc.Value.Migrated && !stack.IsRollback()
 		return request, isKnown && request.Previous != imagesOf(spec)
 	}
 	request.Previous = imagesOf(v.ServiceSpec(previous.Spec))

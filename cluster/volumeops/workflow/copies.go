@@ -174,7 +174,12 @@ func rollbackCommandFor(v *state.View, c *state.Copy) string {
 		}
 		return "gitopsctl volume recover " + c.ID
 	}
-	if _, plan, err := PlanRollback(v, c.Stack, o.Revision.Commit); err != nil || len(plan.Lacks) > 0 {
+	op, plan, err := PlanRollback(v, c.Stack, o.Revision.Commit)
+	if err != nil || len(plan.Lacks) > 0 {
+		return ""
+	}
+	wanted := releaseImages(v, &v.Releases.Ref(o.Release).Value)
+	if !hasImages(v, &v.Releases.Ref(op.Rollback.Release).Value, wanted) { // the commit names a later refresh
 		return ""
 	}
 	return fmt.Sprintf("gitopsctl rollback %s %.8s --with-data", c.Stack, o.Revision.Commit)

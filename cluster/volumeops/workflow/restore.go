@@ -120,7 +120,7 @@ func findPoint(v *state.View, stack string, target state.Outcome) Operation {
 // IsRolledBack reports whether the stack is pinned to the operation's revision.
 func (op *Operation) IsRolledBack(v *state.View) bool {
 	stack, _ := applied(v, op.Stack)
-	return stack.Pinned != nil && stack.Applied.Revision.Commit == op.Rollback.Revision.Commit
+	return stack.IsRollback() && stack.Applied.Revision.Commit == op.Rollback.Revision.Commit
 }
 
 // neededPoint returns the backup that a rollback with data restores by default, or an empty operation.
@@ -133,13 +133,13 @@ func neededPoint(v *state.View, name string) Operation {
 }
 
 func rollbackTarget(v *state.View, stack *state.Stack, revision string) (state.Outcome, bool) {
-	if revision == "" && stack.Pinned != nil && stack.Pinned.ID != reconcile.ReasonRolledBack { // the code is back already
+	if revision == "" && stack.IsRollback() && stack.Pinned.ID != reconcile.ReasonRolledBack { // the code is back already
 		revision = stack.Applied.Revision.Commit
 	}
 	if bump, found := lastBump(v, stack); revision == "" && found {
 		return bump, true
 	}
-	if revision == "" && stack.Pinned != nil {
+	if revision == "" && stack.IsRollback() {
 		revision = stack.Applied.Revision.Commit
 	}
 	return reconcile.RollbackTarget(v, *stack, revision)

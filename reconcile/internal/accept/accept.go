@@ -96,7 +96,9 @@ func Revision(v *state.View, in Intake) plan.Plan {
 	if !ok {
 		return plan.Plan{}
 	}
-	if !in.CarriedOver {
+	if in.CarriedOver {
+		in.Bundle = withDigests(v, in.Bundle) // a refresh may have come in between
+	} else {
 		in.Bundle = CarryOver(v, in.Bundle, in.Format)
 	}
 	in.Bundle = withUnreadableStacks(v, in)

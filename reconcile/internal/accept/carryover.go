@@ -14,14 +14,14 @@ import (
 const seedChangedRule = "seed-changed"
 
 // CarryOver adapts a freshly rendered bundle to the deployed stacks, so that a newer renderer alone
-// changes none of them, and adds notices about changes that have no effect. The format is the newest
-// log format that all nodes read; 0 means that of this build. CarryOver is idempotent and does not
-// modify b.
+// changes none of them, and adds notices about changes that have no effect. Tags keep their refreshed
+// digests. The format is the newest log format that all nodes read; 0 means that of this build.
+// CarryOver is idempotent and does not modify b.
 func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
-	b = limitNestedMounts(v, keepWorkCopies(v, b), format)
+	b = limitNestedMounts(v, keepWorkCopies(v, withoutDigests(b)), format)
 	plain, changed := compat.WithoutWrites(v, compat.WithoutRestarts(v, b), format)
 	adapted := compat.RestoreWrites(v, adaptStacks(v, compat.AdaptBundle(v, plain, format), format), b, changed, format)
-	return compat.RestoreRestarts(v, adapted, b, format)
+	return withDigests(v, compat.RestoreRestarts(v, adapted, b, format))
 }
 
 func adaptStacks(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {

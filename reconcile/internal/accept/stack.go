@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -46,6 +47,8 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	old := &entry.Value
 	next := a.listedStack(*old, f)
 	release := a.evaluate(old, &next.Wanted, spec, problems)
+	a.keepApproval(old, &next, spec)
+	images.Remember(a.v, &next)
 	frozen, isGated := a.findDelay(old, &next, spec, &release)
 	if frozen != nil && !deployment.WentBack(next) || next.Wanted.Decision != state.DecisionAccepted {
 		next.Wanted.Problems = append(next.Wanted.Problems, a.pendingSecrets(old)...)

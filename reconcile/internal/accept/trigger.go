@@ -88,11 +88,10 @@ func (a *acceptance) unrenderedSince(last state.Outcome, isNewCommit bool) time.
 	return last.Started
 }
 
-// differsOnlyInValues reports whether two renderings have the same services, apart from the values of their secrets.
+// differsOnlyInValues reports whether two renderings have the same services, apart from the values of their secrets
+// and their refreshed digests.
 func differsOnlyInValues(before, after *manifest.Stack) bool {
-	isSetting := func(c manifest.Change) bool {
-		return !strings.Contains(c.Path, ".secrets[") || !strings.HasSuffix(c.Path, ".ref")
-	}
+	isSetting := func(c manifest.Change) bool { return deployment.KindOf(c) == deployment.NewSettings }
 	for i := range after.Services {
 		old := before.Service(after.Services[i].Name)
 		if old == nil {

@@ -58,6 +58,7 @@ func FindDeployed(v *state.View, name string) *Deployed {
 	if !out.IsKnown && e.Value.Applied != nil {
 		out.Stack, out.IsKnown = v.Rendered(e.Value.Applied.Release)
 	}
+	out.Stack = out.Stack.AsInGit()
 	out.MayBeOld = out.IsKnown && !e.Value.AsRendered
 	return out
 }

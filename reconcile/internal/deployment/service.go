@@ -10,9 +10,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// BeginRollout starts a new rollout of the service's target.
-func BeginRollout(svc *state.Service, now time.Time) { transition.Begin(svc, now) }
-
 // Restart starts a rollout that replaces all tasks of the service, and clears its reason.
 func Restart(svc *state.Service, now time.Time) {
 	svc.Reason = state.Reason{}

@@ -82,7 +82,8 @@ func Begin(s *state.Stack, to state.Applied, trigger state.Trigger, now time.Tim
 // was deployed without the failed update. Neither does a value that an unfinished commit was waiting for.
 func isSeparateDeployment(last, next state.Outcome) bool {
 	isPartial := last.Kind == state.Deployed && last.Working != ""
-	if last.Revision != next.Revision || isPartial || IsUnfinishedRollback(last) || next.Trigger.Kind == state.TriggerImage {
+	isRefresh := next.Trigger.Kind == state.TriggerImage && (next.Trigger.Digests == "" || next.Trigger != last.Trigger)
+	if last.Revision != next.Revision || isPartial || IsUnfinishedRollback(last) || isRefresh {
 		return true
 	}
 	return last.Release != next.Release && (last.Trigger.Kind != "" || next.Trigger.Kind != "")
@@ -156,7 +157,7 @@ func Latest(s *state.Stack) (o state.Outcome, isFromHistory bool) {
 }
 
 // RecordMovedTags starts a deployment for tags that lead to new images, and reports whether it did. During another
-// deployment they are part of it.
+// deployment they are part of it. Only a refresh before log format 13 needs it.
 func RecordMovedTags(v *state.View, s *state.Stack, images []string, now time.Time) bool {
 	isSettled := s.Outcome.Kind == state.Deployed || s.Outcome.Trigger.Kind == state.TriggerImage
 	if len(images) == 0 || !isSettled || s.Pinned != nil || v.Format < state.TriggersFormat {

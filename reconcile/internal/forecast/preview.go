@@ -176,7 +176,8 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 			out = append(out, step)
 			continue
 		}
-		effect, fields := manifest.Compare(&was.Value.Service, &spec.Value.Service)
+		_, fields := manifest.Compare(was.Value.Service.AsInGit(), spec.Value.Service.AsInGit())
+		effect := images.EffectOf(after, s.Stack, svc.Value.Target, &spec.Value.Service)
 		step.Fields = fields
 		step.Action = plan.ActReplace
 		step.Reason.ID = plan.ReasonRevision
@@ -210,6 +211,12 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 				update = "from its next run"
 			}
 			step.Reason.Message = update + describeDigests(before, s.Stack, next)
+			earlier := images.EarlierDigests(after, s.Stack, svc.Value.Target, rel.Value.Services[name])
+			if len(earlier) > 0 && s.Cause == plan.CauseRevision {
+				note := images.ExplainEarlier(s.Stack, earlier)
+				step.Reason.Message += "; " + note.Message
+				step.Reason.Next = note.Next
+			}
 		}
 		out = append(out, step)
 	}
@@ -260,10 +267,9 @@ func countReleasedByPartition(v *state.View, svc state.Service, next *manifest.S
 func restartedDependents(before, after *state.View, stack string, rel state.Release) map[string]string {
 	out := map[string]string{}
 	replaced := func(name string) bool {
-		was, known := before.Specs.Get(lookup.Service(before, state.ServiceKey(stack, name)).Target)
-		spec, _ := after.Specs.Get(rel.Services[name])
-		effect := manifest.EffectOf(&was.Value.Service, &spec.Value.Service)
-		return out[name] != "" || known && effect == manifest.Replace
+		was := lookup.Service(before, state.ServiceKey(stack, name)).Target
+		effect := images.EffectOf(after, stack, was, after.ServiceSpec(rel.Services[name]))
+		return out[name] != "" || before.Specs.Has(was) && effect == manifest.Replace
 	}
 	for more := true; more; {
 		more = false
@@ -372,13 +378,11 @@ func describeDigests(v *state.View, stack string, spec *manifest.Service) string
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
 		if digest := images.CurrentDigest(v, stack, spec.Name, c); digest != "" && images.FollowsTag(c) {
-			fmt.Fprintf(&out, "; image %s may change from %s (pull_policy: always)", c.Image, shortDigest(digest))
+			fmt.Fprintf(&out, "; image %s may change from %s (pull_policy: always)", c.Image, deployment.ShortDigest(digest))
 		}
 	}
 	return out.String()
 }
-
-func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
 
 // changesAccessRules reports whether a release has other access rules than the applied one. A plan always shows them,
 // because they affect other stacks.

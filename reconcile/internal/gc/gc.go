@@ -47,6 +47,7 @@ func Collect(v *state.View) plan.Plan {
 	}
 	for _, s := range v.Services.All() {
 		specs[s.Value.Target], specs[s.Value.Stable] = true, true
+		specs[s.Value.FormerStable] = true
 		if k := s.Value.Kept; k != nil {
 			specs[k.Spec] = true
 		}

@@ -13,8 +13,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file runs the jobs that a service awaits before it gets a new digest of the same tag. The old digest stays pinned
-// until they have completed, so that a lost replica comes back as it was.
+// This file runs the jobs that a service awaits before it gets a digest that no spec has: one that pull_policy: always
+// has resolved, or that of a refresh before log format 13. The old digest stays pinned until they have completed, so
+// that a lost replica comes back as it was.
 
 // ReasonResolving is given for a task that is prepared only to find the digest of a tag; see [Pulled].
 const ReasonResolving = "task.resolving"
@@ -23,8 +24,11 @@ const ReasonResolving = "task.resolving"
 const refreshesFormat = 12
 
 // AwaitedJobs returns the jobs that must complete before a service starts, directly or through its dependencies.
-func AwaitedJobs(v *state.View, stack, service string) (jobs []string) {
-	release := lookup.Applied(v, stack)
+func AwaitedJobs(v *state.View, stack, service string) []string {
+	return awaitedJobs(v, lookup.Applied(v, stack), service)
+}
+
+func awaitedJobs(v *state.View, release *state.Release, service string) (jobs []string) {
 	if v.ServiceSpec(release.Services[service]).Job() {
 		return nil
 	}
@@ -100,18 +104,24 @@ func newestFor(c *manifest.Container, refreshes []state.Refresh) state.Refresh {
 	return state.Refresh{}
 }
 
-// hasOtherDigests reports whether the next run of a job would have other images than its last one.
-func hasOtherDigests(v *state.View, stack string, job *state.Service, refreshes []state.Refresh) bool {
-	spec := v.ServiceSpec(job.Target)
-	var last state.Task
-	for _, t := range v.TasksOf(state.ServiceKey(stack, spec.Name)) {
-		if t.Value.Spec == job.Target && t.Value.Restart == job.Restart && t.Value.Gen > last.Gen {
+// lastRun returns the newest task of a job's current run, or the zero value.
+func lastRun(v *state.View, stack string, job *state.Service) (last state.Task) {
+	for _, t := range v.TasksOf(state.ServiceKey(stack, v.ServiceSpec(job.Target).Name)) {
+		isCurrent := t.Value.Spec == job.Target && t.Value.Restart == job.Restart
+		if isCurrent && t.Value.Gen > last.Gen {
 			last = t.Value
 		}
 	}
+	return last
+}
+
+// hasOtherDigests reports whether the next run of a job would have other images than its last one.
+func hasOtherDigests(v *state.View, stack string, job *state.Service, refreshes []state.Refresh) bool {
+	spec := v.ServiceSpec(job.Target)
+	last := lastRun(v, stack, job)
 	return slices.ContainsFunc(spec.Containers, func(c manifest.Container) bool {
 		refresh := newestFor(&c, refreshes)
-		ran := cmp.Or(last.Images[c.Name], lookup.Report(v, last.ID).Images[c.Name])
+		ran := digestOfTask(v, &last, c.Name)
 		if ran == "" { // its tasks have gone with their node, or it could not start
 			return job.Started.Before(refresh.At)
 		}
@@ -217,23 +227,4 @@ func restartWith(v *state.View, stack, name string, refreshes []state.Refresh, n
 		svc.Reason = e.Value.Reason
 	}
 	return append(item, state.Put(key, e.Version, svc))
-}
-
-// JobsBefore maps each service that gets one of the digests only after its jobs to those that will run again.
-func JobsBefore(v *state.View, stack string, refs []Ref, now time.Time) map[string][]string {
-	var refreshes []state.Refresh
-	for _, ref := range refs {
-		refreshes = append(refreshes, ref.asRefresh(now))
-	}
-	jobs := map[string][]string{}
-	for _, ref := range refs {
-		if canAwaitJobs(v) && isNew(v, stack, ref) && len(AwaitedJobs(v, stack, ref.Service)) > 0 {
-			jobs[ref.Service] = WaitOf(v, stack, ref.Service, refreshes).outdated
-		}
-	}
-	return jobs
-}
-
-func (r Ref) asRefresh(now time.Time) state.Refresh {
-	return state.Refresh{Service: r.Service, Container: r.Container, Image: r.Image, Digest: r.Digest, At: now}
 }

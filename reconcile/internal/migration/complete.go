@@ -56,7 +56,7 @@ func updatedService(c *state.Copy) string {
 func imagesOf(spec *manifest.Service) string {
 	var images []string
 	for i := range spec.Containers {
-		images = append(images, spec.Containers[i].Image)
+		images = append(images, spec.Containers[i].Reference())
 	}
 	return strings.Join(images, " ")
 }

@@ -139,7 +139,7 @@ func DatabasesOfUndoneImages(v *state.View, s *state.Stack) (keys []string) {
 	for _, name := range release.Value.Names() {
 		svc, _ := v.Services.Get(state.ServiceKey(s.Name, name))
 		undone, current := v.FindSpec(release.Value.Services[name]), v.FindSpec(svc.Value.Target)
-		if undone != nil && current != nil && undone.Main().Image != current.Main().Image {
+		if undone != nil && current != nil && undone.Main().Reference() != current.Main().Reference() {
 			keys = append(keys, MigratableDatabases(v, s.Name, undone)...)
 		}
 	}

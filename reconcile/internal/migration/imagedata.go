@@ -49,10 +49,10 @@ func FindMovedImageData(v *state.View, stack *state.Stack, key string, svc *stat
 
 // returnsToImage reports whether an update goes back to an image that was deployed before, and so to its data.
 func returnsToImage(v *state.View, stack *state.Stack, old, next *rollout.Task) bool {
-	image := v.ServiceSpec(next.Spec).Main().Image
-	return image != v.ServiceSpec(old.Spec).Main().Image && slices.ContainsFunc(stack.History, func(o state.Outcome) bool {
+	image := v.ServiceSpec(next.Spec).Main().Reference()
+	return image != v.ServiceSpec(old.Spec).Main().Reference() && slices.ContainsFunc(stack.History, func(o state.Outcome) bool {
 		spec := v.Specs.Ref(lookup.ReleaseByHash(v, o.Release).Services[next.Service])
-		return o.Kind == state.Deployed && spec != nil && spec.Value.Service.Main().Image == image
+		return o.Kind == state.Deployed && spec != nil && spec.Value.Service.Main().Reference() == image
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -124,6 +125,9 @@ func OfferData(v *state.View, stack, service string) string {
 // CheckpointLeftBy returns the checkpoint with which a service left the images of a spec, unless it was restored, or
 // nil. Those images would thus start on data that newer ones have used.
 func CheckpointLeftBy(v *state.View, stack string, spec *manifest.Service) *state.Copy {
+	if resolvesAgain(v, stack, spec) {
+		return nil
+	}
 	all := slices.DeleteFunc(state.CopiesOf(v, stack), func(c state.Copy) bool {
 		return c.Kind != state.CopyCheckpoint || c.IsInterim || c.Images[spec.Name] != imagesOf(spec)
 	})
@@ -133,6 +137,14 @@ func CheckpointLeftBy(v *state.View, stack string, spec *manifest.Service) *stat
 		return nil
 	}
 	return &all[at]
+}
+
+// resolvesAgain reports whether a spec with pull_policy: always follows a refreshed one. Its tag then does not stand for
+// the image that the refresh has replaced.
+func resolvesAgain(v *state.View, stack string, spec *manifest.Service) bool {
+	svc := lookup.Service(v, state.ServiceKey(stack, spec.Name))
+	isUpdate := svc.Stable != svc.Target && !lookup.Stack(v, stack).IsRollback() && v.ServiceSpec(svc.Stable).IsRefreshed()
+	return isUpdate && images.FollowsTag(spec.Main())
 }
 
 // ExplainUndone returns the end of the message about an undone spec that may be unable to read the data.

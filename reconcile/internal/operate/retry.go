@@ -63,10 +63,12 @@ func retryStack(v *state.View, req RetryRequest, now time.Time) (Retrial, error)
 	}
 	r.Revision = stack.Wanted.Revision
 	if deployment.WentBack(stack) || stack.Pinned != nil && req.Service == "" {
+		repeated := describeRepeated(v, &stack, "")
 		stack.Pinned = nil
+		stack.RolledBackImages = nil
 		r.Changes = state.Item{state.Put(req.Stack, e.Version, stack)}
 		r.FollowsGit = true
-		r.Message = req.Stack + " syncs from Git again"
+		r.Message = req.Stack + " syncs from Git again" + repeated
 		if stack.Suspended != nil {
 			r.Message = req.Stack + " is still not syncing from Git: " + stack.Suspended.Message
 		}
@@ -74,6 +76,12 @@ func retryStack(v *state.View, req RetryRequest, now time.Time) (Retrial, error)
 	}
 	if r.Changes = RetryBuilds(v, req.Stack); len(r.Changes) > 0 {
 		r.Message = "building the images of " + req.Stack + " again"
+		return r, nil
+	}
+	if len(stack.RolledBackImages) > 0 {
+		stack.RolledBackImages = nil
+		r.Changes = state.Item{state.Put(req.Stack, e.Version, stack)}
+		r.Message = fmt.Sprintf("`gitopsctl refresh %s` may now deploy the digests that were rolled back", req.Stack)
 		return r, nil
 	}
 	if w := stack.Wanted; w.Decision != state.DecisionAccepted && len(w.Reasons) > 0 {
@@ -115,6 +123,10 @@ func retryServices(v *state.View, e state.Entry[state.Stack], req RetryRequest, 
 		r.Changes = append(r.Changes, state.Put(key, service.Version, svc))
 	}
 	r.Message = describeRetry(req.Stack, repeated, r)
+	if len(repeated) > 0 {
+		r.Message += describeRepeated(v, &stack, req.Service)
+		stack.RolledBackImages = nil
+	}
 	if len(r.Changes) == 0 {
 		if stack.Outcome.Kind != state.Stalled || req.Service != "" {
 			return r, nil
@@ -125,7 +137,11 @@ func retryServices(v *state.View, e state.Entry[state.Stack], req RetryRequest, 
 	stack.Undone = slices.DeleteFunc(slices.Clone(stack.Undone), func(u state.Undone) bool {
 		return u.IsRetried && slices.Contains(repeated, u.Service) // this attempt has a result of its own
 	})
-	deployment.Follow(&stack, *stack.Applied, now)
+	if stack.Outcome.Trigger.Digests != "" { // a pinned stack wants another release
+		deployment.Begin(&stack, *stack.Applied, stack.Outcome.Trigger, now)
+	} else {
+		deployment.Follow(&stack, *stack.Applied, now)
+	}
 	r.Changes = append(r.Changes, state.Put(req.Stack, e.Version, stack))
 	return r, nil
 }

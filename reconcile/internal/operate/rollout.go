@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
@@ -46,7 +47,10 @@ func Abort(v *state.View, stack, service string, why state.Reason, now time.Time
 // prefix; if it is empty, the newest deployed entry that changes something is selected. One commit can
 // have several releases, because variables and secrets change, so a deployed entry precedes a newer failed one.
 func RollbackTarget(v *state.View, stack state.Stack, commit string) (target state.Outcome, found bool) {
-	// A release has no digests. After a failure, a return to the same release ends the deployment that failed.
+	if commit == "" && LacksEarlierDigests(&stack) {
+		return target, false
+	}
+	// After a failure, a return to the same release ends the deployment that failed.
 	hasSucceeded := stack.Outcome.Kind == state.Deployed && stack.Pinned == nil
 	needsOtherRelease := hasSucceeded || stack.Outcome.Trigger.Kind == state.TriggerImage
 	for _, o := range stack.History {
@@ -54,6 +58,9 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 			continue
 		}
 		if commit == "" && needsOtherRelease && o.Release == stack.Outcome.Release {
+			continue
+		}
+		if isRejected := o.Trigger.Digests != "" && images.HasRolledBackDigest(v, &stack, o.Trigger); isRejected {
 			continue
 		}
 		if working := o.WorkingRelease(); working != "" {
@@ -71,6 +78,12 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 	return target, found
 }
 
+// LacksEarlierDigests reports whether the latest deployment is a refresh from before log format 13, which has
+// overwritten the digests that a rollback would need.
+func LacksEarlierDigests(s *state.Stack) bool {
+	return s.Outcome.Trigger.Kind == state.TriggerImage && s.Outcome.Trigger.Digests == ""
+}
+
 // RollBackStack makes an earlier release the applied one of a stack, and pins it with a message. The caller writes the
 // stack in one item with the returned changes.
 func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message string, now time.Time) state.Item {
@@ -84,6 +97,10 @@ func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message 
 			deployment.Restart(&svc, now)
 			item = append(item, state.Put(key, e.Version, svc))
 		}
+	}
+	images.Remember(v, stack)
+	if stack.Wanted.Trigger.Kind == state.TriggerImage && to.Release == stack.Wanted.Release { // a return is no refresh
+		stack.Wanted.Trigger = state.Trigger{}
 	}
 	deployment.Follow(stack, to, now)
 	stack.Pinned = &state.Reason{ID: plan.ReasonPinned, Message: message}

@@ -103,7 +103,7 @@ func keepsImages(v *state.View, stack, from, to string) bool {
 		}
 		digest := images.PinOf(v, stack, to, c.Name)
 		hasMoved := images.FollowsTag(&c) && digest != "" && digest != images.PinOf(v, stack, from, c.Name)
-		return old.Image != c.Image || hasMoved || !reflect.DeepEqual(old.Builds, c.Builds)
+		return old.Reference() != c.Reference() || hasMoved || !reflect.DeepEqual(old.Builds, c.Builds)
 	})
 }
 

@@ -187,7 +187,7 @@ func (r *round) hasSettled(service string) bool {
 // followsGit reports whether the stack of a service is neither pinned nor partly rolled back.
 func (r *round) followsGit(service string) bool {
 	stack := lookup.Stack(r.v, lookup.StackName(service))
-	return stack.Pinned == nil && !deployment.HasRolledBackAny(r.v, stack)
+	return !stack.IsRollback() && !deployment.HasRolledBackAny(r.v, stack)
 }
 
 // isReconfigured reports whether an open deployment changes more than the image of a site's proxy, or its labels.
@@ -202,6 +202,7 @@ func (r *round) isReconfigured(t *discovery.Target) bool {
 	}
 	settings := func(c manifest.Container) any {
 		c.Image = ""
+		c.Digest = ""
 		return c
 	}
 	labels := func(c manifest.Container) any { return c.Labels }
@@ -228,7 +229,7 @@ func (r *round) hasTellingHost(port *discovery.Target, s *state.Site) bool {
 func (r *round) isOfNewAttempt(s *state.Site) bool {
 	hasBegun := func(name string) bool {
 		stack := lookup.Stack(r.v, name)
-		return deployment.IsOpen(stack) && stack.Pinned == nil && s.Asked.Before(stack.Outcome.Started)
+		return deployment.IsOpen(stack) && !stack.IsRollback() && s.Asked.Before(stack.Outcome.Started)
 	}
 	return s.IsTrial || hasBegun(s.Stack) || hasBegun(lookup.StackName(s.Proxy))
 }

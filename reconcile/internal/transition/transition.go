@@ -13,6 +13,7 @@
 package transition
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -43,6 +44,9 @@ func RestartForDependency(svc *state.Service, now time.Time) {
 func RollBack(svc *state.Service, now time.Time) {
 	svc.Bad = svc.Target
 	svc.BadRevision = svc.Revision
+	svc.Stable = cmp.Or(svc.FormerStable, svc.Stable) // its new secrets are not known to work
+	svc.FormerStable = ""
+	svc.SkipsSteps = false
 	svc.Target = svc.Stable
 	svc.Revision = svc.StableRevision
 	svc.Stage = 0
@@ -103,6 +107,7 @@ func Settle(svc *state.Service) {
 	svc.Step = state.StepDone
 	svc.Stable = svc.Target
 	svc.StableRevision = svc.Revision
+	svc.FormerStable = ""
 	svc.Failed = nil
 	svc.Stage = 0
 	svc.StageAt = time.Time{}

@@ -46,9 +46,10 @@ func IsSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 			continue
 		}
 		svc, _ := v.Services.Get(key)
-		if updates := svc.Value.Target != want && svc.Value.Bad != want; updates && !isTaken && stack.Pinned == nil {
+		if updates := svc.Value.Target != want && svc.Value.Bad != want; updates && !isTaken && !stack.IsRollback() {
 			old := v.Specs.Ref(svc.Value.Target)
-			pending = pending || old == nil || runsNewCode(&old.Value.Service, next)
+			pending = pending || old == nil || runsNewCode(&old.Value.Service, next) &&
+				images.EffectOf(v, stack.Name, svc.Value.Target, next) == manifest.Replace
 		}
 		rollingBack = rollingBack || svc.Value.Step == state.StepRollback
 	}
@@ -56,17 +57,17 @@ func IsSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 	return pending || (len(refreshed) > 0 && !rollingBack)
 }
 
-// runsNewCode reports whether an update may start another image, or runs a job again.
+// runsNewCode reports whether an update that replaces tasks may start another image, or runs a job again.
 func runsNewCode(old, next *manifest.Service) bool {
 	mayChange := deployment.IsOneTimeJob(next)
 	for i := range next.Containers {
 		c := &next.Containers[i]
-		if was := old.Container(c.Name); was == nil || was.Image != c.Image {
+		if was := old.Container(c.Name); was == nil || was.Reference() != c.Reference() {
 			return true
 		}
 		mayChange = mayChange || images.FollowsTag(c)
 	}
-	return mayChange && manifest.EffectOf(old, next) == manifest.Replace
+	return mayChange
 }
 
 // IsBackedUp reports whether the backup policy of a service covers a volume.

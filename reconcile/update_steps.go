@@ -1,0 +1,174 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file decides which updates go through the canary or blue-green steps of their service.
+
+// steppedUpdate is the update of a service that has steps and a stable spec.
+type steppedUpdate struct {
+	stack  *state.Stack
+	before *state.Service // as it was when the update arrived
+	next   *manifest.Service
+
+	sinceStable deployment.Change // compared with the stable spec
+	sinceLast   deployment.Change // compared with the spec that was last wanted
+	// wasRolling is set if the update supersedes one that has not failed, and wasInSteps if that was in one of its steps.
+	wasRolling, wasInSteps bool
+}
+
+// stepRules are checked in order, and the first that applies decides. Any other update, such as that of a commit or a
+// plain variable, runs all steps.
+var stepRules = []struct {
+	applies func(*steppedUpdate) bool
+	apply   func(*steppedUpdate, *state.Service)
+}{
+	{(*steppedUpdate).isRollback, (*steppedUpdate).skipSteps},
+	{(*steppedUpdate).hasOnlyNewValues, (*steppedUpdate).skipSteps},
+	{(*steppedUpdate).isPlainRefresh, (*steppedUpdate).skipSteps},
+	{(*steppedUpdate).followsSkippedSteps, (*steppedUpdate).skipSteps},
+	{(*steppedUpdate).rotatesAfterSwitch, (*steppedUpdate).skipSteps},
+	{(*steppedUpdate).rotatesCanary, (*steppedUpdate).keepStep},
+}
+
+func (u *steppedUpdate) isRollback() bool { return u.stack.IsRollback() }
+
+func (u *steppedUpdate) hasOnlyNewValues() bool { return u.sinceStable == deployment.NewValues }
+
+// isPlainRefresh reports whether only a refresh without --canary changes the service. It promotes no canary.
+func (u *steppedUpdate) isPlainRefresh() bool {
+	trigger := u.stack.Outcome.Trigger
+	isPlain := trigger.Kind == state.TriggerImage && !trigger.IsCanary
+	return isPlain && u.sinceStable&deployment.NewSettings == 0 && !u.wasInSteps
+}
+
+// followsSkippedSteps reports whether the update adds nothing but values to one that skips the steps.
+func (u *steppedUpdate) followsSkippedSteps() bool {
+	return u.wasRolling && u.before.SkipsSteps && u.sinceLast&^deployment.NewValues == 0
+}
+
+func (u *steppedUpdate) isRotation() bool { return u.wasRolling && u.sinceLast == deployment.NewValues }
+
+func (u *steppedUpdate) rotatesAfterSwitch() bool {
+	return u.isRotation() && u.next.BlueGreen != nil && u.before.Stage >= len(rollout.Steps(u.next))-1
+}
+
+func (u *steppedUpdate) rotatesCanary() bool { return u.isRotation() && u.next.BlueGreen == nil }
+
+// skipSteps updates all slots by the update policy. A blue-green rollout still starts all new tasks before it switches.
+func (u *steppedUpdate) skipSteps(svc *state.Service) {
+	svc.SkipsSteps = true
+	if u.next.BlueGreen == nil {
+		svc.Stage = len(rollout.Steps(u.next))
+	}
+}
+
+// keepStep continues where the superseded update was.
+func (u *steppedUpdate) keepStep(svc *state.Service) {
+	svc.Stage = u.before.Stage
+	svc.StageAt = u.before.StageAt
+	svc.Halted = u.before.Halted
+}
+
+// selectSteps sets the step at which the update that a service has just begun starts.
+func (s *serviceRun) selectSteps(svc, before *state.Service) {
+	svc.SkipsSteps = false
+	stable := s.ix.spec(svc.Stable)
+	next := s.ix.spec(svc.Target)
+	if stable == nil || next == nil || len(rollout.Steps(next)) == 0 {
+		return
+	}
+	if images.EffectOf(s.v, s.name, svc.Stable, next) != manifest.Replace { // added replicas are no canaries
+		svc.Stage = len(rollout.Steps(next))
+		return
+	}
+	last := s.v.ServiceSpec(cmp.Or(before.Bad, before.Target))
+	u := steppedUpdate{
+		stack:       &s.next,
+		before:      before,
+		next:        next,
+		sinceStable: deployment.ChangeOf(stable, next),
+		sinceLast:   deployment.ChangeOf(last, next),
+		wasRolling:  deployment.IsRollingOut(before.Step) && before.Bad == "" && before.Stable != before.Target,
+		wasInSteps:  rollout.Canary(*before, last) && !before.SkipsSteps,
+	}
+	for _, rule := range stepRules {
+		if rule.applies(&u) {
+			rule.apply(&u, svc)
+			return
+		}
+	}
+}
+
+// rotateStableSpec gives new secrets to the tasks that the steps of an update hold on the stable spec. It reports whether
+// it has stored that spec again, which leaves the tasks to the next plan.
+func (s *serviceDraft) rotateStableSpec() bool {
+	svc := s.svc
+	before := &s.stored.Value
+	hasBegun := s.isKnown && svc.Target != before.Target
+	if !hasBegun || svc.SkipsSteps || !rollout.Canary(*svc, s.target) || s.v.Format < state.DigestsFormat {
+		return false
+	}
+	last := s.v.ServiceSpec(cmp.Or(before.Bad, before.Target))
+	stable := s.ix.entry(svc.Stable)
+	if stable == nil || deployment.ChangeOf(last, s.target) != deployment.NewValues {
+		return false
+	}
+	rotated := *stable
+	rotated.Service = withNewValues(&stable.Service, last, s.target, s.next.Outcome.Trigger.IsValue())
+	hash := manifest.Hash(&rotated.Service)
+	if hash == svc.Stable {
+		return false
+	}
+	if !s.v.Specs.Has(hash) {
+		s.item = append(s.item, state.Set(hash, rotated))
+	}
+	for _, c := range rotated.Service.Containers {
+		if digest := images.PinOf(s.v, s.name, svc.Stable, c.Name); digest != "" && c.Digest == "" {
+			s.item = append(s.item, state.Set(images.PinKey(s.name, hash, c.Name), state.Image{Ref: c.Image, Digest: digest}))
+		}
+	}
+	svc.FormerStable = cmp.Or(svc.FormerStable, svc.Stable)
+	svc.Stable = hash
+	if svc.FormerStable == hash { // the value was reverted
+		svc.FormerStable = ""
+	}
+	s.storeService()
+	s.plan.WakeAt(s.name, s.now.Log)
+	return true
+}
+
+// withNewValues returns a stable spec with the secrets that have changed from last to next. It keeps a secret that the
+// update itself changes in Git, unless the new values are stored outside Git.
+func withNewValues(stable, last, next *manifest.Service, isStoredValue bool) manifest.Service {
+	refOf := func(spec *manifest.Service, container, secret string) string {
+		if c := spec.Container(container); c != nil {
+			if at := slices.IndexFunc(c.Secrets, func(use manifest.SecretUse) bool { return use.Secret == secret }); at >= 0 {
+				return c.Secrets[at].Ref
+			}
+		}
+		return ""
+	}
+	rotated := *stable
+	rotated.Containers = slices.Clone(stable.Containers)
+	for i := range rotated.Containers {
+		c := &rotated.Containers[i]
+		c.Secrets = slices.Clone(c.Secrets)
+		for k, use := range c.Secrets {
+			old := refOf(last, c.Name, use.Secret)
+			ref := refOf(next, c.Name, use.Secret)
+			if ref != old && (use.Ref == old || isStoredValue) {
+				c.Secrets[k].Ref = ref
+			}
+		}
+	}
+	return rotated
+}
