@@ -103,6 +103,9 @@ func TestFailedRefreshOnDataStalls(t *testing.T) {
 	r.refresh("", "crashes-web")
 	r.expect("shop Stalled")
 	r.expectText(r.do("status", ""), "may have migrated local data")
+	if status, _ := reconcile.StatusOf(r.view(), "shop"); len(status.Updates) != 1 || status.Updates[0].ToDigest != "sha256:crashes-web" {
+		t.Errorf("the status has the updates %+v", status.Updates)
+	}
 	r.deploy("shop\n  web ends:main volume=data\n  other other:1", "shop Stalled")
 	r.expectDigests("web", "crashes-web")
 	r.do("abort shop/web", "")

@@ -201,7 +201,7 @@ func (c *comparison) compareService(stack, name, wanted string) (out []api.Diffe
 	}
 	for _, hash := range state.Keys(revisions) {
 		running, _ := c.v.Specs.Get(hash)
-		if _, fields := manifest.Compare(&running.Value.Service, &next.Value.Service); len(fields) > 0 {
+		if _, fields := manifest.Compare(running.Value.Service.AsInGit(), next.Value.Service.AsInGit()); len(fields) > 0 {
 			filediff.Annotate(fields, &next.Value.Service, c.open)
 			d := difference(stack, name, revisions[hash], asDrift(fields))
 			d.Tasks = tasks[hash]

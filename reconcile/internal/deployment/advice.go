@@ -69,7 +69,8 @@ func AdviseLogs(stack string, why state.Reason) string {
 // AdviseOnErrors returns the next step for a deployment that keeps running although a route fails.
 func AdviseOnErrors(s *state.Stack, why state.Reason) string {
 	advice := AdviseLogs(s.Name, why) + ", and " + correctionOf(s.Name, s.Outcome.Trigger)
-	if len(s.History) > 0 && s.Outcome.Trigger.Kind == "" && !WentBack(*s) {
+	canBeUndone := s.Outcome.Trigger.Kind == "" || s.Outcome.Trigger.Digests != ""
+	if len(s.History) > 0 && canBeUndone && !WentBack(*s) {
 		advice += " or run `gitopsctl rollback " + s.Name + "`"
 	}
 	return advice

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
@@ -47,7 +48,7 @@ func Abort(v *state.View, stack, service string, why state.Reason, now time.Time
 // prefix; if it is empty, the newest deployed entry that changes something is selected. One commit can
 // have several releases, because variables and secrets change, so a deployed entry precedes a newer failed one.
 func RollbackTarget(v *state.View, stack state.Stack, commit string) (target state.Outcome, found bool) {
-	if commit == "" && LacksEarlierDigests(&stack) {
+	if commit == "" && lacksEarlierDigests(&stack) {
 		return target, false
 	}
 	// After a failure, a return to the same release ends the deployment that failed.
@@ -60,7 +61,7 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 		if commit == "" && needsOtherRelease && o.Release == stack.Outcome.Release {
 			continue
 		}
-		if isRejected := o.Trigger.Digests != "" && images.HasRolledBackDigest(v, &stack, o.Trigger); isRejected {
+		if isFailedRefresh(v, &stack, o) { // it shares its commit with the deployments that have worked
 			continue
 		}
 		if working := o.WorkingRelease(); working != "" {
@@ -78,9 +79,19 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 	return target, found
 }
 
-// LacksEarlierDigests reports whether the latest deployment is a refresh from before log format 13, which has
+// isFailedRefresh reports whether an entry of the history is a refresh that was rolled back, or has crashed since.
+func isFailedRefresh(v *state.View, s *state.Stack, o state.Outcome) bool {
+	if o.Trigger.Digests == "" {
+		return false
+	}
+	specs := lookup.Hashes(lookup.ReleaseByHash(v, o.Release))
+	hasCrashed := func(svc *state.Service) bool { return slices.Contains(specs, svc.Probation.Crashed) }
+	return images.HasRolledBackDigest(v, s, o.Trigger) || lookup.HasService(v, s.Name, hasCrashed)
+}
+
+// lacksEarlierDigests reports whether the latest deployment is a refresh from before log format 13, which has
 // overwritten the digests that a rollback would need.
-func LacksEarlierDigests(s *state.Stack) bool {
+func lacksEarlierDigests(s *state.Stack) bool {
 	return s.Outcome.Trigger.Kind == state.TriggerImage && s.Outcome.Trigger.Digests == ""
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
@@ -34,6 +35,9 @@ type Update struct {
 	From     string            `json:"from"` // the images are the same if something else has changed
 	To       string            `json:"to"`
 	Revision manifest.Revision `json:"revision"` // that has brought it
+	// FromDigest and ToDigest are set if a refresh has changed the digest of the same tag.
+	FromDigest string `json:"fromDigest,omitempty"`
+	ToDigest   string `json:"toDigest,omitempty"`
 	// Back is the commit that a rollback must name, because later ones have been deployed since.
 	Back string `json:"back,omitempty"`
 	// Checkpoint is when the copy was taken that `rollback --with-data` would restore, or zero without a complete one.
@@ -53,7 +57,7 @@ func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Updat
 		if from == to || old == nil || next == nil || next.Job() {
 			continue
 		}
-		u.From, u.To = changedImages(old, next)
+		u.addImages(v, s.Name, from, to)
 		switch {
 		case svc.Bad != "":
 			u.Revision = svc.BadRevision
@@ -63,7 +67,7 @@ func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Updat
 			u.Back = lastCommitWith(v, s, name, from)
 		}
 		u.Revision = firstRevisionWith(v, s, name, to, u.Revision)
-		if u.From != u.To {
+		if u.From != u.To || u.ToDigest != "" {
 			u.addCheckpoint(v, s.Name, old, v.ServiceSpec(svc.Target))
 		}
 		all = append(all, u)
@@ -113,14 +117,26 @@ func isOverdueMigration(v *state.View, key string, svc *state.Service) bool {
 	return isOverdue && migration.MigratedSince(v, key, svc.Stable) != "" && !slices.ContainsFunc(deployment.TasksOf(v, key), hasCrashed)
 }
 
-// changedImages returns those of the first container whose image differs, or else those of the main one.
-func changedImages(old, next *manifest.Service) (from, to string) {
+// addImages names those of the first container whose image differs between two specs, or else those of the main one.
+func (u *Update) addImages(v *state.View, stack, from, to string) {
+	old := v.ServiceSpec(from)
+	next := v.ServiceSpec(to)
+	u.From = old.Main().Image
+	u.To = next.Main().Image
 	for i := range next.Containers {
-		if was := old.Container(next.Containers[i].Name); was != nil && was.Image != next.Containers[i].Image {
-			return was.Image, next.Containers[i].Image
+		c := &next.Containers[i]
+		was := old.Container(c.Name)
+		if was == nil || was.Reference() == c.Reference() {
+			continue
 		}
+		u.From = was.Image
+		u.To = c.Image
+		if was.Image == c.Image {
+			u.FromDigest = images.PinOf(v, stack, from, c.Name)
+			u.ToDigest = images.PinOf(v, stack, to, c.Name)
+		}
+		return
 	}
-	return old.Main().Image, next.Main().Image
 }
 
 // lastCommitWith returns the newest commit that has run a service with a spec, or "".
