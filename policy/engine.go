@@ -71,7 +71,7 @@ type Options struct {
 type Engine struct {
 	opts  Options
 	hash  string
-	rules []Rule
+	rules []Rule //inplace:ok they are complete before the engine is used
 	byID  map[string]Rule
 	sets  map[string]func() (rego.PreparedEvalQuery, error) // the query of each set, prepared when it is first asked
 	// planRules read input.plan. They judge what is done; all others judge what would run. A library of the users' that reads it makes all
@@ -668,6 +668,8 @@ func (e *Engine) levelNotice(s *manifest.Stack, level Level) (Finding, bool) {
 var bySeverity = []manifest.Severity{manifest.Error, manifest.Warn, manifest.Notice}
 
 // trim keeps the worst findings and puts them in the order of the files.
+//
+//inplace:ok it reorders its argument
 func trim(fs []Finding, stack string) []Finding {
 	sortFindings(fs)
 	if over := len(fs) - MaxFindings; over > 0 {

@@ -177,6 +177,7 @@ func (f Finding) Problem() manifest.Problem {
 
 func (f Finding) String() string { return f.Problem().String() }
 
+//inplace:ok sorting its argument is its job
 func sortFindings(fs []Finding) {
 	slices.SortStableFunc(fs, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Service, b.Service),

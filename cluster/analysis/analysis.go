@@ -230,6 +230,7 @@ func (c Credentials) Query(ctx context.Context, server, query string) (float64, 
 
 // Tasks puts the addresses of tasks into a query, in place of [manifest.TasksWord].
 func Tasks(query string, addresses []string) string {
+	addresses = slices.Clone(addresses)
 	slices.Sort(addresses)
 	for i, a := range addresses {
 		addresses[i] = strings.ReplaceAll(a, ".", "[.]") // no backslash, which PromQL would want twice

@@ -141,7 +141,11 @@ func TestQuery(t *testing.T) {
 }
 
 func TestTasks(t *testing.T) {
-	got := Tasks(`up{instance=~"{{tasks}}"}`, []string{"10.1.0.5", "10.1.0.4"})
+	addresses := []string{"10.1.0.5", "10.1.0.4"}
+	got := Tasks(`up{instance=~"{{tasks}}"}`, addresses)
+	if addresses[0] != "10.1.0.5" || addresses[1] != "10.1.0.4" {
+		t.Errorf("the addresses of the caller became %q", addresses)
+	}
 	if want := `up{instance=~"(10[.]1[.]0[.]4|10[.]1[.]0[.]5)(:[0-9]+)?"}`; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}

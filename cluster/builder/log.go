@@ -34,7 +34,7 @@ func summarize(text string) string {
 type buildLog struct {
 	out     io.Writer
 	mask    func(string) string
-	partial []byte
+	partial []byte //inplace:ok a private buffer
 	written int
 	last    string // line
 	failure string // buildctl's last error

@@ -638,6 +638,7 @@ func (r *Runtime) Prune(ctx context.Context, keep []string, before time.Time) ([
 
 // removeImages removes image records. The last deletion waits until containerd has garbage-collected their content.
 func (r *Runtime) removeImages(ctx context.Context, list []images.Image) error {
+	list = slices.Clone(list)
 	slices.SortFunc(list, func(a, b images.Image) int { return cmp.Compare(a.Name, b.Name) })
 	for i, rec := range list {
 		var opts []images.DeleteOpt

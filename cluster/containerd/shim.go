@@ -29,7 +29,8 @@ const (
 // fails. Therefore no container joins a shim after one has started to leave it, and none leaves while another is
 // joining.
 type shims struct {
-	mu   sync.Mutex
+	mu sync.Mutex
+	//inplace:ok only used under mu
 	open map[string][]*shim // the shims that a stack's next containers may join, oldest first
 	of   map[string]*shim   // by container
 }

@@ -39,7 +39,8 @@ type execSession struct {
 }
 
 type execTable struct {
-	mu       sync.Mutex
+	mu sync.Mutex
+	//inplace:ok only used under mu
 	sessions []*execSession // oldest first
 }
 

@@ -66,12 +66,13 @@ type detector struct {
 	timing      Timing
 	watch       bool // this node is a server and receives heartbeats
 
-	seq     uint64
-	peers   map[string]*peer
+	seq   uint64
+	peers map[string]*peer
+	//inplace:ok it never leaves the detector
 	order   []string // the ids of peers, sorted
 	last    time.Duration
 	lost    time.Duration
-	waiting []query
+	waiting []query  //inplace:ok it never leaves the detector
 	changes []change // since the last drain
 }
 

@@ -65,6 +65,7 @@ func (s *socketSession) send(ctx context.Context, entries []tasklog.Entry) (conf
 			if err := s.pace(ctx, len(buf)); err != nil {
 				return false, err
 			}
+			//inplace:ok encode appends to buf
 			buf = buf[:0]
 		}
 	}

@@ -446,7 +446,7 @@ func awaitOrDelete(links []string, grace time.Duration) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		links = slices.DeleteFunc(links, func(name string) bool {
+		links = slices.DeleteFunc(slices.Clone(links), func(name string) bool {
 			ifr, err := unix.NewIfreq(name)
 			return err != nil || unix.IoctlIfreq(fd, unix.SIOCGIFINDEX, ifr) != nil
 		})

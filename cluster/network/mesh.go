@@ -69,7 +69,7 @@ func (m *Manager) dropUnroutable(services []Service) {
 		routes = append(routes, p.ranges()...)
 	}
 	for i, s := range services {
-		services[i].Backends = slices.DeleteFunc(s.Backends, func(a netip.Addr) bool {
+		services[i].Backends = slices.DeleteFunc(slices.Clone(s.Backends), func(a netip.Addr) bool {
 			return s.Remote && !slices.ContainsFunc(routes, func(p netip.Prefix) bool { return p.Contains(a) })
 		})
 	}

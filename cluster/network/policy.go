@@ -199,7 +199,7 @@ func (p *policyState) limitProxy(ports []names.Port) []names.Port {
 		}
 	}
 	for i, port := range ports {
-		ports[i].Backends = slices.DeleteFunc(port.Backends, func(to netip.AddrPort) bool {
+		ports[i].Backends = slices.DeleteFunc(slices.Clone(port.Backends), func(to netip.AddrPort) bool {
 			rules, isFiltered := filtered[to.Addr()]
 			return isFiltered && !slices.ContainsFunc(rules, func(r FilterRule) bool {
 				hasPort := string(r.Protocol) == port.Protocol && r.First <= to.Port() && to.Port() <= r.Last

@@ -188,7 +188,7 @@ func (m *Manager) skipHeldPorts(ctx context.Context, services []Service) ([]Port
 		return nil, nil
 	}
 	for i := range services {
-		services[i].Ports = slices.DeleteFunc(services[i].Ports, func(p Port) bool {
+		services[i].Ports = slices.DeleteFunc(slices.Clone(services[i].Ports), func(p Port) bool {
 			return slices.ContainsFunc(held, func(h PortTaken) bool { return h.Port == p })
 		})
 	}

@@ -137,7 +137,8 @@ func listVisible(v *state.View, sees func(string) bool, stack string) []api.Pull
 		if slices.ContainsFunc(p.Stacks, isHidden) {
 			p.Summary = report.WithoutRisk(p.Summary)
 		}
-		p.Stacks, p.PreviewStacks = slices.DeleteFunc(p.Stacks, isHidden), slices.DeleteFunc(p.PreviewStacks, isHidden)
+		p.Stacks = slices.DeleteFunc(slices.Clone(p.Stacks), isHidden)
+		p.PreviewStacks = slices.DeleteFunc(slices.Clone(p.PreviewStacks), isHidden)
 		visible := slices.Concat(p.Stacks, p.PreviewStacks)
 		isVisible := seesAll || len(visible) > 0
 		if isVisible && (stack == "" || slices.Contains(visible, stack)) {

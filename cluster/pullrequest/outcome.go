@@ -130,6 +130,8 @@ func describeSites(v *state.View, stack string) string {
 }
 
 // formatResults sorts the results, worst first, and returns them as a table.
+//
+//inplace:ok its callers rely on the new order
 func formatResults(results []result) string {
 	slices.SortStableFunc(results, func(a, b result) int {
 		_, rankA := a.sign()
@@ -149,6 +151,8 @@ func formatResults(results []result) string {
 }
 
 // formatOutcome sorts the results of a merge, worst first, and returns its section of the comment.
+//
+//inplace:ok its callers rely on the new order
 func formatOutcome(source, commit string, results []result) string {
 	table := formatResults(results)
 	sign, _ := results[0].sign()

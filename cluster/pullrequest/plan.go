@@ -203,26 +203,30 @@ var revisionFlag = regexp.MustCompile(" --revision [0-9a-f]+`")
 func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 	isOther := func(stack string) bool { return stack != "" && !slices.Contains(stacks, stack) }
 	isOtherProblem := func(p manifest.Problem) bool { return isOther(p.Stack) }
-	plan.Steps = slices.DeleteFunc(plan.Steps, func(s reconcile.Step) bool { return isOther(s.Stack) })
-	plan.Problems = slices.DeleteFunc(plan.Problems, func(p manifest.Problem) bool {
+	plan.Steps = slices.DeleteFunc(slices.Clone(plan.Steps), func(s reconcile.Step) bool { return isOther(s.Stack) })
+	plan.Problems = slices.DeleteFunc(slices.Clone(plan.Problems), func(p manifest.Problem) bool {
 		isSame := func(b manifest.Problem) bool { b.Line = p.Line; return b == p }
 		isSaidOnce := p.Rule == api.RuleVariableUnset || p.Rule == api.RuleUnused
 		isStanding := isSaidOnce && p.Severity != manifest.Error && slices.ContainsFunc(base.Problems, isSame)
 		return isOther(p.Stack) || isStanding
 	})
-	plan.Known = slices.DeleteFunc(plan.Known, func(p manifest.Problem) bool { return p.Rule == api.RuleUnused })
-	plan.Findings = slices.DeleteFunc(plan.Findings, isOtherProblem)
-	plan.Data = slices.DeleteFunc(plan.Data, func(d api.DataNote) bool {
+	plan.Known = slices.DeleteFunc(slices.Clone(plan.Known), func(p manifest.Problem) bool {
+		return p.Rule == api.RuleUnused
+	})
+	plan.Findings = slices.DeleteFunc(slices.Clone(plan.Findings), isOtherProblem)
+	plan.Data = slices.DeleteFunc(slices.Clone(plan.Data), func(d api.DataNote) bool {
 		return isOther(d.Stack) || !d.StartsEmpty() && slices.Contains(base.Data, d)
 	})
-	plan.Hardening = slices.DeleteFunc(plan.Hardening, func(h api.Hardening) bool {
+	plan.Hardening = slices.DeleteFunc(slices.Clone(plan.Hardening), func(h api.Hardening) bool {
 		return isOther(h.Stack) || !slices.ContainsFunc(plan.Steps, func(s reconcile.Step) bool {
 			return s.Action == reconcile.ActCreate && s.Stack == h.Stack && s.Service == h.Service
 		})
 	})
-	plan.Compose = slices.DeleteFunc(plan.Compose, isOther)
-	plan.Charts = slices.DeleteFunc(plan.Charts, func(c api.ChartChange) bool { return isOther(c.Stack) })
-	plan.Checkpoints = slices.DeleteFunc(plan.Checkpoints, func(note string) bool { return slices.Contains(base.Checkpoints, note) })
+	plan.Compose = slices.DeleteFunc(slices.Clone(plan.Compose), isOther)
+	plan.Charts = slices.DeleteFunc(slices.Clone(plan.Charts), func(c api.ChartChange) bool { return isOther(c.Stack) })
+	plan.Checkpoints = slices.DeleteFunc(slices.Clone(plan.Checkpoints), func(note string) bool {
+		return slices.Contains(base.Checkpoints, note)
+	})
 	plan.MaskSecrets()
 	plan.Summary = api.Summarize(plan.Steps)
 	for i, step := range plan.Steps {

@@ -66,6 +66,7 @@ func capLimit[T ~int64](limit, most T) T {
 
 // fairShare returns the highest cap at which the limits add up to no more than total.
 func fairShare[T ~int64](limits []T, total T) T {
+	limits = slices.Clone(limits)
 	for i := range limits {
 		limits[i] = capLimit(limits[i], total)
 	}

@@ -79,7 +79,7 @@ func (r *router) runWakeRequests(ctx context.Context, _ control.State) error {
 func (r *router) requestWake(ctx context.Context, awaited []string) error {
 	v, records := r.View(), wakeRequests.OnNode(r.ID)
 	stored, _ := records.Get(v, singleton)
-	awaited = slices.DeleteFunc(awaited, func(key string) bool {
+	awaited = slices.DeleteFunc(slices.Clone(awaited), func(key string) bool {
 		e, _ := v.Services.Get(key)
 		return !e.Value.IsAsleep() && !slices.Contains(stored.Value, key)
 	})

@@ -89,7 +89,7 @@ func (r *reader) selected(list []segment) []segment {
 			}
 			list, attempt = list[:older], list[older-1].attempt
 		}
-		list = slices.DeleteFunc(list, func(s segment) bool { return s.attempt != attempt })
+		list = slices.DeleteFunc(slices.Clone(list), func(s segment) bool { return s.attempt != attempt })
 	}
 	// A segment that was last written before Since holds nothing of interest; the newest is opened all the same, for following.
 	for len(list) > 1 && !r.q.Since.IsZero() && list[0].modified.Before(r.q.Since) {

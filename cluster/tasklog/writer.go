@@ -36,9 +36,9 @@ type Writer struct {
 	o     Options
 	now   segment // the open one; its size is what was written
 	f     *os.File
-	buf   []byte
-	lines int // in buf
-	lost  int // lines dropped since the last successful write
+	buf   []byte //inplace:ok a private buffer
+	lines int    // in buf
+	lost  int    // lines dropped since the last successful write
 	why   error
 }
 

@@ -32,7 +32,8 @@ type session struct {
 type sessionStore struct {
 	lifetime time.Duration
 
-	mu  sync.Mutex
+	mu sync.Mutex
+	//inplace:ok only used under mu
 	all []*session // oldest first
 }
 

@@ -149,7 +149,7 @@ type controller struct {
 
 // job is the state of a rule during one term.
 type job struct {
-	record
+	record       //inplace:ok it is decoded for this job alone
 	isDirty      bool
 	due          time.Time
 	rule         manifest.ImageUpdate // as last checked

@@ -42,7 +42,7 @@ func (c *converter) envFile(in types.ServiceConfig, f types.EnvFile, env map[str
 		}
 	}
 	maps.Copy(env, values)
-	c.former = slices.DeleteFunc(c.former, func(f manifest.FormerMount) bool {
+	c.former = slices.DeleteFunc(slices.Clone(c.former), func(f manifest.FormerMount) bool {
 		name, _, _ := strings.Cut(f.Env, "=")
 		_, isReplaced := values[name]
 		return f.Container == in.Name && isReplaced

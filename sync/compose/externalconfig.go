@@ -43,5 +43,6 @@ func (c *converter) externalConfigs(in types.ServiceConfig, k *manifest.Containe
 		c.recordOrigin(in.Name+".secrets["+mounted.Target+"]", "services", in.Name, "configs", use.Source)
 		k.Secrets = append(k.Secrets, mounted)
 	}
+	k.Secrets = slices.Clone(k.Secrets)
 	slices.SortStableFunc(k.Secrets, func(a, b manifest.SecretUse) int { return strings.Compare(a.Target, b.Target) })
 }

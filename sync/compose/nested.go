@@ -92,6 +92,7 @@ func (c *converter) nestWrittenPaths() {
 					}
 				}
 			}
+			k.Nested = slices.Clone(k.Nested)
 			slices.SortStableFunc(k.Nested, func(a, b manifest.Mount) int { return strings.Compare(a.Target, b.Target) })
 		}
 	}

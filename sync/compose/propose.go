@@ -191,6 +191,7 @@ func (l proposer) groupFiles(ctx context.Context, all []*proposal, unused []rend
 		return nil, fmt.Errorf("the repository has more than %d Compose files; narrow the path", limit)
 	}
 	// A base has a shorter name than its variants.
+	unused = slices.Clone(unused)
 	slices.SortStableFunc(unused, func(a, b render.Candidate) int { return len(stemOf(a.File)) - len(stemOf(b.File)) })
 	for _, c := range unused {
 		p := &proposal{shape: l.shapeOf(c.File)}
@@ -304,7 +305,7 @@ func withoutIncluded(all []*proposal) []*proposal {
 		}
 	}
 	kept, _ := render.WithoutParts(enabled)
-	return slices.DeleteFunc(all, func(p *proposal) bool {
+	return slices.DeleteFunc(slices.Clone(all), func(p *proposal) bool {
 		return p.disabled == "" && !slices.Contains(kept, p.Rendering)
 	})
 }

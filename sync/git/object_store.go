@@ -31,8 +31,8 @@ type objectStore struct {
 	tmp   string // where large objects are spooled; "" is the system's temporary directory
 	limit int64  // the largest object or delta base that is read
 
-	root   *os.Root // nil until first use
-	packs  []*packFile
+	root   *os.Root    // nil until first use
+	packs  []*packFile //inplace:ok it never leaves the store
 	reader *packReader
 	bases  map[packPosition]cachedObject // recently read small objects
 	cached int64                         // the memory that they use

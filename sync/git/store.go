@@ -546,7 +546,7 @@ func (r *repository) setShallow(reported []string) {
 
 func (r *repository) addTip(tip Tip) {
 	t := storedTip{tip.Commit, tip.Object}
-	r.tips = slices.DeleteFunc(r.tips, func(o storedTip) bool { return o == t })
+	r.tips = slices.DeleteFunc(slices.Clone(r.tips), func(o storedTip) bool { return o == t })
 	r.tips = append([]storedTip{t}, r.tips...)
 	if len(r.tips) > maxTips {
 		r.tips = r.tips[:maxTips]

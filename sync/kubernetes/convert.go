@@ -19,9 +19,9 @@ import (
 type converter struct {
 	*loader
 	stack   *render.Converter
-	out     *manifest.Stack
+	out     *manifest.Stack //inplace:ok it is being built, and nothing else has it yet
 	blobs   map[string]manifest.BlobRef
-	objects []*object
+	objects []*object //inplace:ok they are collected for one stack
 	network string
 
 	deployed map[string]manifest.DeployedWorkload // by service name
@@ -29,7 +29,7 @@ type converter struct {
 	external []string                             // see [manifest.DeployedStack.ExternalVolumes]
 	names    map[*object]string                   // of the services of workloads
 
-	workloads  []*workload
+	workloads  []*workload               //inplace:ok they are collected for one stack
 	data       map[reference]*dataObject // ConfigMaps and Secrets
 	binaryKeys map[reference][]string    // of ConfigMaps; they become files but not variables
 	claims     map[reference]claim

@@ -112,6 +112,7 @@ func (c *converter) describeReleases() {
 				}
 			}
 		}
+		r.Data = slices.Clone(r.Data)
 		slices.Sort(r.Data)
 		r.Data = slices.Compact(r.Data)
 		c.rendered[c.releaseOf[w.obj]] = r
@@ -168,7 +169,7 @@ func (c *converter) storeMemory() {
 func (l *loader) reportUnused() {
 	for _, name := range slices.Sorted(maps.Keys(l.after.Unused)) {
 		secret, key := manifest.SplitGeneratedName(name)
-		switch users := slices.Compact(l.usedBy[name]); len(users) {
+		switch users := slices.Compact(slices.Clone(l.usedBy[name])); len(users) {
 		case 0:
 			l.report.Add(manifest.Warn, manifest.RuleGeneratedUnused, l.entryPos(), "", "a value was set for the key %s of the Secret "+
 				"%s, but no chart of the stack generates it; see `gitopsctl secret generated ls %s`", key, secret, l.name)

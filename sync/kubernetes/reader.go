@@ -117,7 +117,7 @@ func (r Reader) FilterProblems(b *manifest.Bundle, problems []manifest.Problem) 
 		return problems
 	}
 	owners := map[[2]string]string{}
-	b.Stacks = slices.DeleteFunc(b.Stacks, func(stack manifest.Stack) bool {
+	b.Stacks = slices.DeleteFunc(slices.Clone(b.Stacks), func(stack manifest.Stack) bool {
 		for i := range stack.Services {
 			s := &stack.Services[i]
 			for k := 0; k < len(s.Frontends) && len(s.Networks) > 0; k++ {

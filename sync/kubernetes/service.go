@@ -100,7 +100,9 @@ func (c *converter) readServicePorts(s *service, spec node, front manifest.Front
 			}
 		}
 	}
-	s.backends = slices.DeleteFunc(s.backends, func(w *workload) bool { return len(items) > 0 && len(ports[w]) == 0 })
+	s.backends = slices.DeleteFunc(slices.Clone(s.backends), func(w *workload) bool {
+		return len(items) > 0 && len(ports[w]) == 0
+	})
 	for _, w := range s.backends {
 		if w.NetworkMode == "host" {
 			spec.notice("selects %s, which is on the host's network and so has no address under this name", w.obj)

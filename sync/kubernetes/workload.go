@@ -19,21 +19,21 @@ const clusterDomain = "cluster.local"
 
 // workload is a service that is being built from an object with a pod template.
 type workload struct {
-	manifest.Service
-	obj         *object
-	pod         node // the PodSpec
-	labels      map[string]string
-	annotations map[string]string
-	account     string
-	ports       []manifest.FrontendPort // of its containers, with the number in Target
-	volumes     map[string]volume
-	ordinary    int // the number of its first containers that are neither init containers nor native sidecars
+	manifest.Service //inplace:ok it is being built, and nothing else has it yet
+	obj              *object
+	pod              node // the PodSpec
+	labels           map[string]string
+	annotations      map[string]string
+	account          string
+	ports            []manifest.FrontendPort // of its containers, with the number in Target
+	volumes          map[string]volume
+	ordinary         int // the number of its first containers that are neither init containers nor native sidecars
 
 	keys    map[string]any  // its x-gitops
 	sources map[string]node // by dotted key of x-gitops, the field that it was made from
 
 	routes  map[string]servedRoute // by the hash of all but their clients
-	guarded []guardedPort
+	guarded []guardedPort          //inplace:ok they are collected for one workload
 
 	wantedOrder [2]bool // StartFirst of its updates and rollbacks, before limitOverlap
 }

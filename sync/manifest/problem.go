@@ -54,6 +54,8 @@ func (p Problem) String() string {
 }
 
 // SortProblems orders problems by file, line, stack, service, rule and message.
+//
+//inplace:ok sorting its argument is its job
 func SortProblems(ps []Problem) {
 	slices.SortStableFunc(ps, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Stack, b.Stack),

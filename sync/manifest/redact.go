@@ -11,6 +11,7 @@ const minRedacted = 4
 
 // Redactor hides known secret values in a program's output. The zero value hides nothing.
 type Redactor struct {
+	//inplace:ok it never leaves the Redactor
 	texts []string // longest first
 }
 

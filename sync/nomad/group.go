@@ -17,7 +17,7 @@ type group struct {
 	*render.Draft
 	stack     *render.Builder
 	job, node *fields.Node
-	ports     []*port
+	ports     []*port //inplace:ok they are collected for one group
 	volumes   map[string]manifest.Mount
 	isSticky  bool
 }

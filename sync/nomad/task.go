@@ -18,8 +18,8 @@ import (
 type task struct {
 	*group
 	at             *fields.Node
-	k              manifest.Container
-	runtime        map[string]string // what ${...} can name besides the environment
+	k              manifest.Container //inplace:ok it is being built, and nothing else has it yet
+	runtime        map[string]string  // what ${...} can name besides the environment
 	hasEnvTemplate bool
 }
 

@@ -121,6 +121,7 @@ func (r *resources) storePins(stack *manifest.Stack) {
 	name := manifest.RememberedName(stack.Name)
 	r.pins.memory["digests"] = manifest.Canonical(r.pins.after)
 	stack.Secrets = append(stack.Secrets, manifest.Secret{Name: name, Key: manifest.SealedPrefix + path.Base(name)})
+	stack.Secrets = slices.Clone(stack.Secrets)
 	slices.SortFunc(stack.Secrets, func(x, y manifest.Secret) int { return strings.Compare(x.Name, y.Name) })
 	stack.SecretValues[name] = manifest.Canonical(r.pins.memory)
 }

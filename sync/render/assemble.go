@@ -57,7 +57,7 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 	problems = append(problems, l.settings.AddAutomation(b, l.hostCluster(), func(file string) ([]byte, error) {
 		return l.tree.Fork().Read(file)
 	})...)
-	problems = l.filterProblems(b, problems)
+	problems = slices.Clone(l.filterProblems(b, problems))
 	manifest.SortProblems(problems)
 	b.Problems = slices.Compact(problems)
 	return b

@@ -19,15 +19,15 @@ import (
 type Builder struct {
 	*Converter
 	in     *Input
-	drafts []*Draft
+	drafts []*Draft //inplace:ok they are collected for one stack
 }
 
 // Draft is a service that a reader fills in.
 type Draft struct {
-	manifest.Service
-	Keys   map[string]any // x-gitops, as the file implies it; gitops.yaml overrides it
-	Expose []string       // container ports, of which a route may take the only one
-	pos    manifest.Pos
+	manifest.Service                //inplace:ok it is being built, and nothing else has it yet
+	Keys             map[string]any // x-gitops, as the file implies it; gitops.yaml overrides it
+	Expose           []string       // container ports, of which a route may take the only one
+	pos              manifest.Pos
 }
 
 // NewBuilder starts a stack, and makes its stored variables available.
@@ -135,6 +135,7 @@ func (b *Builder) Build() *manifest.Stack {
 
 // Seal completes the stack of a translated format: it sorts the volumes, and moves stored values into secrets.
 func (in *Input) Seal(out *manifest.Stack, blobs map[string]manifest.BlobRef) {
+	out.Volumes = slices.Clone(out.Volumes)
 	slices.SortFunc(out.Volumes, func(x, y manifest.Volume) int { return strings.Compare(x.Name, y.Name) })
 	sealer := stackvalues.Sealer{
 		Resolver: in.Values, Out: out, Blobs: blobs, KeepEncrypted: true,

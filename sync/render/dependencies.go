@@ -79,7 +79,7 @@ func checkDependencies(b *manifest.Bundle) []manifest.Problem {
 	if cycle == nil {
 		return out
 	}
-	b.Stacks = slices.DeleteFunc(b.Stacks, func(s manifest.Stack) bool {
+	b.Stacks = slices.DeleteFunc(slices.Clone(b.Stacks), func(s manifest.Stack) bool {
 		isInCycle := slices.Contains(cycle, s.Name)
 		if isInCycle {
 			out = append(out, problemAt(manifest.Error, "depends-on-circle", s.Name, s.Origin("dependsOn"),

@@ -122,7 +122,7 @@ func checkSharedProjects(b *manifest.Bundle) (problems []manifest.Problem) {
 			members[key] = append(members[key], s.Name)
 		}
 	}
-	b.Stacks = slices.DeleteFunc(b.Stacks, func(s manifest.Stack) bool {
+	b.Stacks = slices.DeleteFunc(slices.Clone(b.Stacks), func(s manifest.Stack) bool {
 		same := members[[2]string{s.Node, s.Project}]
 		other := slices.IndexFunc(same, func(name string) bool { return name != s.Name })
 		if other >= 0 {

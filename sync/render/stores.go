@@ -116,7 +116,9 @@ func (in *Input) addIdentityTokens(stack *manifest.Stack) {
 					continue
 				}
 				// An entry for a container overrides the one for its service, or the reverse: the later one wins.
-				c.Identity = slices.DeleteFunc(c.Identity, func(t manifest.IdentityToken) bool { return t.Name == token.Name })
+				c.Identity = slices.DeleteFunc(slices.Clone(c.Identity), func(t manifest.IdentityToken) bool {
+					return t.Name == token.Name
+				})
 				c.Identity, isUsed = append(c.Identity, token), true
 				slices.SortFunc(c.Identity, func(a, b manifest.IdentityToken) int { return strings.Compare(a.Name, b.Name) })
 			}

@@ -53,7 +53,7 @@ func (l *Loader) unusedNotices(unused []Candidate) []manifest.Problem {
 		return nil
 	}
 	isProposal := func(c Candidate) bool { return strings.HasPrefix(l.relativeToBase(c.File), "gitops-init/") }
-	unused = slices.DeleteFunc(unused, isProposal)
+	unused = slices.DeleteFunc(slices.Clone(unused), isProposal)
 	unused = slices.CompactFunc(unused, func(a, b Candidate) bool { return a.Foreign != "" && a.Foreign == b.Foreign })
 	title := l.defaultReader.Format().Title
 	var out []manifest.Problem

@@ -34,7 +34,8 @@ type point struct {
 
 // history keeps one point for each series and minute. It is safe for concurrent use.
 type history struct {
-	mu       sync.Mutex
+	mu sync.Mutex
+	//inplace:ok readers get copies
 	series   map[string][]point // never empty, and ordered by minute
 	last     time.Time
 	counters map[string]reading // at the time last

@@ -24,7 +24,7 @@ func (rd *Reader) logDirs(v *state.View, q api.LogQuery) []logDir {
 }
 
 func selectContainer(dirs []logDir, name string) []logDir {
-	return slices.DeleteFunc(dirs, func(d logDir) bool { return name != "" && filepath.Base(d.path) != name })
+	return slices.DeleteFunc(slices.Clone(dirs), func(d logDir) bool { return name != "" && filepath.Base(d.path) != name })
 }
 
 func (rd *Reader) allLogDirs(v *state.View, q api.LogQuery) []logDir {

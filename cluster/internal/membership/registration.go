@@ -100,7 +100,7 @@ func (m *Manager) RecordUpdate(v *state.View) state.Item {
 	}
 	if m.wasCutOff() { // that explains a new failure
 		isNew := func(id string) bool { return !slices.Contains(e.Value.Unreachable, id) }
-		record.Unreachable = append([]string(nil), slices.DeleteFunc(record.Unreachable, isNew)...)
+		record.Unreachable = append([]string(nil), slices.DeleteFunc(slices.Clone(record.Unreachable), isNew)...)
 	}
 	if ok && reflect.DeepEqual(&e.Value, state.ForFormat(&record, v.Format)) {
 		return nil

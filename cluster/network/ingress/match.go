@@ -12,7 +12,8 @@ import (
 // site holds the routes of one host or virtual IP port. They are sorted by path, and those with
 // more header conditions come first.
 type site struct {
-	routes  []*route
+	routes []*route //inplace:ok it is complete before the site serves
+	//inplace:ok it is complete before the site serves
 	special []*route // with an exact path or an expression, which come before all others, in order of precedence
 	guarded []*route // those with access rules
 	longest int      // length of the longest path

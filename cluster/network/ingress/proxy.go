@@ -78,7 +78,7 @@ func (p *Proxy) Update(t *Table) error {
 	}
 	p.config.Store(next)
 	close(old.replaced)
-	retired := old.retired
+	retired := slices.Clone(old.retired)
 	for spec, b := range old.backends {
 		if next.backends[spec] == nil {
 			b.retire()

@@ -117,17 +117,18 @@ type pageDiffer struct {
 	mac      cipher.AEAD
 	zero     uint64 // the sum of a page of zeros
 	sumsOnly bool
-	blocks   []readBlock // that are read in parallel
+	//inplace:ok the next batch reuses it
+	blocks []readBlock // that are read in parallel
 }
 
 type macBuffer struct {
 	nonce [12]byte
-	tag   [16]byte
+	tag   [16]byte //inplace:ok a private buffer
 }
 
 type readBlock struct {
 	offset int64
-	data   []byte
+	data   []byte //inplace:ok the next block reuses it
 	sums   []uint64
 }
 

@@ -32,7 +32,7 @@ type receiving struct {
 	dec       *gob.Decoder
 	kinds     map[string]uint32 // file types by path
 	dirs      []entry
-	data, buf []byte
+	data, buf []byte //inplace:ok a private buffer
 }
 
 var (

@@ -242,6 +242,7 @@ func (p *project) add(c container) {
 }
 
 func inStartOrder(all []container) (ordered []container) {
+	all = slices.Clone(all)
 	slices.SortFunc(all, func(a, b container) int { return cmp.Compare(a.Name, b.Name) })
 	seen := map[string]bool{}
 	var visit func(service string)

@@ -253,6 +253,7 @@ func (p *plan) checkOuterMounts(source string) {
 
 // mergeCopies drops the copies that another one includes.
 func mergeCopies(copies []transfer) (merged []transfer, err error) {
+	copies = slices.Clone(copies)
 	slices.SortFunc(copies, func(a, b transfer) int { return cmp.Compare(a.To, b.To) })
 	for _, t := range copies {
 		i := slices.IndexFunc(merged, func(outer transfer) bool { return isWithin(t.To, outer.To) })

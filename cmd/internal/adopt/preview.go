@@ -129,6 +129,7 @@ func (a *Adoption) describe(m *move) error {
 			}
 		}
 	}
+	p.Plain = slices.Clone(p.Plain)
 	slices.Sort(p.Plain)
 	return nil
 }

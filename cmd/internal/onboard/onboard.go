@@ -69,7 +69,7 @@ func Inspect(ctx context.Context, o compose.Options, now time.Time, nodes ...str
 			problems = append(problems, notEvaluated(&stacks[i]))
 		}
 	}
-	problems = append(problems, findMissingSubnets(stacks)...)
+	problems = slices.Concat(problems, findMissingSubnets(stacks))
 	manifest.SortProblems(problems)
 	updates := proposeUpdates(stacks)
 	if len(r.Files) > 0 {

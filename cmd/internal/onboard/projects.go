@@ -98,7 +98,7 @@ func (m *machines) isNameTaken(name string, own int, isReplaced func(compose.Pro
 }
 
 func (m *machines) removeEntry(at int) {
-	m.entries = slices.Delete(m.entries, at, at+1)
+	m.entries = slices.Delete(slices.Clone(m.entries), at, at+1)
 	for i := range m.assignments {
 		if m.assignments[i].entry > at {
 			m.assignments[i].entry--

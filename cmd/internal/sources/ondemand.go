@@ -2,6 +2,7 @@ package sources
 
 import (
 	"context"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/sync/git"
@@ -30,6 +31,7 @@ func renderFetching(
 				Message: "the submodule is not searched for stacks; list those in it under stacks: in gitops.yaml",
 			})
 		}
+		loaded.Bundle.Problems = slices.Clone(loaded.Bundle.Problems)
 		manifest.SortProblems(loaded.Bundle.Problems)
 		loaded.Incomplete = co.Incomplete() || loaded.Bundle.Incomplete
 		return loaded, nil

@@ -149,7 +149,7 @@ func isEnabledBy(labels map[string]string, prefix string) bool {
 func DropProxyNotices(b *manifest.Bundle, problems []manifest.Problem) []manifest.Problem {
 	isProxyNotice := func(p manifest.Problem) bool { return p.Rule == ruleProxyLabels }
 	if slices.ContainsFunc(problems, isProxyNotice) && b.UsesDockerAPI() {
-		return slices.DeleteFunc(problems, isProxyNotice)
+		return slices.DeleteFunc(slices.Clone(problems), isProxyNotice)
 	}
 	return withPublicRules(problems)
 }

@@ -37,7 +37,7 @@ func (c *Converter) applyAffinity() {
 	}
 	add := func(list *[]string, name string) {
 		if at, found := slices.BinarySearch(*list, name); !found {
-			*list = slices.Insert(*list, at, name)
+			*list = slices.Insert(slices.Clip(*list), at, name)
 		}
 	}
 	for _, r := range near {

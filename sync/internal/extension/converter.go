@@ -49,7 +49,7 @@ func (plainDocument) LookupSecret(string) (string, bool)       { return "", fals
 type Converter struct {
 	*diag.Reporter
 	Document
-	Out       *manifest.Stack
+	Out       *manifest.Stack //inplace:ok it is being built, and nothing else has it yet
 	Resources Resources
 	// DefaultBackup is set by a reader that calls [Converter.ApplyDefaultBackup]. It may be nil.
 	DefaultBackup *DefaultBackup

@@ -80,6 +80,7 @@ func (c *Converter) ApplyFiles(k *manifest.Container) {
 		k.Mounts = append(k.Mounts, c.Resources.MountArtifact(a, at("artifacts", strconv.Itoa(i)))...)
 	}
 	if len(k.Mounts) > before {
+		k.Mounts = slices.Clone(k.Mounts)
 		slices.SortStableFunc(k.Mounts, func(a, b manifest.Mount) int { return strings.Compare(a.Target, b.Target) })
 	}
 	for i, t := range x.Templates {

@@ -141,7 +141,9 @@ func Across(allow *manifest.Allow, own *Stack, target *Pod, all []*Stack) *manif
 			if p.IsEgress {
 				list = allow.Egress
 			}
-			list.Rules = slices.DeleteFunc(list.Rules, func(r manifest.AllowRule) bool { return isResolved(r, all) })
+			list.Rules = slices.DeleteFunc(slices.Clone(list.Rules), func(r manifest.AllowRule) bool {
+				return isResolved(r, all)
+			})
 		}
 	}
 	return allow

@@ -66,7 +66,7 @@ func (t tree) addDocument(root *yaml.Node) error {
 	for i := 0; i < len(root.Content); i += 2 {
 		if root.Content[i].Value == "sops" {
 			t.flatten(root.Content[i+1], "")
-			root.Content = slices.Delete(root.Content, i, i+2)
+			root.Content = slices.Delete(slices.Clone(root.Content), i, i+2)
 			break
 		}
 	}
@@ -144,7 +144,7 @@ func (t tree) fill(n *yaml.Node, path string) {
 		v.Text = n.Value
 	}
 	// A comment in a list is stored as an element.
-	n.Content = slices.DeleteFunc(n.Content, func(child *yaml.Node) bool {
+	n.Content = slices.DeleteFunc(slices.Clone(n.Content), func(child *yaml.Node) bool {
 		return n.Kind == yaml.SequenceNode && t.values[child] != nil && t.values[child].kind == kindComment
 	})
 	for i, child := range n.Content {

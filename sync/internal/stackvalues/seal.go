@@ -19,7 +19,7 @@ const maxRevealed = 1 << 20
 // Sealer moves the sealed values of a converted stack into its secrets.
 type Sealer struct {
 	*Resolver
-	Out           *manifest.Stack
+	Out           *manifest.Stack //inplace:ok it is being built, and nothing else has it yet
 	Blobs         map[string]manifest.BlobRef
 	KeepEncrypted bool // mount SOPS files without decrypting them
 	// SecretFile returns the repository file that a secret was read from, if any.
@@ -176,7 +176,7 @@ func (s *Sealer) revealSecrets() {
 
 // sealMounts replaces the mounted files that have sealed content with secrets.
 func (s *Sealer) sealMounts(k *manifest.Container) {
-	k.Mounts = slices.DeleteFunc(k.Mounts, func(m manifest.Mount) bool {
+	k.Mounts = slices.DeleteFunc(slices.Clone(k.Mounts), func(m manifest.Mount) bool {
 		if m.Kind != manifest.MountContent || s.Stopped() {
 			return false
 		}

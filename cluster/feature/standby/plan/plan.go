@@ -285,6 +285,7 @@ func isUnused(v *state.View, vol state.Volume, stack, service string) bool {
 
 // cover sets the volumes and what follows from them.
 func (s *Standby) cover(v *state.View, group workflow.Group) {
+	group = slices.Clone(group)
 	slices.SortFunc(group, func(a, b state.Volume) int { return cmp.Compare(workflow.Key(a), workflow.Key(b)) })
 	s.Volumes, s.Slot, s.Roots = group, group[0].Slot, map[string]string{}
 	for _, vol := range group {
