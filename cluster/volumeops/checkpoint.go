@@ -424,7 +424,7 @@ func (k *keeper) finishPaused(ctx context.Context, drafts []*draft) {
 			}
 			d.copyAhead(ctx)
 		}
-		drafts = slices.DeleteFunc(drafts, func(d *draft) bool { return d.Skipped != "" })
+		drafts = slices.DeleteFunc(slices.Clone(drafts), func(d *draft) bool { return d.Skipped != "" })
 	}
 }
 
