@@ -47,7 +47,7 @@ const (
 // keeper implements [worker.DataKeeper].
 type keeper struct {
 	*service
-	store copies.Store
+	store *copyIndex
 
 	stacks    sync.Map // a *sync.Mutex by stack, for its drafts and the entries of its checkpoints
 	drafts    sync.Map // *draft by the name of its copy
@@ -59,7 +59,7 @@ type keeper struct {
 }
 
 func newKeeper(s *service) *keeper {
-	k := &keeper{service: s, store: copies.Store(s.cfg.DataRoot)}
+	k := &keeper{service: s, store: &copyIndex{Store: copies.Store(s.cfg.DataRoot)}}
 	if s.Worker != nil {
 		s.Worker.UseDataKeeper(k)
 		for _, e := range k.store.List() {
@@ -81,6 +81,8 @@ type draft struct {
 	hadSocket bool
 	// isUnlogged is [state.Copy.HasUnloggedTables] in any log format.
 	isUnlogged bool
+	hasBegun   bool
+	deaths     int // of earlier agents, while they were copying it
 }
 
 func (k *keeper) lockOf(stack string) *sync.Mutex {
@@ -160,16 +162,21 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 	targets := workflow.CheckpointTargets(k.View(), request)
 	k.dropSuperseded(stack, targets)
 	for _, target := range targets {
-		e, exists := k.store.Get(target.ID, target.Volume)
+		e, err := k.store.Load(target.ID, target.Volume)
 		switch {
 		case target.Volume.Node != k.ID:
-		case exists && !e.IsPartial && (!e.IsRestored || isInUse(k.View(), e.ID)):
+		case e.ID != "" && !e.IsPartial && (!e.IsRestored || isInUse(k.View(), e.ID)):
 			isFirst = isFirst && target.IsIndirect
 		default:
-			drafts = append(drafts, k.draftOf(ctx, target))
+			drafts = append(drafts, k.draftOf(target, e, err))
 		}
 	}
+	endAttempt := k.beginAttempt(ctx, drafts) // not deferred, because a panic is a death
+	for _, d := range drafts {
+		k.copyFirst(ctx, d)
+	}
 	if !request.IsFinal || len(drafts) == 0 {
+		endAttempt()
 		if slices.ContainsFunc(drafts, func(d *draft) bool { return d.Skipped == "" && (d.IsIndirect || d.IsShared) }) {
 			k.Worker.PreparePause(ctx) // before the downtime
 		}
@@ -189,6 +196,7 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 		d.fail(d.pass(ctx, filetree.Pass{}))
 	}
 	if errors.Is(ctx.Err(), context.Canceled) && api.CallerOf(ctx).Node == "" { // the next agent starts the task
+		endAttempt()
 		return ctx.Err()
 	}
 	for _, d := range drafts {
@@ -211,16 +219,21 @@ func (k *keeper) commit(ctx context.Context, drafts []*draft) (err error) {
 	for _, d := range drafts {
 		k.drafts.Delete(copies.Name(&d.Copy))
 		d.Taken = time.Now().UTC()
-		err = errors.Join(err, k.store.Put(copies.Entry{Copy: d.Copy}))
+		if d.Skipped == "" {
+			d.fail(k.store.Put(copies.Entry{Copy: d.Copy}))
+		}
+		if d.Skipped != "" {
+			err = errors.Join(err, k.store.Put(copies.Entry{Copy: d.Copy}))
+		}
 		if d.IsGap() {
-			events = append(events, copyEvent(&d.Copy, ReasonCheckpointSkipped, "%s has no checkpoint: it %s", d.Volume.Name, d.Skipped))
+			events = append(events, d.skipEvent())
 		}
 	}
 	return errors.Join(err, k.publish(context.WithoutCancel(ctx), events...))
 }
 
-// draftOf returns the draft of a target, which has been copied ahead.
-func (k *keeper) draftOf(ctx context.Context, target workflow.CheckpointTarget) *draft {
+// draftOf returns the draft of a target. A new one takes over from the volume's entry, or fails if that is unreadable.
+func (k *keeper) draftOf(target workflow.CheckpointTarget, earlier copies.Entry, unreadable error) *draft {
 	stored, exists := k.drafts.LoadOrStore(copies.Name(&target.Copy), &draft{CheckpointTarget: target})
 	d := stored.(*draft)
 	if exists { // another task may have begun it
@@ -228,6 +241,20 @@ func (k *keeper) draftOf(ctx context.Context, target workflow.CheckpointTarget) 
 		d.CheckpointTarget = target
 		return d
 	}
+	d.deaths = earlier.Attempts
+	if d.Skipped == "" {
+		d.Path = earlier.Path
+	}
+	d.fail(unreadable) // the entry may be complete, and the data migrated since
+	return d
+}
+
+// copyFirst locates a new draft, and copies it ahead.
+func (k *keeper) copyFirst(ctx context.Context, d *draft) {
+	if d.hasBegun {
+		return
+	}
+	d.hasBegun = true
 	d.Part.Copy = d.ID
 	var err error
 	if d.place, err = k.locateIn(&workflow.Operation{ID: d.ID, Stack: d.Stack}, d.Part, d.Volume); err == nil {
@@ -238,10 +265,6 @@ func (k *keeper) draftOf(ctx context.Context, target workflow.CheckpointTarget) 
 	if d.copyAhead(ctx); time.Since(began) > settleTime {
 		d.copyAhead(ctx)
 	}
-	if errors.Is(ctx.Err(), context.Canceled) { // that says nothing about the data
-		k.drafts.Delete(copies.Name(&d.Copy))
-	}
-	return d
 }
 
 // dropSuperseded deletes the checkpoints that a new one supersedes, so that it can use their space.
@@ -267,10 +290,14 @@ func (k *keeper) dropSuperseded(stack string, targets []workflow.CheckpointTarge
 
 // begin chooses the place of a draft's copy, unless its data is to be skipped.
 func (k *keeper) begin(ctx context.Context, d *draft) error {
-	if d.Skipped == "" {
-		d.Bytes, d.Skipped = findObstacle(ctx, d.place, k.cfg.DataRoot)
-	}
 	if d.Skipped != "" {
+		return nil
+	}
+	if err := copies.RemoveData(&d.Copy); err != nil { // of an earlier agent, or from before a retry
+		return err
+	}
+	d.Path = ""
+	if d.Bytes, d.Skipped = findObstacle(ctx, d.place, k.cfg.DataRoot); d.Skipped != "" {
 		return nil
 	}
 	err := withPlaces([]*place{d.place}, func() error { return d.place.useWork(checkpointRoom*d.Bytes, d.place.homes...) })
@@ -282,12 +309,7 @@ func (k *keeper) begin(ctx context.Context, d *draft) error {
 	d.LeftOut = d.place.leftOut
 	d.hadSocket = mayHaveSocket(ctx, d.place)
 	d.mirror.Skip = d.place.skips
-	if earlier, exists := k.store.Get(d.ID, d.Volume); exists && earlier.Path != d.Path { // a retry takes it again
-		if err := copies.RemoveData(&earlier.Copy); err != nil {
-			return err
-		}
-	}
-	return k.store.Put(copies.Entry{Copy: d.Copy, IsPartial: true, Request: d.Request})
+	return k.store.Put(d.partialEntry(d.deaths + 1))
 }
 
 // checkpointRoom is how many times its size a checkpoint needs. A migration or a restore may need as much again.
@@ -341,6 +363,11 @@ func (d *draft) fail(err error) {
 		d.Path = ""
 	}
 	d.Bytes = 0
+	d.IsExclusive = false
+}
+
+func (d *draft) skipEvent() state.Event {
+	return copyEvent(&d.Copy, ReasonCheckpointSkipped, "%s has no checkpoint: it %s", d.Volume.Name, d.Skipped)
 }
 
 func (d *draft) pass(ctx context.Context, pass filetree.Pass) error {

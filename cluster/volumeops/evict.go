@@ -58,9 +58,14 @@ func (k *keeper) sweep(v *state.View) (events []state.Event) {
 		if !k.lockOf(listed.Stack).TryLock() { // a checkpoint is being taken
 			continue
 		}
+		k.store.saveGaps(listed.Stack)
 		e, exists := k.store.Get(listed.ID, listed.Volume)
-		isSuperseded := obsolete[e.ID] && !e.IsPartial && e.Skipped != state.SkippedEvicted
-		if exists && (k.isOver(v, &e) || isSuperseded) && !isInUse(v, e.ID) {
+		isSuperseded := obsolete[e.ID] && e.Skipped != state.SkippedEvicted
+		switch {
+		case !exists || isInUse(v, e.ID):
+		case e.IsPartial:
+			events = append(events, k.sweepPartial(&e)...)
+		case k.isOver(v, &e) || isSuperseded:
 			k.remove(&e.Copy)
 		}
 		k.lockOf(listed.Stack).Unlock()
@@ -144,10 +149,6 @@ func (k *keeper) remove(c *state.Copy) bool {
 }
 
 func (k *keeper) isOver(v *state.View, e *copies.Entry) bool {
-	if e.IsPartial {
-		_, hasDraft := k.drafts.Load(copies.Name(&e.Copy))
-		return !hasDraft || !k.View().Tasks.Has(e.Task)
-	}
 	record, _ := state.Copies.OnNode(k.ID).Get(v, copies.Name(&e.Copy))
 	// Both clocks must agree, because either may jump: the node's when it is set, and the log's in another cluster.
 	hasExpired := time.Since(e.Taken) > copies.Lifetime && k.Now().Log.Sub(e.Created).Abs() > copies.Lifetime

@@ -42,6 +42,8 @@ type Entry struct {
 	IsPartial bool `json:"partial,omitempty"`
 	// Request lets the next agent repeat a partial checkpoint.
 	Request api.CheckpointRequest `json:"request,omitzero"`
+	// Attempts counts how often an agent has begun to copy a partial checkpoint, and not returned from that.
+	Attempts int `json:"attempts,omitempty"`
 }
 
 // Name returns the name of a copy's record.
@@ -71,7 +73,7 @@ func (s Store) List() (all []Entry) {
 	files, _ := os.ReadDir(s.dir()) // it is missing until the first copy
 	for _, file := range files {
 		name := filepath.Join(s.dir(), file.Name())
-		if e, ok := read(name); ok && s.file(&e.Copy) == name {
+		if e, _ := read(name); e.ID != "" && s.file(&e.Copy) == name {
 			all = append(all, e)
 		}
 	}
@@ -81,13 +83,24 @@ func (s Store) List() (all []Entry) {
 
 // Get returns the entry of a volume with an ID.
 func (s Store) Get(id string, vol state.Volume) (Entry, bool) {
+	e, _ := s.Load(id, vol)
+	return e, e.ID != ""
+}
+
+// Load is [Store.Get] with the error of an entry that cannot be read. A missing or invalid one is the zero value.
+func (s Store) Load(id string, vol state.Volume) (Entry, error) {
 	return read(s.file(&state.Copy{ID: id, Volume: vol}))
 }
 
-func read(file string) (e Entry, ok bool) {
+func read(file string) (e Entry, err error) {
 	data, err := os.ReadFile(file)
-	ok = err == nil && json.Unmarshal(data, &e) == nil
-	return e, ok
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return e, err
+	}
+	if isValid := json.Unmarshal(data, &e) == nil; !isValid {
+		e = Entry{}
+	}
+	return e, nil
 }
 
 // Put writes an entry durably.
