@@ -47,9 +47,6 @@ type patchJournal struct {
 	IsSaved bool // false if the place did not exist
 }
 
-// isPatched reports whether the staged restore of a place changes it in place.
-func (p *place) isPatched() bool { return exists(p.file(gapsName)) }
-
 // staysInPlace reports whether a restore from a source with some gaps must patch the place instead of renaming it.
 func (p *place) staysInPlace(gaps []string) bool { return p.isForeign || len(gaps)+len(p.leftOut) > 0 }
 
@@ -112,10 +109,12 @@ func (j *job) withPatch(p *place, f func(*treepatch.Patch, patchPlan) error) err
 
 // saveChanges copies what the patch of a place will change. It changes nothing yet.
 func (j *job) saveChanges(ctx context.Context, p *place) error {
-	switch {
-	case exists(p.file(journalName)):
+	switch has, err := p.find(journalName, gapsName, patchingName); {
+	case err != nil:
+		return err
+	case has[journalName]:
 		return errors.New("the agent was upgraded during the restore")
-	case !p.isPatched() || exists(p.file(patchingName)):
+	case !has[gapsName] || has[patchingName]:
 		return nil
 	}
 	return j.withPatch(p, func(patch *treepatch.Patch, plan patchPlan) error {
@@ -141,7 +140,10 @@ func (j *job) saveChanges(ctx context.Context, p *place) error {
 
 // swap makes the staged data or the planned copy live. It follows [job.saveChanges], and can be repeated.
 func (j *job) swap(ctx context.Context, p *place) error {
-	if !p.isPatched() {
+	switch isPatched, err := isPresent(p.file(gapsName)); {
+	case err != nil:
+		return err
+	case !isPatched:
 		return p.swap()
 	}
 	return j.withPatch(p, func(patch *treepatch.Patch, _ patchPlan) error {

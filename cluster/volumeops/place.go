@@ -90,10 +90,32 @@ func exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// nearestExisting returns a path, or the nearest of its parents that exists.
+// isPresent is [exists] for a decision that a wrong guess would spoil.
+func isPresent(path string) (bool, error) {
+	_, err := os.Lstat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// find returns which of some entries the work directory has.
+func (p *place) find(names ...string) (has map[string]bool, err error) {
+	has = map[string]bool{}
+	for _, name := range names {
+		if has[name], err = isPresent(p.file(name)); err != nil {
+			return nil, err
+		}
+	}
+	return has, nil
+}
+
+// nearestExisting returns a path, or the nearest of its parents that certainly exists.
 func nearestExisting(path string) string {
-	for !exists(path) {
-		path = filepath.Dir(path)
+	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
+		if _, err := os.Lstat(path); err == nil {
+			break
+		}
 	}
 	return path
 }
@@ -163,11 +185,11 @@ func (p *place) withLive(f func(live string) error) error {
 
 // rename durably moves a file that may be missing. It never replaces one.
 func rename(from, to string) error {
-	if !exists(from) {
-		return nil
+	if isThere, err := isPresent(from); !isThere {
+		return err
 	}
-	if exists(to) {
-		return &fs.PathError{Op: "rename to", Path: to, Err: fs.ErrExist}
+	if isTaken, err := isPresent(to); isTaken || err != nil {
+		return cmp.Or[error](err, &fs.PathError{Op: "rename to", Path: to, Err: fs.ErrExist})
 	}
 	if err := os.Rename(from, to); err != nil {
 		return err
@@ -177,11 +199,12 @@ func rename(from, to string) error {
 
 // swap makes the staged data live and keeps the replaced data. It can be repeated until it is final.
 func (p *place) swap() error {
-	hasBegun := exists(p.file(markerName))
-	switch isStaged := exists(p.file(stagedName)); {
-	case !isStaged && hasBegun:
+	switch has, err := p.find(markerName, stagedName); {
+	case err != nil:
+		return err
+	case !has[stagedName] && has[markerName]:
 		return nil
-	case !isStaged:
+	case !has[stagedName]:
 		return errors.New("the staged copy is missing")
 	}
 	if err := errors.Join(os.MkdirAll(p.file(markerName), 0o700), durable.Sync(p.work)); err != nil {
@@ -197,14 +220,15 @@ func (p *place) swap() error {
 
 // revert undoes a swap from any point, including its own interruption.
 func (p *place) revert() error {
-	if exists(p.file(journalName)) {
+	has, err := p.find(journalName, markerName, stagedName)
+	if has[journalName] {
 		return p.guarded(p.undoExchange)
 	}
-	if !exists(p.file(markerName)) {
-		return nil
+	if !has[markerName] {
+		return err
 	}
 	return p.withLive(func(live string) error {
-		if !exists(p.file(stagedName)) {
+		if !has[stagedName] {
 			if err := rename(live, p.file(stagedName)); err != nil {
 				return err
 			}
@@ -220,24 +244,25 @@ func (p *place) revert() error {
 var markerNames = []string{markerName, journalName, patchingName}
 
 func (p *place) removeMarker() error {
+	has, err := p.find(markerNames...)
 	for _, name := range markerNames {
-		if exists(p.file(name)) {
+		if has[name] {
 			return errors.Join(os.Remove(p.file(name)), durable.Sync(p.work))
 		}
 	}
-	return nil
+	return err
 }
 
 // dropStaged deletes the temporary data, unless revert may need it to recognize its state.
 func (p *place) dropStaged() error {
-	if slices.ContainsFunc(markerNames, func(name string) bool { return exists(p.file(name)) }) {
-		return nil
+	has, err := p.find(markerNames...)
+	if err != nil || slices.ContainsFunc(markerNames, func(name string) bool { return has[name] }) {
+		return err
 	}
 	names := []string{stagedName, scratchName, savedName, changesName, planName}
 	if !exists(p.file(replacedName)) { // the replaced data lacks the same paths
 		names = append(names, gapsName, fileListName)
 	}
-	var err error
 	for _, name := range names {
 		err = errors.Join(err, os.RemoveAll(p.file(name)))
 	}

@@ -188,7 +188,10 @@ func (j *job) stageFiles(
 		return err
 	}
 	restored := filepath.Join(scratch, filepath.Base(path))
-	if info, err := os.Lstat(restored); err != nil || (!info.IsDir() && !info.Mode().IsRegular()) {
+	switch info, err := os.Lstat(restored); {
+	case err != nil && !errors.Is(err, os.ErrNotExist):
+		return err
+	case err != nil || !info.IsDir() && !info.Mode().IsRegular():
 		return fmt.Errorf("snapshot %.8s has no file or directory at %s", s.ID, path)
 	}
 	if kind, _, _ := strings.Cut(name, ":"); manifest.MountKind(kind).IsWorkCopy() {
@@ -211,7 +214,10 @@ func stageEmpty(p *place) error {
 		return errors.Join(os.Mkdir(dir, 0o755), durable.Sync(p.work))
 	}
 	var st syscall.Stat_t
-	if err := syscall.Lstat(p.path, &st); err != nil || st.Mode&syscall.S_IFMT != syscall.S_IFDIR {
+	if err := syscall.Lstat(p.path, &st); err != nil {
+		return &os.PathError{Op: "lstat", Path: p.path, Err: err}
+	}
+	if st.Mode&syscall.S_IFMT != syscall.S_IFDIR {
 		return fmt.Errorf("%s is not a directory; list its mount under backup.exclude", p.path)
 	}
 	return errors.Join(os.Mkdir(dir, 0o700), os.Chown(dir, int(st.Uid), int(st.Gid)),

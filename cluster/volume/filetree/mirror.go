@@ -190,8 +190,11 @@ func (p mirroring) copyDir(ctx context.Context, src, name string, st *unix.Stat_
 // keepOnly creates a directory, or removes its entries that are not among the sorted names.
 func keepOnly(dir string, names []string) error {
 	f, err := os.Open(dir)
-	if err != nil {
+	if errors.Is(err, os.ErrNotExist) {
 		return os.Mkdir(dir, 0o700)
+	}
+	if err != nil {
+		return err
 	}
 	defer f.Close()
 	present, err := f.Readdirnames(-1)
