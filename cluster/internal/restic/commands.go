@@ -146,6 +146,14 @@ func (r *Repository) Backup(ctx context.Context, s *api.Snapshot, in Input, prog
 	var summary message
 	err := r.run(ctx, stdin, follow(progress, &summary), args...)
 	s.ID, s.Bytes = summary.Snapshot, summary.Size
+	if hasLostParent(err) && api.IsSnapshotID(s.ID) && !in.Reread && in.File == nil {
+		if forgetErr := r.Forget(ctx, []string{s.ID}, false); forgetErr != nil {
+			return errors.Join(err, forgetErr)
+		}
+		in.Reread = true
+		in.Parent = ""
+		return r.Backup(ctx, s, in, progress)
+	}
 	if err == nil && !api.IsSnapshotID(s.ID) {
 		return fmt.Errorf("repository %s: restic reported no snapshot", r.Name)
 	}
@@ -242,14 +250,14 @@ var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`
 // Restore writes one path of a snapshot into dir, under its base name, and verifies the files.
 func (r *Repository) Restore(ctx context.Context, id, path, dir string, progress Progress) error {
 	// Restoring the parent also restores the owner and mode of the path itself.
-	return r.run(ctx, nil, follow(progress, new(message)), "restore", "--json", "--sparse", "--verify",
+	return r.read(ctx, follow(progress, new(message)), "restore", "--json", "--sparse", "--verify",
 		"--target="+dir, "--include=/"+globEscaper.Replace(filepath.Base(path)), id+":"+filepath.Dir(path))
 }
 
 // Dump writes a file of a snapshot, or a directory as a tar archive. It bypasses the cache, so it
 // authenticates everything that it needs from the repository.
 func (r *Repository) Dump(ctx context.Context, id, path string, w io.Writer) error {
-	return r.run(ctx, nil, w, "dump", "--quiet", "--no-cache", id, path)
+	return r.read(ctx, w, "dump", "--quiet", "--no-cache", id, path)
 }
 
 // Forget deletes snapshots. With prune, it also deletes the data that no snapshot needs any more.
