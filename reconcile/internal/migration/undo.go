@@ -161,17 +161,21 @@ func currentCheckpoint(v *state.View, stack string) []state.Copy {
 	})
 }
 
-// DescribeSetAside returns the end of the message about an undo that has set files of host paths aside. Some may be
-// those of a writer that the node could not see.
+// DescribeSetAside returns the end of the message about an undo: the files of host paths that it has set aside, some of
+// which may be those of a writer that the node could not see, and what it has not restored.
 func DescribeSetAside(v *state.View, stack string, undo state.Undo) string {
 	copies := state.CopiesOf(v, stack)
 	at := slices.IndexFunc(copies, func(c state.Copy) bool { return c.Task == undo.Task && !c.IsIndirect })
-	if undo.HostFiles == 0 || at < 0 {
+	if at < 0 {
 		return ""
+	}
+	coverage := describeCoverage(v, stack, copies[at].Service, undo)
+	if undo.HostFiles == 0 {
+		return coverage
 	}
 	return fmt.Sprintf(", with %s (`gitopsctl volume copies --files %s` on %s lists them, and "+
 		"`gitopsctl volume recover %[2]s` brings the whole copy back)",
-		state.Count(undo.HostFiles, "host file"), undo.SetAside, v.NodeName(copies[at].Volume.Node))
+		state.Count(undo.HostFiles, "host file"), undo.SetAside, v.NodeName(copies[at].Volume.Node)) + coverage
 }
 
 // ReasonSkipped is the note of a deployment that has started a new image on data without a checkpoint.
