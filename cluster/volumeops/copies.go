@@ -67,7 +67,30 @@ func (k *keeper) publish(ctx context.Context, events ...state.Event) error {
 		event.Time = now.Wall.UTC()
 		items = append(items, state.Item{state.Set(state.EventKey(now.Log, copyEventOffset+i), event)})
 	}
-	return control.ProposeAll(ctx, k.State, "node/"+k.ID, items)
+	err := control.ProposeAll(ctx, k.State, "node/"+k.ID, items)
+	k.areCopiesPublished.Store(err == nil)
+	return err
+}
+
+// UnreportedCheckpoints returns the changes that list the checkpoints of this node's tasks that the log lacks.
+func (k *keeper) UnreportedCheckpoints() []state.Item {
+	if k.areCopiesPublished.Load() {
+		return nil
+	}
+	return unreportedCheckpoints(k.View(), k.ID, k.store.List())
+}
+
+func unreportedCheckpoints(v *state.View, node string, all []copies.Entry) (items []state.Item) {
+	records := state.Copies.OnNode(node)
+	for _, e := range all {
+		name := copies.Name(&e.Copy)
+		isOfTask := e.Kind == state.CopyCheckpoint && !e.IsPartial && v.Tasks.Has(e.Task)
+		if _, isListed := records.Get(v, name); isOfTask && !isListed {
+			e.Volume.Node = node
+			items = append(items, state.Item{records.Set(name, e.Copy)})
+		}
+	}
+	return items
 }
 
 // stageCopy prepares the restore of a copy, which a failure does not use up.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -40,6 +41,8 @@ type service struct {
 	headStarts   sync.Map      // *headStart by copyDir
 	measurements sync.Map      // *measurement
 	walks        chan struct{} // limits the measurements that API requests start
+
+	areCopiesPublished atomic.Bool // the last attempt has succeeded
 }
 
 const maxQueries = 2

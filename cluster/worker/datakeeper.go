@@ -50,6 +50,12 @@ type (
 	}
 )
 
+// checkpointReporter is the optional part of a [DataKeeper] that has checkpoints to report, such as those that it took
+// without a leader. They go before the reports of tasks, because the advice on a failed task depends on them.
+type checkpointReporter interface {
+	UnreportedCheckpoints() []state.Item
+}
+
 // contactWatcher is the optional part of [Network] that notices data for a task.
 type contactWatcher interface {
 	WatchContact(task string) error

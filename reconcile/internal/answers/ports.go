@@ -338,14 +338,14 @@ func hasWrongAddress(sockets *state.Sockets, port string) bool {
 
 func describeClosed(e converge.Entrance, sockets *state.Sockets) state.Reason {
 	trim := strings.NewReplacer("/tcp", "").Replace
-	instead, fix := "listens on no port", "correct the port, or make the program listen there"
+	instead, fix := "listens on no port", "see its log for the cause"
 	switch {
 	case slices.Contains(sockets.IPv6Only, e.Port):
 		instead, fix = "listens there only for IPv6", "make the program listen on 0.0.0.0 too"
 	case slices.Contains(sockets.Loopback, e.Port):
 		instead, fix = "listens there only on localhost", "make the program listen on 0.0.0.0"
 	case len(sockets.Open) > 0:
-		instead = "listens on " + trim(state.ListSome(sockets.Open))
+		instead, fix = "listens on "+trim(state.ListSome(sockets.Open)), "correct the port, or make the program listen there"
 	}
 	why := plan.Reasonf(ReasonPortClosed, "%s leads to port %s, but the task %s", trim(e.Name), trim(e.Port), instead).
 		Advise("%s", fix)
