@@ -77,7 +77,7 @@ var (
 	MetricVerifySuccess = newGauge("gitopsd_backup_verify_last_success_timestamp_seconds",
 		"Time of the last successful restore rehearsal, or 0 if there was none.", "stack", "service", "replica")
 	MetricVerifyFailing = newGauge("gitopsd_backup_verify_failing",
-		"1 if the last restore rehearsal failed.", "stack", "service", "replica")
+		"1 if the last restore rehearsal failed, or a verification has found damage.", "stack", "service", "replica")
 )
 
 // Repository is a restic repository that stacks can name in their backup policies.
@@ -281,6 +281,8 @@ type VolumeBackup struct {
 	Default bool `json:"default,omitempty"`
 	// TooLarge has the names of those Volumes that only earlier snapshots contain. Restore one only if a user names it.
 	TooLarge []string `json:"tooLarge,omitempty"`
+	// Damage describes what a verification has found in the snapshots, until the newest one passes.
+	Damage string `json:"damage,omitempty"`
 	BackupResult
 }
 

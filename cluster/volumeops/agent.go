@@ -39,6 +39,7 @@ type job struct {
 	attempt      string                   // distinguishes this job's reports from those of an earlier agent
 	interrupted  bool                     // an earlier agent began the phase
 	sizes        map[string]workflow.Size // by volume key
+	verified     map[int]string           // see [workflow.Report.Verified]
 	// What the earlier parts have found out about the repository.
 	hasPinged, hasLostRepository bool
 }
@@ -77,6 +78,7 @@ func (j *job) Run(ctx context.Context) {
 		err = j.performWithProgress(ctx)
 	}
 	r := workflow.Report{Done: true, Snapshots: j.snapshots, Sizes: j.sizes, IsRefusal: errors.Is(err, errNoCheck)}
+	r.Verified = j.verified
 	if err != nil && ctx.Err() == nil {
 		j.Logger.Warn("volume operation failed", "operation", j.op.ID, "phase", string(j.op.Phase), "err", err)
 		if j.op.Undoes != "" && j.op.Phase != workflow.Reverting { // the refusal becomes a part of the outcome
@@ -191,7 +193,10 @@ func (j *job) perform(ctx context.Context) (err error) {
 		}
 	}
 	for i, part := range j.ownParts() {
-		if err = errors.Join(err, j.performPart(ctx, i, part)); err != nil && !j.op.IsDecided() {
+		partErr := j.performPart(ctx, i, part)
+		err = errors.Join(err, partErr)
+		isDamaged := j.verified[i] != "" // the other snapshots may be damaged too
+		if partErr != nil && !j.op.IsDecided() && !isDamaged {
 			break
 		}
 	}
@@ -231,11 +236,11 @@ func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (e
 		j.snapshots[index], err = j.backUp(ctx, index, part)
 		return err
 	case j.op.Rehearse:
-		return j.rehearse(ctx, part)
+		return j.rehearseSnapshot(ctx, index, part)
 	case j.op.Extract != "":
 		j.snapshots[index], err = j.extract(ctx, part)
 	case kind == workflow.Verify:
-		return j.verify(ctx, part)
+		return j.readSnapshot(ctx, index, part)
 	case part.Copy != "":
 		j.snapshots[index], err = j.stageCopy(ctx, part)
 	case kind == workflow.Restore:

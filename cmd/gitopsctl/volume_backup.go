@@ -325,7 +325,8 @@ func (c *cli) volumeVerifyCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify TARGET [SNAPSHOT] [-- COMMAND...]",
 		Short: "Check that a snapshot can be read or restored",
-		Long: `Download and authenticate all data of a snapshot, by default the newest one.
+		Long: `Download and authenticate all data of a snapshot, by default the newest one. If it is damaged, status
+prints the repair, and retention keeps the volume's snapshots until the newest one passes.
 
 With --restore, restore it into scratch volumes and start the service on them, without a network. The
 health check must pass, and then COMMAND, which defaults to backup.verify.command. The live service
@@ -378,6 +379,8 @@ func (c *cli) writeBackups(ctx context.Context, stack string) {
 	for _, b := range all {
 		result := cell{"ok", good}
 		switch {
+		case b.Damage != "":
+			result = cell{"damaged", bad}
 		case b.Error != "":
 			result = cell{"failed", bad}
 		case b.SnapshotMissing:

@@ -75,16 +75,25 @@ func ExpectedSnapshots(v *state.View, next api.Repository, node string) map[stri
 }
 
 // absentNotice returns a notice if a repository lacks the last snapshot of a service.
-func (h history) absentNotice(v *state.View, stack, service, repository string) []api.Notice {
-	key := state.ServiceKey(stack, service)
-	for _, r := range h.Results {
-		if isAbsent(v, repository, r.Snapshot) {
-			message := "repository " + repository + " lacks the last snapshot of " + key + ": it was replaced or is not mounted"
-			return []api.Notice{{
-				Stack: stack, Service: service, Reason: state.Reason{ID: ReasonAbsent, Message: message},
-				Action: "mount or add the earlier repository again, or run `gitopsctl volume backup " + key + "`",
-			}}
+func (h history) absentNotice(c *coverage, m member) []api.Notice {
+	repository := m.spec.Backup.Repository
+	for _, replica := range state.Keys(h.Results) {
+		if !isAbsent(c.v, repository, h.resultIn(repository, replica).Snapshot) {
+			continue
 		}
+		cause, fix := "it was replaced or is not mounted", "mount or add the earlier repository again, or run"
+		saved := h.Saved[replica]
+		hasMoved := func(p Part) bool { return p.Replica == replica && len(saved) > 0 && saved[0].Node != p.Node }
+		location, _ := Repositories.Get(c.v, repository)
+		if strings.HasPrefix(location.Value.URL, "/") && slices.ContainsFunc(c.candidates(m), hasMoved) {
+			cause = "its data has moved from " + nodeName(c.v, saved[0].Node) + ", where that directory is another one"
+			fix = "mount that directory on the new node, or run"
+		}
+		message := "repository " + repository + " lacks the last snapshot of " + m.key() + ": " + cause
+		return []api.Notice{{
+			Stack: m.stack.Name, Service: m.spec.Name, Reason: state.Reason{ID: ReasonAbsent, Message: message},
+			Action: fix + " `gitopsctl volume backup " + m.key() + "`",
+		}}
 	}
 	return nil
 }

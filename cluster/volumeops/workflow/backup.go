@@ -44,7 +44,15 @@ type history struct {
 // lastResult returns the backup state of a part.
 func lastResult(v *state.View, stack string, part Part) api.BackupResult {
 	e, _ := histories.Get(v, state.ServiceKey(stack, part.Service))
-	return e.Value.Results[part.Replica]
+	return e.Value.resultIn(part.Policy.Repository, part.Replica)
+}
+
+// resultIn returns the result of a replica, without a success that is in another repository.
+func (h history) resultIn(repository, replica string) api.BackupResult {
+	if h.Repository != "" && h.Repository != repository {
+		return api.BackupResult{Error: h.Results[replica].Error}
+	}
+	return h.Results[replica]
 }
 
 // updateResults returns the changes that apply update to the backup state of each part. update may change the dump
@@ -69,10 +77,12 @@ func (p *planner) updateResults(op *Operation, update func(*history, *api.Backup
 	return item
 }
 
-// HasBackups reports whether the applied release of a stack has a backup policy.
+// HasBackups reports whether a stack has a backup policy: in its applied release, or until its data has moved.
 func HasBackups(v *state.View, stack string) bool {
 	_, rel := applied(v, stack)
-	return rel.Stack.HasBackups
+	return rel.Stack.HasBackups || slices.ContainsFunc(waitingServices(v, stack, rel), func(name string) bool {
+		return memberOf(v, stack, name).spec.Backup != nil
+	})
 }
 
 // CheckRepository returns an error unless a stack may use a repository.
@@ -134,6 +144,9 @@ func (p *Part) add(vol state.Volume, host string) {
 func (c *coverage) candidates(m member) (parts []Part) {
 	v, stack, rel, spec := c.v, m.stack, m.rel, m.spec
 	origin := reconcile.BackupOriginOf(v, stack, spec)
+	if m.isWaiting {
+		origin.Revision = v.Services.Ref(m.key()).Value.Revision
+	}
 	for _, e := range v.Volumes.All() { // anonymous volumes come first on each node
 		vol := e.Value
 		if vol.Removing != nil || !c.selects(m, vol) || c.isSavedByOther(m, vol) {
@@ -165,7 +178,7 @@ func (c *coverage) candidates(m member) (parts []Part) {
 		}
 	}
 	if len(parts) == 0 && spec.Backup.Consistency == manifest.ConsistencyDump && v.Format >= state.RehearsalFormat {
-		return hostPathParts(v, origin, &rel.Stack, spec)
+		return slices.DeleteFunc(hostPathParts(v, origin, &rel.Stack, spec), func(p Part) bool { return !m.isMeantFor(v, p.Node) })
 	}
 	separateHostPaths(parts)
 	return parts
@@ -219,12 +232,11 @@ func (p *Part) separate(v *state.View, stack string) {
 
 // describeOmissions names the data of a service that its backups neither have nor exclude, or returns "".
 func describeOmissions(v *state.View, name string, part Part) string {
-	stack, rel := applied(v, name)
-	spec := v.ServiceSpec(rel.Services[part.Service])
+	c, m := &coverage{v: v}, memberOf(v, name, part.Service)
+	rel, spec := m.rel, m.spec
 	if spec.Backup == nil || part.Replica == ClusterState {
 		return ""
 	}
-	c, m := &coverage{v: v}, member{stack, rel, spec}
 	var explained []state.Volume
 	for _, p := range c.candidates(m) {
 		explained = append(explained, p.Volumes...)
@@ -343,12 +355,11 @@ func (p *planner) mayRetry(last *Operation) bool {
 
 // startScheduled handles each tick once. Ticks that pass without a leader result in one backup.
 func (p *planner) startScheduled(name string) {
-	stack, rel := applied(p.v, name)
 	wall := p.now.Wall.UTC()
 	var together []Part // of the default policy
 	var ticks state.Item
-	for _, service := range rel.Names() {
-		spec, key := p.v.ServiceSpec(rel.Services[service]), state.ServiceKey(name, service)
+	for _, m := range membersOf(p.v, name) {
+		service, spec, key := m.spec.Name, m.spec, m.key()
 		if spec.Backup == nil {
 			continue
 		}
@@ -369,7 +380,6 @@ func (p *planner) startScheduled(name string) {
 			p.hasPassed(p.now.Log.Add(min(next.Sub(wall), time.Hour))) // the wall clock may jump
 			continue
 		case p.latest(name, Scheduled, isRunning) == nil:
-			m := member{stack, rel, spec}
 			parts := slices.DeleteFunc(p.coverage.candidates(m), func(part Part) bool {
 				return isScaledAway(p.v, key, spec, part)
 			})
@@ -502,13 +512,16 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 		if part.Service != service {
 			continue
 		}
+		isSaved := op.Error == "" && part.Snapshot.ID != ""
+		if isSaved {
+			h.enterRepository(part.Policy.Repository)
+		}
 		result, s := h.Results[part.Replica], part.Snapshot
 		result.Error = op.Error
-		if op.Error == "" && s.ID != "" {
+		if isSaved {
 			result.LastSuccess, result.Snapshot, result.Bytes, result.Suspect = s.Time, s.ID, s.Bytes, s.Suspect
 			h.Saved[part.Replica] = part.Volumes
 			h.Source = part.Source
-			h.Repository = part.Policy.Repository
 			h.recordDump(part)
 		}
 		h.Results[part.Replica], added = result, true
@@ -527,10 +540,18 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 	return added
 }
 
+// enterRepository forgets the successes of all replicas in an earlier repository.
+func (h *history) enterRepository(name string) {
+	for replica := range h.Results {
+		h.Results[replica] = h.resultIn(name, replica)
+	}
+	h.Repository = name
+}
+
 // currentResult returns the result of a part without a success that is about other data: a volume that has since
 // been replaced, or a copy that has been rejected.
 func (h history) currentResult(p Part, rejected []string) api.BackupResult {
-	result, saved := h.Results[p.Replica], h.Saved[p.Replica]
+	result, saved := h.resultIn(p.Policy.Repository, p.Replica), h.Saved[p.Replica]
 	isCurrent := func(vol state.Volume) bool {
 		isSame := func(o state.Volume) bool { return Contains(vol, o) }
 		return slices.ContainsFunc(p.Volumes, isSame) && (vol.Node == p.Node || !slices.Contains(rejected, vol.Node))

@@ -193,7 +193,7 @@ func lastImages(v *state.View, name string, writers []string) map[string]string 
 // targetsOf returns the volumes on all nodes that a service writes, itself or through a database of its stack.
 func targetsOf(v *state.View, name string, spec *manifest.Service) (targets []CheckpointTarget) {
 	stack, rel := applied(v, name)
-	members := []member{{stack, rel, spec}}
+	members := []member{{stack: stack, rel: rel, spec: spec}}
 	databases := reconcile.DatabasesOf(v, name, spec)
 	for _, m := range membersOf(v, name) {
 		if slices.Contains(databases, m.key()) {
@@ -247,7 +247,9 @@ func (c *coverage) targetOf(m member, vol state.Volume) CheckpointTarget {
 		svc, _ := c.v.Services.Get(key)
 		name, _, _ := strings.Cut(key, "/")
 		stack, rel := applied(c.v, name)
-		mayWrite := func(hash string) bool { return member{stack, rel, c.v.ServiceSpec(hash)}.mayWrite(c.v, vol, host) }
+		mayWrite := func(hash string) bool {
+			return member{stack: stack, rel: rel, spec: c.v.ServiceSpec(hash)}.mayWrite(c.v, vol, host)
+		}
 		if key != m.key() && !mayWrite(svc.Value.Target) && !mayWrite(svc.Value.Stable) {
 			continue
 		}

@@ -137,10 +137,9 @@ func addFromParent(s *api.Snapshot, vol state.Volume, source string) bool {
 // formerPathOf returns the host path that the snapshot's service had where it now has a volume, or "". The stack's
 // history must still have that revision.
 func formerPathOf(v *state.View, s *api.Snapshot, vol state.Volume) string {
-	stack, rel := applied(v, s.Stack)
-	now := member{stack, rel, v.ServiceSpec(rel.Services[s.Service])}
+	now := memberOf(v, s.Stack, s.Service)
 	targets := now.writableTargets(vol)
-	for _, outcome := range stack.History {
+	for _, outcome := range now.stack.History {
 		if outcome.Revision.Commit != s.Revision.Commit {
 			continue
 		}

@@ -17,21 +17,43 @@ import (
 
 // This file decides which service backs up a piece of data, and which paths in it are left out.
 
-// member is a service of an applied release.
+// member is a service in the version whose backup policy applies: that of the applied release, unless it is waiting.
 type member struct {
 	stack *state.Stack
 	rel   *state.Release
 	spec  *manifest.Service
+
+	isWaiting bool // it keeps its old version until its data has moved
 }
 
 func (m member) key() string { return state.ServiceKey(m.stack.Name, m.spec.Name) }
 
 func membersOf(v *state.View, name string) (all []member) {
 	stack, rel := applied(v, name)
+	waiting := waitingServices(v, name, rel)
+	for _, service := range waiting {
+		all = append(all, runningMember(v, stack, service))
+	}
+	if len(waiting) > 0 && rel.Stack.Node != "" { // its new services have not started
+		return all
+	}
 	for _, service := range rel.Names() {
-		all = append(all, member{stack, rel, v.ServiceSpec(rel.Services[service])})
+		if !slices.Contains(waiting, service) {
+			all = append(all, member{stack: stack, rel: rel, spec: v.ServiceSpec(rel.Services[service])})
+		}
 	}
 	return all
+}
+
+// memberOf returns one of [membersOf]. Its spec is empty if there is none.
+func memberOf(v *state.View, stack, service string) member {
+	for _, m := range membersOf(v, stack) {
+		if m.spec.Name == service {
+			return m
+		}
+	}
+	st, rel := applied(v, stack)
+	return member{stack: st, rel: rel, spec: &manifest.Service{}}
 }
 
 // mountsOf yields the declared and nested mounts of a service, with their containers.
@@ -133,7 +155,7 @@ func (c *coverage) usesCopy(m member, vol state.Volume) bool {
 
 // selects reports whether the policy of a service asks for a volume, whatever its size.
 func (c *coverage) selects(m member, vol state.Volume) bool {
-	if !reconcile.IsInBackupPolicy(m.stack.Name, m.spec, vol) {
+	if !reconcile.IsInBackupPolicy(m.stack.Name, m.spec, vol) || !m.isMeantFor(c.v, vol.Node) {
 		return false
 	}
 	policy := m.spec.Backup

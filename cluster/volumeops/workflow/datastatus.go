@@ -119,12 +119,15 @@ func (c *coverage) describeBackup(row *api.DataStatus, now reconcile.Now, item D
 	}
 	doubt := c.doubtContent(item.Stack, part, item.Volume, now.Wall)
 	gap, fix := c.explainGap(item.Stack, part, item.Volume, size)
+	damage := DamageOf(c.v, item.Stack, part)
 	row.State = api.DataAtRisk
 	switch err := CheckRepository(c.v, part.Policy.Repository, item.Stack); {
 	case c.isTooLarge(item.Stack, part, item.Volume, size):
 		row.State, row.Detail = api.DataUnsaved, gap+"; "+fix
 	case err != nil:
 		row.Detail = err.Error()
+	case damage != "":
+		row.Detail = damage
 	case result.Error != "":
 		row.Detail = "the last backup failed: " + result.Error
 	case isLost:
@@ -177,8 +180,13 @@ func (c *coverage) explainUncovered(item DataItem) (api.DataState, string) {
 		if m.stack.Name != item.Stack {
 			continue
 		}
-		if m.spec.Backup == nil {
+		switch {
+		case m.spec.Backup == nil && m.isWaiting:
+			return api.DataUnsaved, m.spec.Name + " has no backup policy in the version that waits for its data to move"
+		case m.spec.Backup == nil:
 			return api.DataUnsaved, m.spec.Name + " has no backup policy"
+		case !m.isMeantFor(c.v, vol.Node):
+			return api.DataUnsaved, "the backup policy of " + m.spec.Name + " is for another node; move the data there"
 		}
 		isKept := func(target string) bool { return !slices.Contains(m.spec.Backup.Exclude, target) }
 		switch {

@@ -24,11 +24,10 @@ func PlanExtraction(v *state.View, stack string, in api.PathSelection) (op Opera
 	}
 	op = Operation{Kind: Verify, Trigger: Manual, Stack: stack}
 	wanted := path.Clean(in.Path)
-	st, rel := applied(v, stack)
 	best := ""
 	var known []string
 	for _, part := range parts {
-		m := member{st, rel, v.ServiceSpec(rel.Services[part.Service])}
+		m := memberOf(v, stack, part.Service)
 		for _, vol := range part.Volumes {
 			for _, dir := range m.namesOf(vol, part.HostPaths[vol.Name]) {
 				known = append(known, dir)

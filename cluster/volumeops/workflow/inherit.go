@@ -40,12 +40,15 @@ func (op *Operation) MayUse(part Part, s api.Snapshot) bool {
 }
 
 // JoinSeries returns the snapshots as retention sees them. One counts as the part's own if its service is gone, and
-// the part has all its volumes.
+// the part has all its volumes. While those are damaged, retention sees only the temporary ones, because any other may
+// be the last that restores.
 func JoinSeries(v *state.View, stack string, part Part, all []api.Snapshot) []api.Snapshot {
 	all = slices.Clone(all)
+	if DamageOf(v, stack, part) != "" {
+		all = slices.DeleteFunc(all, func(s api.Snapshot) bool { return s.Trigger != Preupload })
+	}
 	for i, s := range all {
-		_, rel := applied(v, s.Stack)
-		if rel.Services[s.Service] != "" || !part.Inherits(s) {
+		if !part.Inherits(s) || memberOf(v, s.Stack, s.Service).spec.Name != "" {
 			continue
 		}
 		paths := map[string]string{}
@@ -109,7 +112,7 @@ func (p *planner) collectHistories() {
 	for key, e := range p.v.Records.Below(histories.Key("")) {
 		name := strings.TrimPrefix(key, histories.Key(""))
 		stack, service, _ := strings.Cut(name, "/")
-		if _, rel := applied(p.v, stack); p.v.ServiceSpec(rel.Services[service]).Backup != nil {
+		if memberOf(p.v, stack, service).spec.Backup != nil {
 			continue
 		}
 		item := state.Item{state.Delete[state.Record](key, e.Version)}

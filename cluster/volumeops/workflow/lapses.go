@@ -139,7 +139,7 @@ func LapseWarnings(v *state.View, b *manifest.Bundle) (warnings []manifest.Probl
 		stack := &state.Stack{Name: b.Stacks[i].Name, Source: b.Source}
 		rel := &state.Release{Stack: b.Stacks[i]}
 		for k := range rel.Stack.Services {
-			next = append(next, member{stack, rel, &rel.Stack.Services[k]})
+			next = append(next, member{stack: stack, rel: rel, spec: &rel.Stack.Services[k]})
 		}
 	}
 	c := &coverage{v: v}

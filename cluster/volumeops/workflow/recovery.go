@@ -153,8 +153,7 @@ func checkLost(v *state.View, parts []Part) error {
 func isExcluded(v *state.View, vol state.Volume) bool {
 	return !slices.ContainsFunc(usersOf(v, vol), func(key string) bool {
 		stack, service, _ := strings.Cut(key, "/")
-		_, rel := applied(v, stack)
-		spec := v.ServiceSpec(rel.Services[service])
+		spec := memberOf(v, stack, service).spec
 		if spec.Backup == nil {
 			return true
 		}

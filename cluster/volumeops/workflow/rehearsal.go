@@ -48,10 +48,9 @@ func (p Part) CheckCommand() []string {
 // startRehearsals handles each tick of a verify schedule once. It rehearses the last successful backup
 // of each replica.
 func (p *planner) startRehearsals(name string) {
-	stack, rel := applied(p.v, name)
 	wall := p.now.Wall.UTC()
-	for _, service := range rel.Names() {
-		spec, key := p.v.ServiceSpec(rel.Services[service]), state.ServiceKey(name, service)
+	for _, m := range membersOf(p.v, name) {
+		service, spec, key := m.spec.Name, m.spec, m.key()
 		e, known := histories.Get(p.v, key)
 		if spec.Backup == nil || !known || p.changes(histories.Key(key)) {
 			continue // a change of the history causes another step
@@ -72,8 +71,8 @@ func (p *planner) startRehearsals(name string) {
 			p.hasPassed(p.now.Log.Add(min(next.Sub(wall), time.Hour))) // the wall clock may jump
 			continue
 		case p.latest(name, Scheduled, isRunning) == nil:
-			for _, part := range p.coverage.serviceParts(member{stack, rel, spec}) {
-				part.Snapshot.ID = h.Results[part.Replica].Snapshot
+			for _, part := range p.coverage.serviceParts(m) {
+				part.Snapshot.ID = h.resultIn(part.Policy.Repository, part.Replica).Snapshot
 				if part.Snapshot.ID != "" && !isScaledAway(p.v, key, spec, part) {
 					op := p.newBackup(name, Scheduled, "verify/"+key+"/"+part.Node+"/"+part.Replica)
 					op.Kind, op.Rehearse, op.Parts = Verify, true, []Part{part}

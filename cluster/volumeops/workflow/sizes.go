@@ -167,8 +167,7 @@ func (c *coverage) explainGap(stack string, part Part, vol state.Volume, size si
 		if host != "" && part.Policy.Default && len(c.innerData(vol.Node, host)) == 0 { // which would be excluded too
 			return problem, fmt.Sprintf("add `include: [%s]` or `exclude: [%[1]s]` to defaults.backup in gitops.yaml", host)
 		}
-		st, rel := applied(c.v, stack)
-		targets := member{st, rel, c.v.ServiceSpec(rel.Services[part.Service])}.writableTargets(vol)
+		targets := memberOf(c.v, stack, part.Service).writableTargets(vol)
 		return problem, fmt.Sprintf("list its container path %s under include or exclude in x-gitops: backup of %s",
 			strings.Join(targets, " and "), part.Service)
 	}

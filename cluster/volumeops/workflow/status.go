@@ -71,6 +71,7 @@ func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBa
 			Next: e.Value.next(now, e.Value.Tick), BackupResult: result,
 			InPlace: p.InPlace, NodeLost: !IsReachable(v, p.Node), RejectedNodes: rejected, SnapshotMissing: isMissing,
 			Incomplete: e.Value.incompleteness(p, result), Default: p.Policy.Default, TooLarge: p.tooLarge,
+			Damage: DamageOf(v, stack, p),
 		})
 	}
 	return all
@@ -85,12 +86,18 @@ func Metrics(v *state.View, emit api.Emit) {
 		if len(results) == 0 {
 			results = map[string]api.BackupResult{"": {}}
 		}
-		st, rel := applied(v, stack)
-		if c.hasNothingToSave(member{st, rel, v.ServiceSpec(rel.Services[service])}) {
+		m := memberOf(v, stack, service)
+		if c.hasNothingToSave(m) {
 			continue
 		}
+		damaged := c.damagedParts(m)
 		for replica, r := range results {
-			if policy := v.ServiceSpec(rel.Services[service]).Backup; policy != nil && isAbsent(v, policy.Repository, r.Snapshot) {
+			isDamaged := slices.ContainsFunc(damaged, func(p Part) bool { return p.Replica == replica })
+			isFailing := 0.0
+			if isDamaged || r.VerifyError != "" {
+				isFailing = 1
+			}
+			if policy := m.spec.Backup; policy != nil && isAbsent(v, policy.Repository, r.Snapshot) {
 				r = api.BackupResult{Error: r.Error}
 			}
 			emit(api.MetricBackupSuccess, float64(max(0, r.LastSuccess.Unix())), stack, service, replica)
@@ -99,7 +106,7 @@ func Metrics(v *state.View, emit api.Emit) {
 			emit(api.MetricBackupSuspect, float64(min(1, len(r.Suspect))), stack, service, replica)
 			emit(api.MetricRetentionFailing, float64(min(1, len(r.RetentionError))), stack, service, replica)
 			emit(api.MetricVerifySuccess, float64(max(0, r.LastVerified.Unix())), stack, service, replica)
-			emit(api.MetricVerifyFailing, float64(min(1, len(r.VerifyError))), stack, service, replica)
+			emit(api.MetricVerifyFailing, isFailing, stack, service, replica)
 		}
 	}
 }
@@ -110,8 +117,7 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 	c := &coverage{v: v}
 	for key, e := range histories.All(v) {
 		stack, service, _ := strings.Cut(key, "/")
-		st, rel := applied(v, stack)
-		m := member{st, rel, v.ServiceSpec(rel.Services[service])}
+		m := memberOf(v, stack, service)
 		policy := m.spec.Backup
 		if policy == nil {
 			continue
@@ -127,7 +133,8 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 		if why.ID != "" {
 			notices = append(notices, api.Notice{Stack: stack, Service: service, Reason: why})
 		}
-		notices = append(notices, e.Value.absentNotice(v, stack, service, policy.Repository)...)
+		notices = append(notices, c.damageNotices(m)...)
+		notices = append(notices, e.Value.absentNotice(c, m)...)
 		notices = append(notices, c.exposureNotices(m)...)
 		notices = append(notices, c.contentNotices(m, now.Wall)...)
 		notices = append(notices, e.Value.doubts(stack, service)...)
@@ -148,7 +155,7 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 		}
 	}
 	return slices.Concat(blockedUpdates(v), notices, strandedNotices(v), stuckNotices(v, now), retiredNotices(v),
-		failedRestores(v, now), lapseNotices(v, now))
+		failedRestores(v, now), lapseNotices(v, now), c.waitingNotices())
 }
 
 // blockedUpdates reports the updates that wait for a snapshot of data on a lost node.

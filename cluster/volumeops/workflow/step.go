@@ -62,6 +62,7 @@ func Step(v *state.View, now reconcile.Now, leader string, stacks []string) (ite
 	p.collectRecords()
 	p.trackLapses()
 	p.collectHistories()
+	p.followDamages()
 	p.collectStagedValues()
 	return p.items, p.wake
 }
@@ -321,12 +322,15 @@ func (p *planner) admit(op *Operation) string {
 		if part.Copy != "" {
 			continue
 		}
+		p.coverage.followPolicy(op, part)
+		if why := p.coverage.checkAccess(op, *part); why != "" {
+			return why
+		}
 		if err := CheckRepository(p.v, part.Policy.Repository, op.Stack); err != nil && !op.Foreign {
 			return err.Error()
 		}
 		cannotDump := part.Policy.Consistency == manifest.ConsistencyDump && part.ReadyTask(p.v, op.Stack) == nil
-		_, rel := applied(p.v, op.Stack)
-		key, spec := state.ServiceKey(op.Stack, part.Service), p.v.ServiceSpec(rel.Services[part.Service])
+		key, spec := state.ServiceKey(op.Stack, part.Service), memberOf(p.v, op.Stack, part.Service).spec
 		mayUseFiles := op.Trigger == Update || (op.Kind == Backup && isScaledAway(p.v, key, spec, *part))
 		if op.Rehearse && op.Trigger == Scheduled { // a backup may have finished since it was queued
 			part.Snapshot.ID = cmp.Or(lastResult(p.v, op.Stack, *part).Snapshot, part.Snapshot.ID)
@@ -348,6 +352,9 @@ func (p *planner) admit(op *Operation) string {
 				op.Parts[i].Policy.Consistency = manifest.ConsistencyLive
 			}
 		}
+	}
+	if op.Rollback != nil {
+		op.Warning = describeLeftByRollback(p.v, op)
 	}
 	op.Cold = len(runningTasks(p.v, op)) == 0
 	return ""
@@ -400,7 +407,9 @@ func (p *planner) recordOutcome(op *Operation) (item state.Item) {
 	case op.Kind == Restore:
 		item = slices.Concat(p.recordRollback(op), recordUndo(p.v, op), renewIdentities(p.v, op))
 	case op.Rehearse:
-		item = p.recordRehearsal(op)
+		item = append(p.recordRehearsal(op), recordDamage(p.v, op)...)
+	case op.Kind == Verify:
+		item = recordDamage(p.v, op)
 	}
 	if op.Undoes != "" && strings.HasSuffix(op.Error, RefusalNeedsDatabases) { // it is repeated with them
 		return item

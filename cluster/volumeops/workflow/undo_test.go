@@ -141,13 +141,48 @@ func TestUndoNotes(t *testing.T) {
 	for services, want := range map[string]string{
 		"app app:TAG after=pg" + pg:        "If shop/app fails, its database shop/pg is not restored.",
 		"app app:TAG bind=/var/cache/ntfy": "These can be rolled back automatically, with their data: shop/app.",
-		"app app:TAG bind=/var/log/app":    "Checkpoints of shop/app leave out /var/log/app.",
+		"app app:TAG bind=/var/log/app":    "An undo of shop/app leaves /var/log/app as the new version left it.",
 		"app app:TAG bind=/etc/localtime":  "",
 		"app app:TAG bind=/srv/unwatched":  "If shop/app fails, its data may need `gitopsctl rollback shop --with-data`: it cannot be watched.",
 	} {
 		text := "shop\n  " + services
 		if got := newUndoWorld(t, withTag(text, "1")).undoNotes(withTag(text, "2"), obstacles); got != want {
 			t.Errorf("%s: got %q, want %q", services, got, want)
+		}
+	}
+}
+
+func TestUndoNamesWhatItLeaves(t *testing.T) {
+	const text = "shop\n  app app:TAG volume=data bind=/var/log/app bind=/etc/localtime"
+	const stays = "/var/log/app, /srv/new as the new version left them"
+	next := withTag(text, "2") + " bind=/srv/new"
+	w := newUndoWorld(t, withTag(text, "1"))
+	want := "shop/app can be rolled back automatically, with the data in shop_data. An undo of shop/app leaves " + stays + "."
+	if got := w.undoNotes(next, nil); got != want {
+		t.Errorf("the plan says %q, want %q", got, want)
+	}
+
+	w.push("b", withTag(text, "2"))
+	op, _, err := PlanRollback(w.view(), "shop", "")
+	w.must(err)
+	w.fails = ""
+	w.start(op)
+	w.expectText(w.last().Warning, "leaves /var/log/app as the new version left it")
+}
+
+func TestReportOfAnUndoNamesWhatItLeaves(t *testing.T) {
+	for mounts, want := range map[string]string{
+		"":                   "so its data was restored too, and what",
+		" bind=/var/log/app": "that restore covers only shop_data, and leaves /var/log/app as the new version left it",
+	} {
+		text := "shop\n  app app:TAG volume=data" + mounts
+		w := newUndoWorld(t, withTag(text, "1"))
+		w.fails = ""
+		w.push("b", withTag(text, "crash"))
+		got := w.shopStatus().Outcome.Reason.Message
+		w.expectText(got, want)
+		if mounts == "" && strings.Contains(got, "leaves") {
+			t.Errorf("all was restored, but the outcome is %q", got)
 		}
 	}
 }

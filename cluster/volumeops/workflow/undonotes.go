@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -21,9 +20,10 @@ const (
 
 // bump is a service that gets a new image.
 type bump struct {
-	stack   string
-	spec    *manifest.Service
-	targets []CheckpointTarget
+	stack        string
+	declarations *manifest.Stack // of the revision
+	spec         *manifest.Service
+	targets      []CheckpointTarget
 }
 
 func (b *bump) key() string { return state.ServiceKey(b.stack, b.spec.Name) }
@@ -56,13 +56,19 @@ func UndoNotes(
 	f.obstacles = findObstacles(volumes)
 	var covered []string
 	for _, next := range f.bumps {
-		if note := f.describe(next); note != "" {
+		copied, names := f.copiedVolumes(next)
+		left := reconcile.DescribeUnrestored(next.declarations, []*manifest.Service{next.spec}, copied)
+		switch note := f.describe(next); {
+		case note != "":
 			notes = append(notes, note)
-		} else if next.hasOwnData() {
+		case !next.hasOwnData():
+		case left != "":
+			notes = append(notes, next.key()+" can be rolled back automatically, with the data in "+state.ListSome(names)+".")
+		default:
 			covered = append(covered, next.key())
 		}
-		if paths := leftOutPaths(v, next); len(paths) > 0 {
-			notes = append(notes, fmt.Sprintf("Checkpoints of %s leave out %s.", next.key(), state.ListSome(paths)))
+		if left != "" {
+			notes = append(notes, "An undo of "+next.key()+" leaves "+left+".")
 		}
 	}
 	if len(covered) > 0 {
@@ -76,7 +82,8 @@ func findBumps(v *state.View, b *manifest.Bundle, steps []reconcile.Step) (all [
 	for _, step := range steps {
 		isListed := func(o *bump) bool { return o.stack == step.Stack && o.spec.Name == step.Service }
 		if spec := bumpedSpec(v, b, step); spec != nil && !slices.ContainsFunc(all, isListed) {
-			all = append(all, &bump{step.Stack, spec, slices.DeleteFunc(targetsOf(v, step.Stack, spec), isOfSystem)})
+			at := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == step.Stack })
+			all = append(all, &bump{step.Stack, &b.Stacks[at], spec, slices.DeleteFunc(targetsOf(v, step.Stack, spec), isOfSystem)})
 		}
 	}
 	slices.SortFunc(all, func(a, b *bump) int { return cmp.Compare(a.key(), b.key()) })
@@ -135,6 +142,17 @@ func (f *undoForecast) partsOf(b *bump) (parts []state.Copy) {
 		parts = append(parts, t.Copy)
 	}
 	return parts
+}
+
+// copiedVolumes returns the volumes that the checkpoint of a bump would have, and their names.
+func (f *undoForecast) copiedVolumes(b *bump) (volumes []state.Volume, names []string) {
+	for _, c := range f.partsOf(b) {
+		if c.Skipped == "" {
+			volumes = append(volumes, c.Volume)
+			names = append(names, c.Volume.Name)
+		}
+	}
+	return volumes, names
 }
 
 // lacksOf returns why the checkpoint of some bumps of one stack would be incomplete.
@@ -209,19 +227,19 @@ func (f *undoForecast) whyNotUnit(b *bump, database string) string {
 	return ""
 }
 
-// timeZoneFiles are often mounted without :ro, and no program writes them.
-var timeZoneFiles = []string{"/etc/localtime", "/etc/timezone", "/etc/TZ", "/usr/share/zoneinfo"}
-
-// leftOutPaths returns the system paths to which a service can write.
-func leftOutPaths(v *state.View, b *bump) (paths []string) {
-	_, rel := applied(v, b.stack)
-	for _, m := range mountsOf(b.spec) {
-		host := rel.Stack.HostPathOf(m.Kind, m.Source)
-		isWritten := m.Local() && !m.ReadOnly && !hostpath.IsWithinAny(host, timeZoneFiles)
-		isGap := slices.ContainsFunc(b.targets, func(t CheckpointTarget) bool { return t.Volume.Name == m.Source })
-		if isWritten && hostpath.IsUnsaved(host) && !isGap && !slices.Contains(paths, host) {
-			paths = append(paths, host)
+// describeLeftByRollback names what the newer images of a stack can write, and a rollback does not restore, or returns "".
+func describeLeftByRollback(v *state.View, op *Operation) string {
+	old, _ := v.Releases.Get(op.Rollback.Release)
+	var newer []*manifest.Service
+	for key, e := range v.Services.Below(op.Stack + "/") {
+		spec := v.ServiceSpec(e.Value.Target)
+		if imagesOf(spec) != imagesOf(v.ServiceSpec(old.Value.Services[key[len(op.Stack)+1:]])) {
+			newer = append(newer, spec)
 		}
 	}
-	return paths
+	_, rel := applied(v, op.Stack)
+	if left := reconcile.DescribeUnrestored(&rel.Stack, newer, op.volumes()); left != "" {
+		return "the rollback leaves " + left
+	}
+	return ""
 }

@@ -212,6 +212,8 @@ type Report struct {
 	Sizes     map[string]Size  `json:"sizes,omitempty"`     // by volume key
 	// IsRefusal marks the error of a rehearsal that had nothing to check the data with.
 	IsRefusal bool `json:"refusal,omitempty"`
+	// Verified has the damage in each snapshot that a verification has read, or "" for none, by index of the part.
+	Verified map[int]string `json:"verified,omitempty" since:"13"`
 }
 
 // Key returns the key of a volume's record.
