@@ -121,7 +121,7 @@ func (w *Worker) startAction(
 				m.credentials = j.credentialsAfter()
 			}
 			if action.Verb == verbMaintain && out.err == nil {
-				m.noteStale(out.isStale, action.Attempt, j.task.Slot)
+				m.noteStale(out.isStale, action.Attempt)
 			}
 			if t := &j.task; out.drainErr != nil {
 				w.pendingEvents = append(w.pendingEvents, state.Event{

@@ -13,17 +13,12 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/manifest/filetemplate"
 )
 
 // This file renders the templates of tasks. The files are on the tmpfs for secrets.
-
-// The tasks of a service restart for a changed template one after another.
-const (
-	restartSplay    = 5 * time.Second
-	maxRestartSplay = time.Minute
-)
 
 func (j *job) templatePath(c *manifest.Container, t manifest.FileTemplate) string {
 	return filepath.Join(j.secretDir(), c.Name, "template."+manifest.Hash(t.Target)[:16])
@@ -170,11 +165,26 @@ func (j *job) keepsBridgeAddress(c *manifest.Container, texts []string) bool {
 	return err == nil && isWritten(texts)
 }
 
-// noteStale schedules or cancels the restart of an attempt for its templates.
-func (m *taskMemory) noteStale(isStale bool, attempt, slot int) {
-	if !isStale {
-		m.Stale = 0
-	} else if m.Stale != attempt {
-		m.Stale, m.StaleAt = attempt, time.Now().Add(time.Duration(slot-1)*restartSplay%maxRestartSplay)
+// noteStale requests or cancels the restart of an attempt for its templates.
+func (m *taskMemory) noteStale(isStale bool, attempt int) {
+	m.Stale = 0
+	if isStale {
+		m.Stale = attempt
 	}
+}
+
+// scheduleRestarts decides when each task with a changed template restarts. It returns when a silent leader would no
+// longer count, or zero.
+func (w *Worker) scheduleRestarts(view *state.View, assigned []converge.Assignment, now time.Time) (wake time.Time) {
+	left := converge.LeaderlessDelay - w.timeWithoutLeader()
+	report := func(t state.Task) state.Report { return w.currentReport(view, t) }
+	for i := range assigned {
+		a := &assigned[i]
+		m := w.memoryOf(a.ID)
+		m.ScheduleRestart(view, a, report, left > 0, now)
+		if m.Stale > 0 && now.Before(m.StaleAt) && left > 0 {
+			wake = now.Add(left)
+		}
+	}
+	return wake
 }

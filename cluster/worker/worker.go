@@ -237,6 +237,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.ensureNetworks(ctx, view, assigned)
 	w.reconcileChecks(ctx, group, assigned)
 	w.maintain(ctx, group, view, assigned)
+	checkTurns := w.scheduleRestarts(view, assigned, now)
 	in := converge.Input{
 		Node: w.cfg.Node, Assigned: assigned, Containers: w.containers,
 		Memory: map[string]converge.Memory{}, Settled: !w.isBehind, Now: now,
@@ -247,6 +248,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	}
 	out := converge.Next(in)
 	out.Wake = earliest(out.Wake, earliest(gatesOpen, retryStart))
+	out.Wake = earliest(out.Wake, checkTurns)
 	w.reportEdits(assigned, out.Reports)
 	for i := range assigned {
 		a := &assigned[i]

@@ -128,7 +128,8 @@ type Memory struct {
 	Ends    []time.Time             // exit times, for restart_policy.window
 
 	Stale   int       // attempt that must restart, because the output of a template has changed
-	StaleAt time.Time // when it does
+	StaleAt time.Time // when it does, if it is ready; see ScheduleRestart
+	turn    turn
 
 	Interrupted int // attempt that root has stopped or restarted on the node
 

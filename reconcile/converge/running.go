@@ -89,12 +89,8 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 	if rep.Health == state.HealthUnhealthy && !isMainDown && p.planUnhealthy(&rep) {
 		return rep
 	}
-	isStale := p.mem.Stale == rep.Attempt
-	if isStale && p.in.Now.Before(p.mem.StaleAt) {
-		p.out.wake(p.mem.StaleAt)
-	}
 	switch {
-	case isStale && !p.in.Now.Before(p.mem.StaleAt) && !p.isBackingOff():
+	case p.isRestartDue(&rep):
 		rep.Health, rep.Reason = state.HealthUnready, staleReason
 		p.stopRemaining()
 		return rep
@@ -106,6 +102,7 @@ func (p *taskPlanner) planRunning(rep state.Report) state.Report {
 		p.correctDrift(&rep)
 	}
 	p.planJoined(&rep)
+	p.announceRestart(&rep)
 	return rep
 }
 
