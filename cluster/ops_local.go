@@ -2,8 +2,11 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"path"
+	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -18,18 +21,22 @@ func (n *Node) mayOperateLocally(ctx context.Context, op api.Operation) bool {
 	stack, _ := v.Stacks.Get(op.Stack)
 	isOwn := stack.Value.Applied != nil && v.ListedNode(&stack.Value) == v.NodeName(n.cfg.ID)
 	isLocalKind := slices.Contains([]api.OperationKind{api.OpRestart, api.Stop.Kind, api.Start.Kind}, op.Kind)
-	needsLeader := op.Fresh || op.Force || v.Format < state.LeaderlessFormat
+	needsLeader := op.Fresh || op.Force && op.Kind != api.Start.Kind || v.Format < state.LeaderlessFormat
 	return isOwn && isLocalKind && !needsLeader && api.CallerOf(ctx).IsLocal()
 }
 
 // operateOnOwnStack prefers the leader, which follows the update policy and keeps the audit trail.
 func (n *Node) operateOnOwnStack(ctx context.Context, op api.Operation) (api.Result, error) {
-	if self, _ := n.View().Nodes.Get(n.cfg.ID); !self.Value.Restricted && api.KindOf(n.Consistent(ctx)) != api.NoQuorum {
+	hasLeader := false
+	switch self, _ := n.View().Nodes.Get(n.cfg.ID); {
+	case self.Value.Restricted: // it may not ask the leader, but a start must know the newest target
+		hasLeader = op.Kind == api.Start.Kind && n.Consistent(ctx) == nil
+	case api.KindOf(n.Consistent(ctx)) != api.NoQuorum:
 		if res, err := n.operateWithRetry(ctx, op); api.KindOf(err) != api.NoQuorum {
 			return res, err
 		}
 	}
-	message, err := n.operateLocally(ctx, op)
+	message, err := n.operateLocally(ctx, op, hasLeader)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -37,7 +44,7 @@ func (n *Node) operateOnOwnStack(ctx context.Context, op api.Operation) (api.Res
 	return api.Result{Index: n.View().Index, Message: message, Local: true}, nil
 }
 
-func (n *Node) operateLocally(ctx context.Context, op api.Operation) (message string, err error) {
+func (n *Node) operateLocally(ctx context.Context, op api.Operation, hasLeader bool) (message string, err error) {
 	v := n.View()
 	keys, err := localTargets(v, op)
 	if err != nil {
@@ -53,11 +60,12 @@ func (n *Node) operateLocally(ctx context.Context, op api.Operation) (message st
 		message = "stopped " + target + where
 		err = n.worker.StopServices(ctx, keys, state.LocalStop{Request: op.ID, Why: "stopped by " + op.Actor + where})
 	case api.Start.Kind:
-		var wasStopped bool
-		message = target + " is not stopped"
-		if wasStopped, err = n.worker.StartServices(ctx, keys); wasStopped {
-			message = "started " + target + where
+		if keys, err = n.worker.StoppedServices(ctx, keys); err != nil || len(keys) == 0 {
+			message = target + " is not stopped"
+			break
 		}
+		message, err = n.startLocally(ctx, keys, hasLeader, op.Force)
+		message = "started " + target + where + message
 	default:
 		message = "restarting " + target + where
 		err = n.worker.RestartServices(ctx, keys)
@@ -66,6 +74,83 @@ func (n *Node) operateLocally(ctx context.Context, op api.Operation) (message st
 		return "", api.Conflictf("cannot %s %s: %v", op.Kind, target, err)
 	}
 	return message, nil
+}
+
+// startLocally ends the stops of services, and returns the end of a sentence that says which versions will run.
+func (n *Node) startLocally(ctx context.Context, keys []string, hasLeader, force bool) (string, error) {
+	v := n.View()
+	tasks := resumableTasks(v, n.cfg.ID, keys)
+	if hasLeader {
+		return describeReplaced(v, tasks), n.worker.ReleaseServices(ctx, keys)
+	}
+	var versions []string
+	for _, t := range tasks {
+		if old, newer := findNewerImage(v, t); newer != "" && !force {
+			return "", fmt.Errorf("there is no leader, so %s would run %s, although %s is newer and may have migrated its data; "+
+				"start it when a server is back, or add --force", t.Key(), old, newer)
+		}
+		versions = append(versions, fmt.Sprintf("%s runs %s of %.8s", t.Service, v.ServiceSpec(t.Spec).Main().Image, t.Revision.Commit))
+	}
+	_, err := n.worker.StartServices(ctx, keys)
+	return strings.TrimSuffix(" without a leader: "+strings.Join(slices.Compact(versions), ", "), ": "), err
+}
+
+// resumableTasks returns the tasks of the services that would run on a node once their stop has ended.
+func resumableTasks(v *state.View, node string, keys []string) (tasks []*state.Task) {
+	for _, key := range keys {
+		for id, e := range v.TasksOf(key) {
+			t := &e.Value
+			report, _ := v.Reports.Get(id)
+			mayRun := t.Desired == state.DesiredRun || t.Desired == state.DesiredReady && t.IsAuthorized
+			if t.Node == node && mayRun && !converge.IsOneOff(t) && !report.Value.HasEnded() {
+				tasks = append(tasks, t)
+			}
+		}
+	}
+	return tasks
+}
+
+func describeReplaced(v *state.View, tasks []*state.Task) string {
+	var names []string
+	for _, t := range tasks {
+		if converge.AwaitsReplacement(v, t) {
+			names = append(names, t.Service)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "; the leader first updates " + state.ListSome(slices.Compact(names))
+}
+
+// findNewerImage returns an image of a task, and the one that replaces it in the service's target or in a later release.
+// A version that was rolled back does not count.
+func findNewerImage(v *state.View, t *state.Task) (old, newer string) {
+	svc, _ := v.Services.Get(t.Key())
+	stack, _ := v.Stacks.Get(t.Stack)
+	specs := []string{svc.Value.Target}
+	if applied := v.AppliedRelease(&stack.Value); applied != nil {
+		specs = append(specs, applied.Services[t.Service])
+	}
+	if wanted, exists := v.Releases.Get(stack.Value.Wanted.Release); exists && stack.Value.Pinned == nil {
+		specs = append(specs, wanted.Value.Services[t.Service])
+	}
+	for _, hash := range specs {
+		spec := v.FindSpec(hash)
+		if spec == nil || hash == svc.Value.Bad {
+			continue
+		}
+		for _, c := range v.ServiceSpec(t.Spec).Containers {
+			switch next := spec.Container(c.Name); {
+			case next == nil:
+			case next.Image != c.Image:
+				return c.Image, next.Image
+			case !reflect.DeepEqual(next.Builds, c.Builds):
+				return c.Image, "another build"
+			}
+		}
+	}
+	return "", ""
 }
 
 // localTargets returns the keys of the services that an operation applies to.

@@ -47,7 +47,47 @@ func (w *Worker) StopServices(ctx context.Context, keys []string, stop state.Loc
 	})
 }
 
-// StartServices reverts [Worker.StopServices], and reports whether one of the services was stopped.
+// StoppedServices returns those of the services of which this node keeps a task stopped.
+func (w *Worker) StoppedServices(ctx context.Context, keys []string) ([]string, error) {
+	var stopped []string
+	err := w.call(ctx, func() error {
+		for _, key := range keys {
+			if _, isStopped := w.localStops[key]; isStopped {
+				stopped = append(stopped, key)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return stopped, nil
+}
+
+// ReleaseServices ends the stops of services. Their outdated tasks stay stopped until the leader has replaced them.
+func (w *Worker) ReleaseServices(ctx context.Context, keys []string) error {
+	if r, ok := w.cfg.Log.(replica); ok {
+		if err := r.SyncView(); err != nil { // or a power cut could make an outdated task look current
+			return fmt.Errorf("record the start: %w", err)
+		}
+	}
+	return w.call(ctx, func() error {
+		for _, key := range keys {
+			stop, isStopped := w.localStops[key]
+			if !isStopped {
+				continue
+			}
+			stop.IsEnded = true
+			if err := writeMark(w.markPath(stopsDir, key), manifest.Canonical(stop)); err != nil {
+				return fmt.Errorf("record the start: %w", err)
+			}
+			w.localStops[key] = stop
+		}
+		return nil
+	})
+}
+
+// StartServices reverts [Worker.StopServices] even for outdated tasks, and reports whether one of the services was stopped.
 func (w *Worker) StartServices(ctx context.Context, keys []string) (bool, error) {
 	wasStopped := false
 	err := w.call(ctx, func() (err error) {
@@ -124,12 +164,18 @@ func (w *Worker) loadStops() {
 	}
 }
 
-// applyStops marks the tasks of stopped services. A stop ends with `start` on any node, or when its service leaves.
+// isEnded reports whether `start` has ended a stop, on any node, or its service has left.
+func (w *Worker) isEnded(view *state.View, key string, stop state.LocalStop) bool {
+	record, _ := state.LocalStops.OnNode(w.cfg.Node).Get(view, key)
+	isStarted := stop.IsEnded || record.Value.IsEnded && record.Value.Request == stop.Request
+	return !w.isBehind && (isStarted || !view.Services.Has(key))
+}
+
+// applyStops marks the tasks of stopped services. After its end, a stop stays in force for the outdated tasks.
 func (w *Worker) applyStops(view *state.View, assigned []converge.Assignment) {
 	for key, stop := range w.localStops {
-		record, _ := state.LocalStops.OnNode(w.cfg.Node).Get(view, key)
-		isStarted := record.Value.IsEnded && record.Value.Request == stop.Request
-		if w.isBehind || !isStarted && view.Services.Has(key) {
+		isOutdated := func(a converge.Assignment) bool { return a.Key() == key && converge.AwaitsReplacement(view, &a.Task) }
+		if !w.isEnded(view, key, stop) || slices.ContainsFunc(assigned, isOutdated) {
 			continue
 		}
 		if err := w.endStop(key); err != nil {
@@ -140,7 +186,12 @@ func (w *Worker) applyStops(view *state.View, assigned []converge.Assignment) {
 		a := &assigned[i]
 		m := w.memoryOf(a.ID)
 		m.gate = a.Gate
-		if stop, isStopped := w.localStops[a.Key()]; isStopped && !converge.IsOneOff(&a.Task) {
+		stop, isStopped := w.localStops[a.Key()]
+		if isStopped && w.isEnded(view, a.Key(), stop) {
+			isStopped = converge.AwaitsReplacement(view, &a.Task)
+			stop.Why = "stays stopped until the leader replaces it with the new version"
+		}
+		if isStopped && !converge.IsOneOff(&a.Task) {
 			a.StopLocally(&m.Memory, w.containers, stop)
 		}
 	}
@@ -151,7 +202,8 @@ func (w *Worker) unreportedStops(view *state.View) (changes []state.Change) {
 	records := state.LocalStops.OnNode(w.cfg.Node)
 	for _, key := range state.Keys(w.localStops) {
 		stop := w.localStops[key]
-		if e, exists := records.Get(view, key); !exists || e.Value.Request != stop.Request {
+		e, exists := records.Get(view, key)
+		if !exists || e.Value.Request != stop.Request || stop.IsEnded && !e.Value.IsEnded {
 			changes = append(changes, records.Set(key, stop))
 		}
 	}

@@ -85,9 +85,12 @@ func (c *cli) startCmd() *cobra.Command {
 	op := &api.Operation{Kind: api.Start.Kind}
 	cmd := c.stackOperation(op, "start STACK[/SERVICE]",
 		"Start a stopped stack or service",
-		`Start new tasks of the current revision for what stop has stopped. Use status to follow them.`,
+		`Start new tasks of the current revision for what stop has stopped. Use sync --wait to wait for them.
+
+Without a leader, the machine for which a stack is listed resumes the stopped tasks, and names their
+version. It refuses if it knows of a newer image, which may have migrated their data.`,
 		"  gitopsctl start shop/worker")
 	cmd.Flags().BoolVar(&op.Force, "force", false,
-		"release unreadable holds even if an unreadable volume operation may have left the data half restored")
+		"without a leader, resume an outdated image; with one, release unreadable holds even if data may be half restored")
 	return cmd
 }

@@ -1,7 +1,9 @@
 package converge
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file ends an attempt because root has stopped or restarted its service on the node. That is no failure.
@@ -16,6 +18,15 @@ func (a *Assignment) StopLocally(m *Memory, containers []Container, stop state.L
 			m.Interrupted = max(m.Interrupted, c.Attempt)
 		}
 	}
+}
+
+// AwaitsReplacement reports whether a task could run again, although its service has a target that needs a new task.
+// The end of a local stop does not resume such a task, because its data may have been migrated meanwhile.
+func AwaitsReplacement(v *state.View, t *state.Task) bool {
+	spec := v.FindSpec(t.Spec)
+	target := v.FindSpec(lookup.Service(v, t.Key()).Target)
+	mayRun := t.Desired != state.DesiredStop && !IsOneOff(t) && !lookup.Report(v, t.ID).HasEnded()
+	return mayRun && spec != nil && target != nil && manifest.EffectOf(spec, target) == manifest.Replace
 }
 
 // planInterruption stops the attempt, and then creates the next one.

@@ -29,7 +29,7 @@ func (m *machine) planMoves() {
 			continue
 		}
 		cur, old := splitCurrent(slot.Tasks)
-		if m.keepStableServing(slot, cur, old) || m.withdrawGated(slot, cur, old) {
+		if m.dropStoppedLocally(slot) || m.keepStableServing(slot, cur, old) || m.withdrawGated(slot, cur, old) {
 			m.outdated++
 			continue
 		}
@@ -72,6 +72,20 @@ func (m *machine) planMoves() {
 	for _, slot := range waiting {
 		m.startReplacement(slot)
 	}
+}
+
+// dropStoppedLocally stops the outdated tasks that a stop on their node has left behind, and reports whether there are
+// any. The slot is then filled as after a stop through the leader.
+func (m *machine) dropStoppedLocally(slot Slot) (found bool) {
+	for i := range slot.Tasks {
+		t := &slot.Tasks[i]
+		isKeptStopped := t.Report.Phase == state.PhaseWaiting && t.Report.Reason.ID == state.LocalStop{}.Reason().ID
+		if isKeptStopped && t.Outdated && t.Desired == state.DesiredRun && !m.in.Dry {
+			m.stop(slot, []*Task{t}, state.Reason{ID: ReasonSuperseded, Message: "its service changed while it was stopped"})
+			found = true
+		}
+	}
+	return found
 }
 
 // orderStateful orders a stateful service's slots. The lowest empty slot is filled once all before
