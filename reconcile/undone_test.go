@@ -79,3 +79,13 @@ func TestStatusShowsTheAnswerOfAWithheldTask(t *testing.T) {
 	r.expectText(r.do("status", ""), "task 1 gets no traffic yet: ")
 	r.expectText(r.do("status", ""), "answers 503")
 }
+
+func TestReplicaCountRetriesOnlyWhenItRisesFromZero(t *testing.T) {
+	const worker = "\n worker worker:1 "
+	r := newCheckedShop(t, workingShop+worker+"replicas=1")
+	r.deploy(callingShop+worker+"replicas=1", "shop RolledBack")
+	for _, count := range []string{"replicas=2", "autoscale=1..3", "autoscale=2..5", "replicas=0"} {
+		r.expectNoRetry(callingShop + worker + count)
+	}
+	r.expectText(r.deploy(callingShop+worker+"replicas=1", ""), "retries the change that was rolled back")
+}

@@ -107,14 +107,16 @@ func keepsImages(v *state.View, stack, from, to string) bool {
 	})
 }
 
-// MayFix reports whether the next version of a stack adds a service, or changes more than images.
+// MayFix reports whether the next version of a stack adds a service, or changes more than images and replica counts.
+// A count that rises from zero is like an added service.
 func MayFix(v *state.View, previous *state.Release, next *manifest.Stack, specs []*manifest.Service) bool {
 	isSetting := func(c manifest.Change) bool {
-		return c.Path != "release" && !strings.HasSuffix(c.Path, "].image") && !strings.Contains(c.Path, "].builds")
+		isCount := c.Path == "replicas" || strings.HasPrefix(c.Path, "autoscale")
+		return !isCount && c.Path != "release" && !strings.HasSuffix(c.Path, "].image") && !strings.Contains(c.Path, "].builds")
 	}
 	isReconfigured := func(spec *manifest.Service) bool {
 		old := v.FindSpec(previous.Services[spec.Name])
-		if old == nil {
+		if old == nil || leastReplicas(old) == 0 && leastReplicas(spec) > 0 {
 			return true
 		}
 		_, fields := manifest.Compare(old, spec)
@@ -123,4 +125,11 @@ func MayFix(v *state.View, previous *state.Release, next *manifest.Stack, specs 
 	hasOtherNetworks := manifest.Hash(previous.Stack.Networks) != manifest.Hash(next.Networks)
 	hasOtherRules := manifest.Hash(previous.Stack.AccessRules) != manifest.Hash(next.AccessRules)
 	return hasOtherNetworks || hasOtherRules || slices.ContainsFunc(specs, isReconfigured)
+}
+
+func leastReplicas(spec *manifest.Service) int {
+	if spec.Autoscale != nil {
+		return spec.Autoscale.Min
+	}
+	return spec.Replicas
 }
