@@ -101,6 +101,7 @@ func (c *converter) convertStack() bool {
 	c.markContainerFiles(parts)
 	c.bridgePools()
 	c.CheckRouteSecrets()
+	c.noteUnawaitedMigrations()
 	return true
 }
 
@@ -126,20 +127,24 @@ func findAwaited(parts map[string]*part) map[string]bool {
 // runAwaitedJobsOnce gives the jobs under depends_on the default of Docker Compose, instead of Swarm's endless retries. A
 // migration that has failed halfway may damage data if it is repeated.
 func (c *converter) runAwaitedJobsOnce() {
-	isAwaited := map[string]bool{}
-	for dependent := range c.project.Services {
-		for name, d := range c.project.Services[dependent].DependsOn {
-			isAwaited[name] = isAwaited[name] || d.Condition == string(manifest.Completed)
-		}
-	}
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
 		in := c.project.Services[s.Name]
 		hasPolicy := in.Restart != "" || in.Deploy != nil && in.Deploy.RestartPolicy != nil
-		if isAwaited[s.Name] && s.Job() && s.Schedule == nil && !hasPolicy {
+		if s.Job() && s.Schedule == nil && !hasPolicy && c.isAwaited(s.Name) {
 			s.Restart = manifest.RestartPolicy{Condition: manifest.RestartNever}
 		}
 	}
+}
+
+// isAwaited reports whether another service waits until this one has completed.
+func (c *converter) isAwaited(name string) bool {
+	for dependent := range c.project.Services {
+		if c.project.Services[dependent].DependsOn[name].Condition == string(manifest.Completed) {
+			return true
+		}
+	}
+	return false
 }
 
 // describeDisabledProfiles names the profiles that would enable services.
