@@ -30,7 +30,8 @@ func (c *cli) rolloutStatusCmd() *cobra.Command {
 		Short: "Show the progress of rollouts",
 		Long: `Show how many tasks of each service are updated, the current canary step, and what the rollout
 is waiting for. With --watch, which needs a stack, fetch its source and print each change until
-the rollouts finish.
+the rollouts finish and stopped services have started. If the keep of a blue-green rollout would
+outlast --timeout, and nothing waits behind it, the switch counts as the end.
 
 Exit codes: 0 deployed (or in progress, without --watch), 2 error, 3 rolled back, 4 action
 required, a service or route is down, or the newest revision is not being deployed, 5 timeout.`,
@@ -184,6 +185,11 @@ func (c *cli) followRollouts(ctx context.Context, stack, service string) error {
 				told[s.Name] = line
 				fmt.Fprintf(c.out, "%s  %s/%s  %s\n", c.now().Format(time.TimeOnly), stack, s.Name, cleanLine(line))
 			}
+		}
+		if code == exitOK && outlastsTimeout(limited, verdict.Progress) {
+			verdict.Progress = endAtSwitch(verdict.Progress)
+			c.noteWrapped(stack + ": " + verdict.Reason.Message)
+			all = true
 		}
 		return all, c.flush()
 	})

@@ -44,9 +44,12 @@ func (c *cli) syncCmd() *cobra.Command {
 With --wait, print warnings and wait for the outcome, and until new routes have a certificate and
 accept connections. A terminal shows live progress for each service, including image pulls. With
 several stacks, the highest exit code applies. If the commit changes a stack, the earlier failures
-of other stacks are shown but do not count. A rollout of an earlier commit that is still under way
-counts, unless you name another stack. A superseded commit gets the outcome of its successor.
-An unreachable Git server is tried again until the timeout.
+and waiting canaries of other stacks are shown but do not count. A rollout of an earlier commit that
+is still under way counts, unless you name another stack. A superseded commit gets the outcome of
+its successor. An unreachable Git server is tried again until the timeout.
+
+It also waits for the tasks after start. If the keep of a blue-green rollout would outlast the
+timeout, and nothing waits behind it, the stack counts as Deployed after the switch.
 
 Exit codes without --wait: 0 fetched and evaluated, 2 error.
 
@@ -259,12 +262,21 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 func (c *cli) watchEnds(ctx context.Context, source, stack string, after uint64, printed progressLog) ([]api.Progress, error) {
 	var ends []api.Progress
 	err := c.patient(ctx, func() (err error) {
-		ends, err = c.daemon().WatchProgress(ctx, source, stack, after, func(p api.Progress) error {
+		seen := map[string]api.Progress{}
+		var early []api.Progress
+		ends, err = c.daemon().WatchProgress(ctx, source, stack, after, func(p api.Progress) (err error) {
 			if what := printed.next(p); what != "" && (p.End != "" || p.IsWatched || !c.hasLiveProgress()) {
 				c.noteWrapped(p.Stack + ": " + what)
 			}
-			return nil
+			seen[p.Stack] = p
+			if early, err = c.endsAtSwitch(ctx, source, stack, seen); early != nil {
+				return errEnough
+			}
+			return err
 		})
+		if errors.Is(err, errEnough) {
+			ends, err = early, nil
+		}
 		return err
 	})
 	for i := 0; i < len(ends) && err == nil; i++ {
@@ -347,6 +359,9 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier, unto
 		if hasFailed && !slices.Contains(earlier, p.Stack) {
 			c.tellLastWords(ctx, p.Stack, p.Reason)
 		}
+		if p.End == api.EndBlocked && p.Reason.Is(state.ClassStep) && slices.Contains(earlier, p.Stack) {
+			c.noteWrapped(p.Stack + ": its waiting rollout is that of an earlier commit, and does not count")
+		}
 		if _, isReported := down[p.Stack]; !isReported && hasUnreadyTasks(&p) {
 			c.noteWrapped(fmt.Sprintf("Warning: %[1]s is deployed, but only %[2]d of %[3]d tasks are ready; see `gitopsctl status %[1]s`",
 				p.Stack, p.Ready, p.Desired))
@@ -356,7 +371,7 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier, unto
 	return exit(codeOfEnds(slices.DeleteFunc(slices.Clone(ends), isEarlier), down))
 }
 
-// hasUnreadyTasks reports whether a deployed stack may not serve yet, as just after `start`.
+// hasUnreadyTasks reports whether a deployed stack may not serve fully.
 func hasUnreadyTasks(p *api.Progress) bool { return p.End == api.EndDeployed && p.Ready < p.Desired }
 
 // codeOfEnds returns the highest exit code. A stack that has only followed another one's failure does not count.

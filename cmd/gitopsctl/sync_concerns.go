@@ -39,6 +39,9 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress, untouche
 	}
 	down := map[string]api.Concern{}
 	for stack, p := range deployed {
+		if now := st.VerdictOf(stack); now.End == api.EndDeployed && now.Revision == p.Revision {
+			p.Desired, p.Updated, p.Ready = now.Desired, now.Updated, now.Ready // tasks may have started meanwhile
+		}
 		if failure := st.VerdictOf(stack).Failure; failure != nil {
 			down[stack] = *failure
 			p.Reason = failure.AsReason()
@@ -125,7 +128,16 @@ func (c *cli) settledStatus(ctx context.Context, stacks []string) (api.Status, e
 		if err := c.patient(ctx, func() (err error) { st, err = c.statusOf(ctx, ""); return err }); err != nil {
 			return st, err
 		}
-		isPending := slices.ContainsFunc(stacks, func(stack string) bool { return st.VerdictOf(stack).IsConfirming })
+		isPending := false
+		for _, stack := range stacks {
+			v := st.VerdictOf(stack)
+			isConfirming := v.IsConfirming && v.Failure == nil
+			isPending = isPending || isConfirming
+			if isConfirming && v.Ready < v.Desired && !announced[stack] {
+				announced[stack] = true
+				c.note("%s: waiting: %d of %s ready", stack, v.Ready, plural(v.Desired, "task"))
+			}
+		}
 		for _, concern := range st.Concerns {
 			if concern.Reason != api.ReasonRoutePending || !slices.Contains(stacks, concern.Stack) {
 				continue
@@ -143,7 +155,7 @@ func (c *cli) settledStatus(ctx context.Context, stacks []string) (api.Status, e
 		if areFailuresStarting(st, stacks) {
 			limit = startChecks
 		}
-		if isDown && outages >= limit || !isDown && !isPending {
+		if !isPending && (!isDown || outages >= limit) {
 			return st, nil
 		}
 		if !await.Sleep(ctx, progressInterval) {

@@ -7,9 +7,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// HadFailedBefore reports whether the stack had failed or was down before a commit began to change other stacks, so that
-// it does not count against that commit. began is zero for a commit that changes no stack, which may have been meant as
-// the fix.
+// HadFailedBefore reports whether the stack had failed, was down or had a canary before a commit began to change other
+// stacks, so that it does not count against that commit. began is zero for a commit that changes no stack, which may have
+// been meant as the fix.
 func (v Verdict) HadFailedBefore(s *reconcile.StackStatus, commit manifest.Revision, began time.Time) bool {
 	switch {
 	case began.IsZero(), s.Outcome.Revision == commit:
@@ -18,6 +18,8 @@ func (v Verdict) HadFailedBefore(s *reconcile.StackStatus, commit manifest.Revis
 		return true
 	case v.IsHeld():
 		return false
+	case v.End == EndBlocked: // its rollout waits for promotion
+		return s.Outcome.Started.Before(began)
 	}
 	end := Ending(s.Outcome.Kind)
 	hadFailed := (end == EndRolledBack || end == EndStalled) && s.Outcome.Ended.Before(began)

@@ -220,11 +220,16 @@ func (f *facts) countRollout(p *Progress) {
 		isUp := svc.Step == state.StepDone || svc.Step == state.StepMonitoring && svc.Ready >= desired && servesTarget(f.view, svc)
 		p.IsWatched = p.IsWatched && (begun && isUp || svc.Reason.ID == reconcile.ReasonPruned)
 		p.Desired, p.Updated = p.Desired+desired, p.Updated+updated
-		if begun && svc.Reason.Is(state.ClassStep) { // otherwise an older revision's rollout is waiting, and this one ends it
-			p.End, p.Reason = EndBlocked, svc.Reason
-			p.Label = LabelOf(f.status)
+		why := svc.Reason
+		if svc.Autoscale != nil && why.ID == reconcile.ReasonNoPlace && svc.Ready > 0 && svc.Updated > 0 {
+			why = svc.Canary // slots without room do not hide the step
+		}
+		if begun && why.Is(state.ClassStep) { // otherwise an older revision's rollout is waiting, and this one ends it
+			p.End, p.Reason = EndBlocked, why
+			p.Label = cmp.Or(LabelOf(f.status), LabelOfStep(why))
 		}
 	}
+	p.KeepsFor = manifest.Duration(f.remainingKeep())
 }
 
 // servesTarget reports whether the node of each task has applied its spec, as by a reload, and sees it listen on the ports

@@ -47,6 +47,9 @@ type Progress struct {
 	Next     string `json:"next,omitempty"`
 	// IsWatched is set while every task of the new version is ready, and the deployment could still fail.
 	IsWatched bool `json:"watched,omitempty"`
+	// KeepsFor is how long the tasks from before a blue-green switch are still kept, if the deployment waits for nothing
+	// else, and no hook, service or stack waits for it.
+	KeepsFor manifest.Duration `json:"keepsFor,omitzero"`
 	// After a failed update, these are as in its [Concern].
 	Update string `json:"update,omitempty"`
 	Commit string `json:"commit,omitempty"`

@@ -17,7 +17,8 @@ type Verdict struct {
 	Applied Ending `json:"applied,omitempty"`
 	// Failure is the concern that keeps the stack from working, whatever its deployment's ending is.
 	Failure *Concern `json:"failure,omitempty"`
-	// IsConfirming is set while a route waits for its port or certificate, or a site for a task that has started again.
+	// IsConfirming is set while a route waits for its port or certificate, a site for a task that has started again, or
+	// a service is starting after a stop.
 	IsConfirming bool `json:"confirming,omitempty"`
 	// IsSettled is set if the stack works, matches Git, and all its tasks are healthy.
 	IsSettled bool `json:"settled,omitempty"`
@@ -58,8 +59,20 @@ func Verdicts(v *state.View, stacks []reconcile.StackStatus, concerns []Concern)
 	for i := range stacks {
 		all[i] = decide(CurrentProgress(v, &stacks[i]), &stacks[i], byStack[stacks[i].Name])
 		all[i].IsConfirming = all[i].IsConfirming || len(stacks[i].Sites) > 0 && awaitsSites(stacks[i].Name)
+		all[i].IsConfirming = all[i].IsConfirming || isResuming(v, &stacks[i])
 	}
 	return all
+}
+
+// isResuming reports whether a service of the stack is starting after a stop, and has met no obstacle.
+func isResuming(v *state.View, stack *reconcile.StackStatus) bool {
+	return slices.ContainsFunc(stack.Services, func(svc reconcile.ServiceStatus) bool {
+		if svc.Health != reconcile.Progressing || svc.Ready >= svc.Desired || IsJob(&svc) {
+			return false
+		}
+		e := v.Services.Ref(state.ServiceKey(stack.Name, svc.Name))
+		return e != nil && e.Value.Hold != ""
+	})
 }
 
 // AppliedProgress returns how far a stack is with its applied release, given its progress toward the newest revision.

@@ -46,7 +46,9 @@ func addHoldStatus(v *state.View, st *ServiceStatus) {
 	failing := slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
 		r := t.Report
 		unwell := r.Health == state.HealthUnhealthy || r.Phase == state.PhaseUnknown
-		return t.Desired != state.DesiredStop && cmp.Or(r.Failures > 0, r.Retry, unwell, t.Over())
+		deadline := v.ServiceSpec(t.Spec).Update.Deadline.Std()
+		isOverdue := r.Running() && !r.Ready() && svc.Step == state.StepDone && v.At.Sub(t.Since) > deadline
+		return t.Desired != state.DesiredStop && cmp.Or(r.Failures > 0, r.Retry, unwell, t.Over(), isOverdue)
 	})
 	if svc.Hold != "" && !blocked && !failing && !awaitsStoppedDependency(v, st, svc) {
 		st.Health = Progressing
