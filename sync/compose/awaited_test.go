@@ -49,7 +49,7 @@ services:
 	bundle := load(t, Options{Root: writeTree(t, map[string]string{"s/compose.yaml": text, "t/compose.yaml": onlyJobs})})
 	var noted []string
 	for _, p := range bundle.Problems {
-		if p.Rule == ruleUnawaitedJob && p.Severity == manifest.Notice {
+		if p.Rule == "job-unawaited" && p.Severity == manifest.Notice {
 			noted = append(noted, p.Stack+"/"+p.Service)
 		}
 	}

@@ -8,8 +8,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-const ruleUnawaitedJob = "job-unawaited"
-
 var migrationWords = regexp.MustCompile(`(?i)(^|[^a-z])(migrat(e|ions?|or)|alembic|flyway|liquibase|dbmate)([^a-z]|$)`)
 
 // noteUnawaitedMigrations adds a notice for each one-time job that looks like a migration, while the stack's services
@@ -27,7 +25,7 @@ func (c *converter) noteUnawaitedMigrations() {
 		if s.Restart.Condition != manifest.RestartNever {
 			effect += ", and it is retried if it fails"
 		}
-		c.Report(manifest.Notice, ruleUnawaitedJob, s.Name, "deploy.mode",
+		c.Report(manifest.Notice, "job-unawaited", s.Name, "deploy.mode",
 			"the job %s looks like a migration, but nothing awaits it: %s; "+
 				"add it to depends_on with condition: service_completed_successfully, or make it a preDeploy hook", s.Name, effect)
 	}
