@@ -16,10 +16,6 @@ import (
 
 // This file finds the answers that other tasks have given than those that run now, as after a crash or a reboot.
 
-// taskRest is how long changed tasks must stay ready before their sites are requested. A proxy loads its routes in
-// that time, and one that keeps crashing raises only its own alarm.
-const taskRest = 3 * time.Second
-
 // taskSet describes the tasks of a site's stack and proxy. It is zero while one of them is not ready or is stopped,
 // which its service reports.
 type taskSet struct {

@@ -15,19 +15,12 @@ type Certificate struct {
 	NotAfter    time.Time `json:"notAfter"`
 }
 
-// ReceiveCertificate takes the certificate that came with an answer, or nil.
-func (c *Checker) ReceiveCertificate(id string, certificate *Certificate) {
-	if w := c.watches[id]; w != nil {
-		w.certificate = certificate
-	}
-}
-
 func (r *round) recordCertificate(s *state.Site, w *watch) {
 	switch {
-	case s.IsTrial, w.answer == state.AnswerNoRoute && s.Answer != notFound: // the proxy may still be loading its settings
-	case w.certificate != nil:
-		s.Certificate = w.certificate.compare(s.Certificate, r.now.Wall)
-	case statusOf(w.answer) != 0 && s.Grade == state.SiteWorking && !w.mustConfirm: // it works without TLS now
+	case s.IsTrial, w.open.answer == state.AnswerNoRoute && s.Answer != notFound: // the proxy may still be loading its settings
+	case w.open.certificate != nil:
+		s.Certificate = w.open.certificate.compare(s.Certificate, r.now.Wall)
+	case statusOf(w.open.answer) != 0 && s.Grade == state.SiteWorking && w.phase != phaseConfirming: // it works without TLS now
 		s.Certificate = state.SiteCertificate{}
 	}
 }

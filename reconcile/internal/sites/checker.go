@@ -36,41 +36,6 @@ type Step struct {
 	Wake     time.Time                    // when to call again at the latest, or zero
 }
 
-// watch is what is not worth a write. A new leader starts without it.
-type watch struct {
-	name string // of the record
-	state.Entry[state.Site]
-
-	sent       time.Time // the last request
-	isRetired  bool      // it has had no service since
-	isOpen     bool      // its answer has not been graded
-	isChanging bool      // a deployment had begun to change things by then
-	wasBusy    bool      // tasks were changing then
-	answer     state.SiteAnswer
-	busy       time.Time // when the site's networks were last seen to change
-	unserved   time.Time // when its service was last seen without a ready task
-	unknown    time.Time // since when its node does not answer
-
-	attempt string // see [state.Site.ServedBy]
-	isEarly bool   // the task may still have been starting
-	isExtra bool   // only the task's health check has caused the request
-
-	mode         Mode
-	attempts     string       // see [state.Site.Attempts]
-	certificate  *Certificate // that came with the answer
-	contacted    time.Time    // the last request or handshake
-	nextPoll     time.Time
-	mustConfirm  bool // a poll has seen a change
-	isConfirming bool // the request follows such a poll
-}
-
-// Receive takes the answer to a request.
-func (c *Checker) Receive(id string, answer state.SiteAnswer) {
-	if w := c.watches[id]; w != nil {
-		w.answer = answer
-	}
-}
-
 // Demand has the sites of a stack requested after a log time, or all sites if stack is empty.
 func (c *Checker) Demand(stack string, at time.Time) {
 	if c.demanded == nil {
@@ -171,7 +136,7 @@ func (r *round) retire(id string) {
 		delete(r.sites, id)
 		return
 	}
-	r.watches[id].isRetired = true
+	r.watches[id].phase = phaseRetired
 	if s.Answer != state.AnswerIdle || !s.Asked.After(r.askAfter(s)) && r.isAfter(r.askAfter(s)) {
 		s.Answer = state.AnswerIdle
 		s.Asked = r.now.Log
@@ -194,30 +159,30 @@ func (r *round) check(id string, t *discovery.Target) {
 	if !s.FailingSince.IsZero() && r.activityOf(s).isBusy {
 		w.busy = r.now.Log
 	}
-	if w.isOpen && w.answer != "" {
+	if w.open != nil && w.open.answer != "" {
 		r.receive(id, t)
 	}
-	if w.isOpen {
+	if w.open != nil {
 		return
 	}
 	unready := r.findUnready(t)
-	w.isEarly = r.isEarly(t, unready)
-	w.isExtra = s.IsTrial && w.isEarly || !r.isDue(s, w) && !r.isDueForTasks(t, s, w)
-	if !w.isExtra || r.isDueUnready(t, w, unready) {
-		r.request(id, t, unready)
+	isEarly := r.isEarly(t, unready)
+	isExtra := s.IsTrial && isEarly || !r.isDue(s, w) && !r.isDueForTasks(t, s, w)
+	if !isExtra || r.isDueUnready(t, w, unready) {
+		r.open(s, w, &request{mode: ModeCheck, isEarly: isEarly, isExtra: isExtra})
+		r.send(id, t, unready)
 	}
-	if !w.isOpen {
+	if w.open == nil {
 		r.poll(id, t)
 	}
 }
 
-// request asks a site for an answer that is stored. If no request is needed for that, it stores the answer at once.
-func (r *round) request(id string, t *discovery.Target, unready *state.Task) {
+// send sends the open request of a site. If its answer is known without that, it stores the answer at once.
+func (r *round) send(id string, t *discovery.Target, unready *state.Task) {
 	s, w := r.sites[id], r.watches[id]
 	request, answer := r.prepare(t, s)
-	r.open(s, w, ModeCheck)
 	if unready != nil && request.Task == unready.ID {
-		w.attempt = imagecheck.AttemptOf(r.v, unready.ID)
+		w.open.attempt = imagecheck.AttemptOf(r.v, unready.ID)
 	}
 	port := max(request.Port, request.TLSPort)
 	if port == 0 { // its image does not tell
@@ -229,30 +194,10 @@ func (r *round) request(id string, t *discovery.Target, unready *state.Task) {
 		r.Requests[id] = request
 		return
 	}
-	w.answer = answer
+	w.open.answer = answer
 	r.receive(id, t)
 	r.isDue(s, w) // for the wake time
 	r.isDueUnready(t, w, unready)
-}
-
-// open notes the circumstances in which a request is sent.
-func (r *round) open(s *state.Site, w *watch, mode Mode) {
-	w.mode = mode
-	w.contacted = r.now.Log
-	w.isOpen = true
-	w.answer = ""
-	w.certificate = nil
-	if mode == ModeHandshake || mode == ModeConnect {
-		return
-	}
-	w.sent = r.now.Log
-	w.isRetired = false
-	w.isConfirming = w.mustConfirm
-	w.mustConfirm = false
-	w.isChanging = r.isChanging(s)
-	w.wasBusy = r.activityOf(s).isBusy
-	w.attempts = r.groups.tasksOf(s).attempts
-	w.attempt = ""
 }
 
 // siteFor returns the record of a target, or nil if it should have none.
@@ -353,8 +298,8 @@ func (r *round) isDue(s *state.Site, w *watch) bool {
 	isBeingAdded := deployment.IsOpen(lookup.Stack(r.v, s.AddedBy)) && !s.IsTrial && s.Answer == ""
 	switch {
 	case !w.unknown.IsZero():
-		return r.isAfter(w.sent.Add(time.Second))
-	case s.Asked.IsZero() && !isBeingAdded, w.isRetired, w.mustConfirm:
+		return r.isAfter(w.sent.Add(unknownRetry))
+	case s.Asked.IsZero() && !isBeingAdded, w.phase != phaseRoutine:
 		return true
 	case !after.IsZero() && !s.Asked.After(after) && !s.IsTrial:
 		return r.isAfter(after)

@@ -16,6 +16,9 @@ import (
 
 // This file decides when a failure counts, and whether a deployment may have caused it.
 
+// minClientErrors is how many errors of clients count as a failure.
+const minClientErrors = 5
+
 func clearFailure(s *state.Site) {
 	s.FailingSince = time.Time{}
 	s.Confirmed = time.Time{}
@@ -75,8 +78,8 @@ func isUnrelated(t *discovery.Target, s *state.Site, w *watch, a *activity) bool
 	if a.hasNodeChanged && !a.hasOutage && !s.IsDown && a.isDuring(s.FailingSince) { // that explains the first failure
 		return false
 	}
-	wasQuiet := !w.isChanging && !w.wasBusy && t.Kind != discovery.KindClients
-	return s.IsUnrelated || wasQuiet || !s.Confirmed.IsZero() && (a.hasOutage || !w.isChanging)
+	wasQuiet := !w.open.isChanging && !w.open.wasBusy && t.Kind != discovery.KindClients
+	return s.IsUnrelated || wasQuiet || !s.Confirmed.IsZero() && (a.hasOutage || !w.open.isChanging)
 }
 
 // hasNewImage reports whether a site's service tries an image that may take longer to start than the stable one.

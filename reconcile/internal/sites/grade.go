@@ -3,28 +3,12 @@ package sites
 import (
 	"slices"
 	"strconv"
-	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file says what an answer means, and how long it may last.
-
-const (
-	// A failure is confirmed when it has lasted this long while nothing changed:
-	errorGrace   = 10 * time.Second // the program itself answers
-	gatewayGrace = 20 * time.Second // a proxy may not have noticed a task; Traefik polls Swarm every 15 seconds
-
-	restartTime  = 20 * time.Second // after a change of a node or of the leader, tasks may be starting again
-	longestPause = 30 * time.Minute // of polls, for a deployment or a backup
-	unknownWait  = 30 * time.Second // for a node that the leader does not reach
-
-	// The errors of clients count if they are this many, and this recent.
-	minClientErrors = 5
-	clientSilence   = 10 * time.Second
-)
+// This file says what an answer means.
 
 const (
 	badRequest      state.SiteAnswer = "400"
@@ -151,36 +135,6 @@ func mayBeStarting(answer state.SiteAnswer) bool {
 	status := statusOf(answer)
 	lasting := []state.SiteAnswer{state.AnswerLoop, state.AnswerErrors, state.AnswerStalled, state.AnswerCutOff}
 	return status == 0 && !slices.Contains(lasting, answer) || status >= 502
-}
-
-// graceOf returns how long a site must fail while nothing changes.
-func graceOf(s *state.Site, hasNewImage, mayMigrate bool) time.Duration {
-	switch {
-	case s.Answer == notFound && hasNewImage: // some programs answer so between their migrations and their readiness
-		return deployment.NormalStart
-	case s.Answer == serverError && hasNewImage && mayMigrate: // its tables may not exist yet
-		return deployment.NormalStart
-	case !mayBeStarting(s.Answer):
-		return errorGrace
-	case s.IsDown: // it has had its time before a rollback
-		return max(errorGrace, 2*s.WarmUp)
-	case s.Good == "":
-		return deployment.NormalStart
-	}
-	return max(gatewayGrace, 2*s.WarmUp)
-}
-
-// retryDelay returns the time between the requests for a site that has not worked for some time.
-func retryDelay(s *state.Site, lasted time.Duration, isAwaited bool) time.Duration {
-	switch {
-	case s.Grade == state.SiteDoubted && (s.Answer == notFound || s.DropsLocalhost):
-		return min(max(lasted/2, time.Second), problemPeriod)
-	case s.Grade == state.SiteDoubted:
-		return min(max(lasted/2, time.Second), time.Hour)
-	case isAwaited, !s.IsDown && lasted < errorGrace: // many uneven tries tell an outage from occasional errors
-		return min(max(lasted/5, 100*time.Millisecond), time.Second)
-	}
-	return min(max(lasted/20, time.Second), problemPeriod)
 }
 
 // mayBeLogin reports whether a proxy can give an answer without asking the task behind it.

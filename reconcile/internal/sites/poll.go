@@ -14,14 +14,6 @@ import (
 
 // This file requests sites between deployments. A poll that sees no change writes nothing.
 
-const (
-	pollPeriod = 5 * time.Minute
-	// pollSlot spreads the polls of a period over ten batches, so that an idle leader wakes only for those.
-	pollSlot = pollPeriod / 10
-	// problemPeriod is the longest time until the end of a reported problem is noticed.
-	problemPeriod = time.Minute
-)
-
 // Mode says how a request is sent.
 type Mode string
 
@@ -66,9 +58,9 @@ func (r *round) poll(id string, t *discovery.Target) {
 	if !isDue {
 		return
 	}
-	if request, answer := r.prepare(t, s); answer == "" && max(request.Port, request.TLSPort) != 0 {
-		r.open(s, w, mode)
-		r.Requests[id] = request
+	if to, answer := r.prepare(t, s); answer == "" && max(to.Port, to.TLSPort) != 0 {
+		r.open(s, w, &request{mode: mode})
+		r.Requests[id] = to
 		r.Modes[id] = mode
 	}
 }
@@ -125,18 +117,24 @@ func (r *round) isSteady(service string) bool {
 // receive handles the answer to a request. A change that a poll has seen counts once a request without cookies sees it.
 func (r *round) receive(id string, t *discovery.Target) {
 	s, w := r.sites[id], r.watches[id]
-	w.isOpen = false
+	q := w.open
+	hasChanged := false
 	switch {
-	case w.mode == ModeCheck, w.mode == ModePoll && w.answer == state.AnswerTimeout: // a repeat would take too long
+	case q.mode == ModeCheck, q.mode == ModePoll && q.answer == state.AnswerTimeout: // a repeat would take too long
 		r.record(id, t)
-	case w.answer == state.AnswerUnknown, w.answer == tooManyRequests: // neither says anything about the site
-	case w.mode == ModeHandshake:
-		w.mustConfirm = w.certificate == nil && s.FailingSince.IsZero() && !r.leadsOutside(t, s)
-	case w.mode == ModeConnect:
-		w.mustConfirm = w.answer == state.AnswerTimeout
-		return
+	case q.answer == state.AnswerUnknown, q.answer == tooManyRequests: // neither says anything about the site
+	case q.mode == ModeHandshake:
+		hasChanged = q.certificate == nil && s.FailingSince.IsZero() && !r.leadsOutside(t, s)
+	case q.mode == ModeConnect:
+		hasChanged = q.answer == state.AnswerTimeout
 	default:
-		w.mustConfirm = r.interpret(t, w.answer) != s.Answer
+		hasChanged = r.interpret(t, q.answer) != s.Answer
 	}
-	r.recordCertificate(s, w)
+	if hasChanged {
+		w.phase = phaseConfirming
+	}
+	if q.mode != ModeConnect {
+		r.recordCertificate(s, w)
+	}
+	w.open = nil
 }

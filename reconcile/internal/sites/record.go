@@ -26,13 +26,13 @@ func (r *round) record(id string, t *discovery.Target) {
 		return
 	}
 	before := *s
-	s.Answer = r.interpret(t, w.answer)
+	s.Answer = r.interpret(t, w.open.answer)
 	if t.Kind != discovery.KindClients {
 		s.Detail = cmp.Or(r.describeRefusal(t, s), r.describeDistance(t, s))
 	}
 	r.recordGrade(t, s, &before, w)
 	mayBeLeaving := t.Unknown.LooksLikeService && r.hasLeavingService(s)
-	recordUpstream(s, t.Unknown, mayBeLeaving || w.isChanging && !r.hasSettled(t.Receiver()))
+	recordUpstream(s, t.Unknown, mayBeLeaving || w.open.isChanging && !r.hasSettled(t.Receiver()))
 	siteID, _, _ := strings.Cut(id, "@")
 	s.ServedBy = ""
 	switch s.Grade {
@@ -54,7 +54,7 @@ func (r *round) record(id string, t *discovery.Target) {
 
 // awaitsNode reports whether a node that has not answered gets more time.
 func (r *round) awaitsNode(w *watch) bool {
-	if w.answer == state.AnswerUnknown {
+	if w.open.answer == state.AnswerUnknown {
 		w.unknown = plan.Earlier(w.unknown, w.sent)
 		if r.now.Log.Before(w.unknown.Add(unknownWait)) {
 			return true
@@ -78,7 +78,7 @@ func (r *round) interpret(t *discovery.Target, answer state.SiteAnswer) state.Si
 
 func (r *round) recordGrade(t *discovery.Target, s, before *state.Site, w *watch) {
 	isWithoutHost := t.Kind == discovery.KindEntrance && t.Host == ""
-	if isWithoutHost && s.Answer == state.AnswerDropped && before.Grade == state.SiteWorking && !w.isChanging {
+	if isWithoutHost && s.Answer == state.AnswerDropped && before.Grade == state.SiteWorking && !w.open.isChanging {
 		s.DropsLocalhost = true
 	}
 	s.IsOutside = t.Kind == discovery.KindProxied && isUpstreamDown(s, t.Unknown) && r.leadsOutside(t, s)
@@ -97,8 +97,8 @@ func (r *round) gatherEvidence(t *discovery.Target, s, before *state.Site, w *wa
 	return &evidence{
 		Site:            s,
 		target:          t,
-		isChanging:      w.isChanging,
-		isPolled:        (w.isConfirming || wasDoubted) && r.activityOf(s).opened.IsZero(),
+		isChanging:      w.open.isChanging,
+		isPolled:        (w.open.phase == phaseConfirming || wasDoubted) && r.activityOf(s).opened.IsZero(),
 		wasDoubted:      wasDoubted,
 		isReconfigured:  s.Answer == state.AnswerDropped && r.isReconfigured(t),
 		hasOtherHost:    t.IsOfProxy && r.hasTellingHost(t, s),
@@ -142,7 +142,7 @@ func (r *round) recordSuccess(id string, t *discovery.Target, before *state.Site
 	if r.isOfNewAttempt(s) {
 		site.Rejected = ""
 	}
-	s.ServedBy = w.attempt
+	s.ServedBy = w.open.attempt
 	s.Good = s.Answer
 	s.AddedBy = ""
 	s.DropsLocalhost = false
@@ -274,10 +274,9 @@ func (r *round) describeDistance(t *discovery.Target, s *state.Site) string {
 
 // warmUpOf returns how long a task that now answers has failed by itself.
 func (r *round) warmUpOf(before *state.Site, w *watch) time.Duration {
-	const longest = 5 * time.Minute
 	if before.FailingSince.IsZero() || !mayBeStarting(before.Answer) {
 		return 0
 	}
 	quiet := plan.Later(plan.Later(before.FailingSince, w.busy), r.activityOf(before).changed)
-	return min(max(w.sent.Sub(quiet), 0), longest).Truncate(time.Second)
+	return min(max(w.sent.Sub(quiet), 0), longestWarmUp).Truncate(time.Second)
 }

@@ -2,7 +2,6 @@ package sites
 
 import (
 	"slices"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
@@ -14,9 +13,6 @@ import (
 
 // This file requests the sites of a task that does not pass the health check of its image. While the task may still be
 // starting, only a working answer counts.
-
-// unreadyInterval is the longest time between two such requests. Nothing else would show that the program hangs.
-const unreadyInterval = 15 * time.Second
 
 // findUnready returns that task of a target's service, or nil. A withheld one gets only its trials.
 func (r *round) findUnready(t *discovery.Target) *state.Task {
@@ -56,25 +52,25 @@ func (r *round) isDueUnready(t *discovery.Target, w *watch, unready *state.Task)
 	if w.sent.Before(report.At) {
 		return true
 	}
-	return r.isAfter(w.sent.Add(min(max(w.sent.Sub(report.At)/4, time.Second), unreadyInterval)))
+	return r.isAfter(w.sent.Add(unreadyDelay(w.sent.Sub(report.At))))
 }
 
 // discardsEarly reports whether the answer to an early request leaves the record as it is. Another one that does not
 // work only says that no task is ready.
 func (r *round) discardsEarly(t *discovery.Target, s *state.Site, w *watch) bool {
 	tried := *s
-	tried.Answer = w.answer
+	tried.Answer = w.open.answer
 	if tried.Answer == state.AnswerNoRoute {
 		tried.Answer = notFound
 	}
 	switch {
-	case !w.isEarly, (&evidence{Site: &tried, target: t, isChanging: true}).grade() == state.SiteWorking:
+	case !w.open.isEarly, (&evidence{Site: &tried, target: t, isChanging: true}).grade() == state.SiteWorking:
 		return false
-	case s.IsTrial, w.isExtra && (w.attempt == "" || s.ServedBy != w.attempt):
+	case s.IsTrial, w.open.isExtra && (w.open.attempt == "" || s.ServedBy != w.open.attempt):
 		return true
 	}
 	if own := endpoints.Find(r.v, endpoints.Observer{}, t.Service); own.WaivedCheck == "" && !isOff(own) {
-		w.answer = state.AnswerNoTask
+		w.open.answer = state.AnswerNoTask
 	}
 	return false
 }
