@@ -11,6 +11,27 @@ import (
 
 // This file reads the hosts in a Caddyfile.
 
+// readCaddyfiles adds the hosts and the default ports in the Caddyfiles among some files.
+func (p *proxyFiles) readCaddyfiles(caddyfile syntax, texts map[string]string) {
+	for _, name := range namesMatching(caddyFile, texts) {
+		file := caddyfile.parse(texts[name])
+		if len(file) == 0 || file[0].name != "" { // it has no global options
+			continue
+		}
+		for _, scheme := range []string{"http", "https"} {
+			if port := parsePort(findFirst(file[0].block, scheme+"_port").arg(0)); port != 0 {
+				p.entryPoints[scheme] = port
+			}
+		}
+	}
+	for _, h := range hostsInCaddyfiles(caddyfile, texts) {
+		if h.port != 0 && h.port == p.entryPoints["http"] {
+			h.scheme = "http"
+		}
+		p.hosts = append(p.hosts, h)
+	}
+}
+
 // hostsInCaddyfiles reads the Caddyfiles among some files. They may import the other ones.
 func hostsInCaddyfiles(caddyfile syntax, texts map[string]string) (all []host) {
 	names := namesMatching(caddyFile, texts)

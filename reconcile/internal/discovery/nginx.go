@@ -58,14 +58,26 @@ func nginxNames(server []directive, domain string) (names []string) {
 	return names
 }
 
-// nginxListeners returns the schemes and ports at which a check reaches a server.
+// nginxListeners returns the schemes and ports at which a check reaches a server. Those for IPv6 count if it has no
+// other, because they may accept IPv4 too.
 func nginxListeners(server []directive) (all []address) {
 	listens := findAll(server, "listen")
 	if len(listens) == 0 {
 		return []address{{scheme: "http", port: 80}}
 	}
+	if all = nginxListenersOn(listens, "", "0.0.0.0:", "*:"); len(all) > 0 {
+		return all
+	}
+	return nginxListenersOn(listens, "[::]:")
+}
+
+// nginxListenersOn returns the listeners whose port follows one of some prefixes.
+func nginxListenersOn(listens []directive, prefixes ...string) (all []address) {
 	for _, d := range listens {
-		a := address{scheme: "http", port: parsePort(strings.TrimPrefix(strings.TrimPrefix(d.arg(0), "0.0.0.0:"), "*:"))}
+		a := address{scheme: "http"}
+		for _, prefix := range prefixes {
+			a.port = cmp.Or(a.port, parsePort(strings.TrimPrefix(d.arg(0), prefix)))
+		}
 		if slices.Contains(d.args, "ssl") {
 			a.scheme = "https"
 		}

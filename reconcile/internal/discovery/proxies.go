@@ -114,7 +114,7 @@ func hostsInLabels(written settings, sensitive []string) (all []host) {
 			add(key, hostOfCaddyLabel(labels[key+".reverse_proxy"]), caddyHosts(labels[key]))
 		}
 	}
-	return all
+	return slices.DeleteFunc(all, hasIncompleteName)
 }
 
 const routerLabels = "traefik.http.routers"

@@ -20,7 +20,7 @@ type proxyFiles struct {
 	needsEnable bool   // Traefik ignores containers without traefik.enable
 	defaultRule string // of Traefik, as a template
 	hosts       []host
-	entryPoints map[string]uint16 // of Traefik
+	entryPoints map[string]uint16 // of Traefik; "http" and "https" are also the default ports of Caddy
 }
 
 var (
@@ -46,6 +46,13 @@ func runsProxy(spec *manifest.Service, program string) bool {
 }
 
 func readProxyFiles(spec *manifest.Service, files change.MountedFiles) proxyFiles {
+	p := parseProxyFiles(spec, files, unknownValue)
+	p.hosts = slices.DeleteFunc(p.hosts, hasIncompleteName)
+	return p
+}
+
+// parseProxyFiles reads the files with a text in place of each variable that has no value.
+func parseProxyFiles(spec *manifest.Service, files change.MountedFiles, unset string) proxyFiles {
 	p := proxyFiles{entryPoints: map[string]uint16{}}
 	isTraefik := runsProxy(spec, traefik)
 	for i := range spec.Containers {
@@ -55,9 +62,9 @@ func readProxyFiles(spec *manifest.Service, files change.MountedFiles) proxyFile
 		if !isTraefik && !slices.ContainsFunc(state.Keys(texts), isOfProxy) {
 			continue
 		}
-		variables := func(text string) string { return expand(text, spec, c) }
-		p.hosts = append(p.hosts, hostsInCaddyfiles(caddySyntax.with(variables), texts)...)
-		domain := variables("${URL}") // as SWAG calls it
+		variables := func(text string) string { return expand(text, spec, c, unset) }
+		p.readCaddyfiles(caddySyntax.with(variables), texts)
+		domain := expand("${URL}", spec, c, unknownValue) // as SWAG calls it
 		p.hosts = append(p.hosts, hostsInNginx(nginxSyntax.with(variables), texts, domain)...)
 		if isTraefik {
 			for _, name := range namesMatching(traefikFile, texts) {
@@ -87,8 +94,8 @@ func namesMatching(pattern *regexp.Regexp, texts map[string]string) []string {
 // unknownValue stands for a value that is not known. It makes a host name invalid.
 const unknownValue = "$"
 
-// expand replaces the variables of a file. A secret one becomes a [secretMarker], and an unset one [unknownValue].
-func expand(text string, spec *manifest.Service, c *manifest.Container) string {
+// expand replaces the variables of a file. A secret one becomes a [secretMarker], and one without a value unset.
+func expand(text string, spec *manifest.Service, c *manifest.Container, unset string) string {
 	return variable.ReplaceAllStringFunc(text, func(use string) string {
 		name := strings.Join(variable.FindStringSubmatch(use)[1:], "")
 		value, isSet := c.Env[name]
@@ -98,7 +105,7 @@ func expand(text string, spec *manifest.Service, c *manifest.Container) string {
 		case !isSet:
 			value = submatch(fallback, use)
 		}
-		return cmp.Or(value, unknownValue)
+		return cmp.Or(value, unset)
 	})
 }
 

@@ -32,7 +32,7 @@ func (s source) findUnknown(upstream address, proxy *member) (u Upstream) {
 	u.Address = name
 	u.host = name
 	u.Port = upstream.port
-	isLocalhost := name == "localhost" || strings.HasPrefix(name, "127.")
+	isLocalhost := IsLocalhost(name)
 	u.IsLoopback = isLocalhost && proxy.spec.NetworkMode != "host"
 	u.isOwnMachine = isLocalhost || slices.Contains(proxy.spec.ExtraHosts, name+"=host-gateway")
 	if upstream.port != 0 {
@@ -45,6 +45,9 @@ func (s source) findUnknown(upstream address, proxy *member) (u Upstream) {
 	u.LooksLikeService = !isLocal && proxy.spec.NetworkMode != "host" && (!hasDomain || isOfStack)
 	return u
 }
+
+// IsLocalhost reports whether a host is on the loopback interface.
+func IsLocalhost(host string) bool { return host == "localhost" || strings.HasPrefix(host, "127.") }
 
 // PortOnNode returns the port of an upstream at the address of a node, or 0.
 func (u Upstream) PortOnNode(v *state.View) uint16 {

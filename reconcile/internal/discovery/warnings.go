@@ -10,7 +10,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest/proxyrule"
 )
 
-// This file warns of the rules that Traefik cannot parse. Such a rule names no site, so no request shows the damage.
+// This file warns of the rules that Traefik cannot parse, and of invalid host names. Neither names a site, so no
+// request shows the damage.
 
 // ReasonInvalidRule is the ID of those warnings.
 const ReasonInvalidRule = "site.invalid-rule"
@@ -18,6 +19,10 @@ const ReasonInvalidRule = "site.invalid-rule"
 // ruleWarning does not quote the rule, which may have a secret.
 const ruleWarning = "the rule of router %s does not parse, so Traefik does not serve it; " +
 	"correct it, as in Host(`example.com`)"
+
+// nameWarning does not quote the name either.
+const nameWarning = "%s has an invalid host name, so no client reaches that site; " +
+	"set the variable that is empty there, or correct the name"
 
 // Warnings returns those of one service of a stack.
 func Warnings(stack *manifest.Stack, spec *manifest.Service, files change.MountedFiles) (all []manifest.Problem) {
@@ -34,8 +39,16 @@ func Warnings(stack *manifest.Stack, spec *manifest.Service, files change.Mounte
 	checkLabels := func(owner string, labels settings) {
 		routers := labeledRouters(labels)
 		for _, name := range state.Keys(routers) {
-			if isInvalidRule(proxyrule.Get(routers[name], "rule")) {
+			switch rule := proxyrule.Get(routers[name], "rule"); {
+			case isInvalidRule(rule):
 				warn(owner+".labels."+ruleLabel(name), fmt.Sprintf(ruleWarning, name))
+			case ruleHasIncompleteName(rule):
+				warn(owner+".labels."+ruleLabel(name), fmt.Sprintf(nameWarning, "router "+name))
+			}
+		}
+		for _, key := range state.Keys(labels) {
+			if proxyrule.IsCaddyBlock(key) && addressesHaveIncompleteName(labels[key]) {
+				warn(owner+".labels."+key, fmt.Sprintf(nameWarning, "the label "+key))
 			}
 		}
 	}
@@ -52,6 +65,10 @@ func Warnings(stack *manifest.Stack, spec *manifest.Service, files change.Mounte
 				warn(c.Name+".mounts["+name+"]", message)
 			}
 		}
+	}
+	isProxy := runsProxy(spec, traefik) || runsProxy(spec, caddy) || runsProxy(spec, "nginx")
+	if isProxy && filesHaveIncompleteName(spec, files) {
+		warn(spec.Name, fmt.Sprintf(nameWarning, "a mounted file of "+spec.Name))
 	}
 	return all[:min(len(all), MaxPerService)]
 }
