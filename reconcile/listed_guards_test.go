@@ -194,7 +194,8 @@ func TestBrokenSiteConcernsOnlyItsMachine(t *testing.T) {
 	})
 	t.Run("a backend on an overlay", func(t *testing.T) {
 		m := newMachineSite(t, stackEdits{
-			"app": listed("n1", repeatedApp+" env.CALLS=api/web"), "api": listed("n1", "web on-80:1 env.CALLS=far/web net=mesh@mesh"),
+			"app": listed("n1", repeatedApp+" env.CALLS=api/web env.API=http://web.api"),
+			"api": listed("n1", "web on-80:1 env.CALLS=far/web env.API=http://web.far net=mesh@mesh"),
 			"far": "listed=n2 | web on-80:1 net=mesh@mesh",
 		})
 		m.push(stackEdits{"far": "listed=n2 | web on-80:2 env.ANSWER=500 net=mesh@mesh"}, 2*time.Minute)

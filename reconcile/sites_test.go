@@ -62,7 +62,8 @@ func (w *world) checkSites() (wake time.Time, hasChecked bool) {
 
 // siteStacks returns stacks on one network. Each has one service, with the image and the words that edits give it.
 func siteStacks(edits map[string]string) (text string) {
-	for _, s := range [][2]string{{"blog", "route"}, {"shop", "route env.CALLS=api/web"}, {"api", ""}, {"wiki", "route volume=data"}} {
+	const shop = "route env.CALLS=api/web env.API=http://web.api env.NEWS=http://web.blog"
+	for _, s := range [][2]string{{"blog", "route"}, {"shop", shop}, {"api", ""}, {"wiki", "route volume=data"}} {
 		text += fmt.Sprintf("%s\n  web %s net=site@site %s\n", s[0], cmp.Or(edits[s[0]], "on-80:1"), strings.Replace(s[1], "route", "route=80", 1))
 	}
 	return text + edits["new"]
@@ -104,7 +105,7 @@ func TestIdleSitesDecideDeployments(t *testing.T) {
 		"a crash on data":              {"", edits{"blog": bump, "wiki": "crash:2"}, time.Minute, "wiki Stalled"},
 		"a backend":                    {"", edits{"api": bad}, 35 * time.Second, "api RolledBack"},
 		"a backend and its caller":     {"", edits{"api": bad, "shop": bump}, time.Minute, "api RolledBack, shop RolledBack"},
-		"two candidates":               {"", edits{"api": bad, "wiki": bump}, time.Minute, "api Stalled, wiki Stalled"},
+		"two candidates":               {"", edits{"api": bad, "blog": bump}, time.Minute, "api Stalled, blog Stalled"},
 		"a lost page":                  {"", edits{"blog": "on-80:1 env.ANSWER=404"}, 25 * time.Second, "blog RolledBack"},
 		"a new image warms up":         {"", edits{"blog": bump + " env.ANSWER=404"}, 40 * time.Second, "blog open"},
 		"a new image without the page": {"", edits{"blog": bump + " env.ANSWER=404"}, time.Minute, "blog RolledBack"},

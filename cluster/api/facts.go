@@ -92,6 +92,7 @@ func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 		site.Asked = c.wall(site.Asked)
 		site.FailingSince = c.wall(site.FailingSince)
 		site.Confirmed = c.wall(site.Confirmed)
+		site.Certificate.MismatchedSince = c.wall(site.Certificate.MismatchedSince)
 	}
 	for i := range s.Services {
 		s.Services[i].DownSince = c.wall(s.Services[i].DownSince)

@@ -8,6 +8,9 @@ const SitesFormat = 10
 // PollingFormat is the first log format with [Stack.Sites], and whose nodes report the certificates of sites.
 const PollingFormat = 12
 
+// SiteCausesFormat is the first log format in which a [Site] says what may have caused its failure.
+const SiteCausesFormat = 13
+
 // Sites are written by the leader. A name starts with the site's stack and a slash.
 const Sites Records[Site] = "site"
 
@@ -71,6 +74,12 @@ type Site struct {
 	// DropsLocalhost is set if a port began to drop requests without a host name while nothing was being deployed.
 	DropsLocalhost bool            `json:"dropsLocalhost,omitempty" since:"12"`
 	Certificate    SiteCertificate `json:"certificate,omitzero" since:"12"`
+	// Needs names the other stacks that a failing site needs, apart from its proxy. Spaces separate them.
+	Needs string `json:"needs,omitempty" since:"13"`
+	// IsProxyHung is set if the site fails because its proxy answers for no host.
+	IsProxyHung bool `json:"proxyHung,omitempty" since:"13"`
+	// NotWatched says why a failure between deployments may go unnoticed. Only a status has it; it is never stored.
+	NotWatched string `json:"notWatched,omitempty" since:"13"`
 }
 
 // SiteCertificate describes the last certificate of a site. It is zero for a site without TLS.
@@ -78,6 +87,10 @@ type SiteCertificate struct {
 	Status     CertificateStatus `json:"status"`
 	Expires    time.Time         `json:"expires,omitzero"`   // wall time; set only if that is near or past
 	IsAccepted bool              `json:"accepted,omitempty"` // a user has declared this status to be intended
+	// MismatchedSince is when it was first seen not to match any more. IsLasting is set once a proxy's start cannot
+	// explain that.
+	MismatchedSince time.Time `json:"mismatchedSince,omitzero" since:"13"`
+	IsLasting       bool      `json:"lasting,omitempty" since:"13"`
 }
 
 // CertificateStatus compares a certificate with its host and the time. Its issuer is not verified.
@@ -109,6 +122,11 @@ func (s Site) CertificateWarning() string {
 		return "has a certificate that expires at " + c.Expires.UTC().Format(time.RFC3339)
 	}
 	return ""
+}
+
+// HasCertificateError reports whether the problem of [Site.CertificateWarning] makes clients refuse the site for good.
+func (s Site) HasCertificateError() bool {
+	return s.CertificateWarning() != "" && (s.Certificate.Status == CertificateExpired || s.Certificate.IsLasting)
 }
 
 // WorkingSites is the set of sites that worked when a deployment began: all with a [Site.Good] answer, except some.
@@ -152,6 +170,9 @@ const (
 	AnswerWrongText   SiteAnswer = "wrong-text"  // the page lacks the declared text
 	AnswerErrors      SiteAnswer = "errors"      // of clients; see [RouteFault]
 )
+
+// IsSilence reports whether a server has not reacted to a request at all.
+func (a SiteAnswer) IsSilence() bool { return a == AnswerTimeout || a == AnswerRefused }
 
 var answerTexts = map[SiteAnswer]string{
 	"":                "has not been requested yet",

@@ -191,6 +191,7 @@ var reasonTraits = map[string]Traits{
 	"route.no-tasks":    {NoFault, ByItself, ClassWaiting, ""},
 	"route.errors":      {FaultUnknown, ByCommit, ClassNoAnswer, "see `gitopsctl logs STACK`"},
 	"route.errors-rose": {FaultUnknown, ByCommit, ClassFails, "see `gitopsctl logs STACK`"},
+	"site.awaited":      {FaultUnknown, ByItself, ClassNoAnswer, ""},
 }
 
 // TraitsOf returns the traits of a reason ID. They are zero for one that no rule depends on.

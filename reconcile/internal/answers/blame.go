@@ -6,18 +6,38 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file decides whether a deployment is blamed for the broken site of another stack.
 
+// ReasonSiteAwaited is given for a deployment during which a site has failed that does not need its stack.
+const ReasonSiteAwaited = "site.awaited"
+
+// checkOthers handles the broken sites of other stacks. Those for which this one may have to go back come first,
+// because a stall would prevent that.
+func (c *siteCheck) checkOthers(broken []*state.Site) {
+	var unrelated []*state.Site
+	for _, site := range broken {
+		switch {
+		case c.crashesByItself(site):
+		case c.stack.Removing || c.mayBeCause(c.stack, site):
+			c.checkOther(site)
+		default:
+			unrelated = append(unrelated, site)
+		}
+	}
+	for _, site := range unrelated {
+		if c.out.Site == nil && !c.out.IsPending {
+			c.await(site)
+		}
+	}
+}
+
 // checkOther handles a broken site of another stack, which has the first turn.
 func (c *siteCheck) checkOther(site *state.Site) {
-	if c.crashesByItself(lookup.Stack(c.View, site.Stack)) {
-		return
-	}
 	if site.IsUnrelated || !deployment.IsOpen(c.stack) { // it has stalled for this one, or is being removed
 		c.fail(site, nil)
 		return
@@ -31,11 +51,50 @@ func (c *siteCheck) checkOther(site *state.Site) {
 		case isDeploying(other) && other.Name == c.ownerOf(site) && !c.hasFinishedRollback(other):
 			c.wait()
 			return
-		case c.isRival(other):
+		case c.isRival(other, site):
 			rivals = append(rivals, other.Name)
 		}
 	}
 	c.fail(site, rivals)
+}
+
+// await stalls the deployment for a broken site that does not need it, unless another one is the cause. What a site
+// needs is not fully known, so the deployment is neither undone nor a success.
+func (c *siteCheck) await(site *state.Site) {
+	isUndecided := !site.IsUnrelated && deployment.IsOpen(c.stack)
+	mayRepair := false
+	for _, other := range c.StacksOf(site) {
+		if other.Name == c.stack.Name || !isUndecided {
+			continue
+		}
+		if c.explainsFailure(other, site) {
+			return
+		}
+		mayRepair = mayRepair || isDeploying(other) && !c.hasFinishedRollback(other) && c.mayBeCause(other, site)
+	}
+	if (mayRepair || !c.isConfirmed(site)) && c.wait() {
+		return
+	}
+	why := Describe(site, c.stack.Name)
+	why.ID = ReasonSiteAwaited
+	why = why.Restate("%s; this change stays, because the site is not known to need it", why.Message)
+	c.out.Site = site
+	c.out.Failure = why.Advise("see `gitopsctl status %s`; this stall ends once that site answers", site.Stack)
+}
+
+// mayBeCause reports whether a change of a stack may have broken a site. If the site's task answers directly, the
+// fault is on the way to it, where any connected stack may have a part, such as a login.
+func (c *siteCheck) mayBeCause(s *state.Stack, site *state.Site) bool {
+	isProxy := slices.ContainsFunc(c.ProxiesOf(site), func(key string) bool { return lookup.StackName(key) == s.Name })
+	return isProxy || sites.AnswersDirectly(site, c.SitesOf(site.Stack)) || c.isNeededBy(s, site)
+}
+
+// isNeededBy reports whether a site needs a stack for more than its proxy.
+func (c *siteCheck) isNeededBy(s *state.Stack, site *state.Site) bool {
+	if c.needed[site] == nil {
+		c.needed[site] = c.needs.Stacks(site)
+	}
+	return slices.Contains(c.needed[site], s.Name)
 }
 
 func isDeploying(s *state.Stack) bool { return deployment.IsOpen(s) && !change.IsKept(s) }
@@ -61,11 +120,12 @@ func (c *siteCheck) explainsFailure(other *state.Stack, site *state.Site) bool {
 
 // isRival reports whether another deployment is as likely a cause as this one. An automatic retry has no rival, because
 // it has failed before.
-func (c *siteCheck) isRival(other *state.Stack) bool {
+func (c *siteCheck) isRival(other *state.Stack, site *state.Site) bool {
 	if c.stack.Outcome.IsRetry || areTied(c.stack, other) || deployment.HasRolledBackAll(c.View, other) {
 		return false
 	}
-	return isDeploying(other) && deployment.HasBegun(c.View, other) || c.hasStalledMeanwhile(other) && isBystander(other)
+	hasChanged := isDeploying(other) && deployment.HasBegun(c.View, other) || c.hasStalledMeanwhile(other) && isBystander(other)
+	return hasChanged && c.mayBeCause(other, site)
 }
 
 // awaitsFirstDeployment reports whether another stack cannot be deployed before this new one.
@@ -91,9 +151,10 @@ func areTied(a, b *state.Stack) bool {
 	return slices.Contains(lookup.Ties(a).Follows, b.Name) || slices.Contains(lookup.Ties(b).Follows, a.Name)
 }
 
-// crashesByItself reports whether tasks of another stack still crash after their rollback, and do not need this stack.
+// crashesByItself reports whether tasks of a site's stack still crash after their rollback, and do not need this stack.
 // Sharing a proxy or a network does not explain that.
-func (c *siteCheck) crashesByItself(owner *state.Stack) bool {
+func (c *siteCheck) crashesByItself(site *state.Site) bool {
+	owner := lookup.Stack(c.View, site.Stack)
 	if owner.Name == c.stack.Name {
 		return false
 	}
@@ -107,16 +168,5 @@ func (c *siteCheck) crashesByItself(owner *state.Stack) bool {
 			return t.Spec == svc.Target && hasCrashed(t)
 		})
 	}
-	return slices.ContainsFunc(lookup.Applied(c.View, owner.Name).Names(), stillCrashes) && !c.isNeededBy(owner)
-}
-
-// isNeededBy reports whether another stack depends on this one, is tied to it, or has a database in it.
-func (c *siteCheck) isNeededBy(other *state.Stack) bool {
-	release := lookup.Applied(c.View, other.Name)
-	isHere := func(key string) bool { return lookup.StackName(key) == c.stack.Name }
-	hasDatabaseHere := func(spec *manifest.Service) bool {
-		return slices.ContainsFunc(c.databasesOf(other.Name, spec), isHere)
-	}
-	return areTied(c.stack, other) || slices.Contains(release.Stack.DependsOn, c.stack.Name) ||
-		slices.ContainsFunc(lookup.Specs(c.View, release), hasDatabaseHere)
+	return slices.ContainsFunc(lookup.Applied(c.View, owner.Name).Names(), stillCrashes) && !c.isNeededBy(c.stack, site)
 }

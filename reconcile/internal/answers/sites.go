@@ -13,11 +13,11 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file decides what the answers of sites mean for a deployment. It blames no change. A broken site's own stack
-// goes back, or its changed proxy, or the only other open deployment on its networks. Several of those stall.
+// goes back, or its changed proxy, or the only other open deployment that may be the cause. Several of those stall, and
+// so does one that the site does not need.
 
 // Result is the result of [CheckSites].
 type Result struct {
@@ -36,15 +36,14 @@ type siteCheck struct {
 	stack *state.Stack
 	out   Result
 
-	databasesOf Databases
+	needs  sites.Needs
+	needed map[*state.Site][]string // see [sites.Needs.Stacks]
 }
 
-// Databases returns the keys of the databases that a service of a stack uses.
-type Databases func(stack string, client *manifest.Service) []string
-
 // CheckSites checks a deployment whose rollouts have ended, by the sites on its networks.
-func CheckSites(g *sites.Groups, s *state.Stack, now time.Time, databasesOf Databases) Result {
-	c := siteCheck{Groups: g, clock: clock{now: now}, stack: s, databasesOf: databasesOf}
+func CheckSites(g *sites.Groups, s *state.Stack, now time.Time, databasesOf sites.Databases) Result {
+	c := siteCheck{Groups: g, clock: clock{now: now}, stack: s, needed: map[*state.Site][]string{}}
+	c.needs = sites.Needs{Groups: g, DatabasesOf: databasesOf}
 	var own, others []*state.Site
 	for _, site := range g.SitesOf(s.Name) {
 		isOwn := c.isOwn(site)
@@ -68,9 +67,7 @@ func CheckSites(g *sites.Groups, s *state.Stack, now time.Time, databasesOf Data
 		c.fail(site, nil)
 	}
 	if !slices.ContainsFunc(own, func(site *state.Site) bool { return !wasFailing(g, s, site) }) {
-		for _, site := range others {
-			c.checkOther(site)
-		}
+		c.checkOthers(others)
 	}
 	c.out.Wake = c.wake
 	return c.out
@@ -144,13 +141,12 @@ func (c *siteCheck) mayHaveBroken(site *state.Site) bool {
 }
 
 func isStalledBySite(o *state.Outcome) bool {
-	return o.Kind == state.Stalled && o.Reason.ID == plan.ReasonRouteErrors
+	return o.Kind == state.Stalled && (o.Reason.ID == plan.ReasonRouteErrors || o.Reason.ID == ReasonSiteAwaited)
 }
 
 // fail makes a site fail the deployment, once its failure is confirmed. With rivals, it is not undone.
 func (c *siteCheck) fail(site *state.Site, rivals []string) {
-	isNewer := func(s *state.Stack) bool { return deployment.IsOpen(s) && !site.Confirmed.After(s.Outcome.Started) }
-	isConfirmed := site.Confirmed.After(c.stack.Settled) && !slices.ContainsFunc(c.ActiveStacksOf(site), isNewer)
+	isConfirmed := c.isConfirmed(site)
 	if !isConfirmed && c.wait() || wasFailing(c.Groups, c.stack, site) { // the deployment may be about to repair it
 		return
 	}
@@ -165,6 +161,12 @@ func (c *siteCheck) fail(site *state.Site, rivals []string) {
 		return
 	}
 	c.out.Failure = describeWithLog(c.View, c.out.Site, c.stack.Name)
+}
+
+// isConfirmed reports whether the failure of a site has outlasted all open deployments.
+func (c *siteCheck) isConfirmed(site *state.Site) bool {
+	isNewer := func(s *state.Stack) bool { return deployment.IsOpen(s) && !site.Confirmed.After(s.Outcome.Started) }
+	return site.Confirmed.After(c.stack.Settled) && !slices.ContainsFunc(c.ActiveStacksOf(site), isNewer)
 }
 
 // isServing reports whether a service has a ready task that gets traffic, other than some.

@@ -8,8 +8,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file guesses from its settings whether one service calls another. That may add a note to a plan, or ask before
-// two stacks share a name. It never orders, stalls or rolls back.
+// This file guesses from its settings whether one service calls another. That may add a note to a plan, ask before
+// two stacks share a name, or say which updates may have broken a failing site. It never orders, stalls or rolls back
+// by itself.
 
 // MountedFiles returns the text files of a mount from the repository, by their paths in the container. It may leave out
 // large files.
@@ -28,9 +29,35 @@ var (
 // "file /etc/nginx.conf". It returns "" if they do not, and never a value. stack is the one that has the name, and files
 // may be nil.
 func Call(spec *manifest.Service, name Holding, stack string, files MountedFiles) string {
-	address := addressPattern(spec, name, stack)
-	for _, s := range settingsOf(spec, files) {
+	return NewCaller(spec, files).Call(name, stack)
+}
+
+// Caller has the settings of a service, to look for many names in them.
+type Caller struct {
+	spec     *manifest.Service
+	settings []setting
+}
+
+// NewCaller reads the settings of a service. files may be nil.
+func NewCaller(spec *manifest.Service, files MountedFiles) Caller {
+	return Caller{spec: spec, settings: settingsOf(spec, files)}
+}
+
+// Call is [Call] for this service.
+func (c Caller) Call(name Holding, stack string) string {
+	var address *regexp.Regexp
+	start := name.Value
+	if name.Kind == KindFrontend {
+		start, _, _ = strings.Cut(start, ".")
+	}
+	for _, s := range c.settings {
 		text := s.text
+		if !strings.Contains(text, start) {
+			continue
+		}
+		if address == nil {
+			address = addressPattern(c.spec, name, stack)
+		}
 		if strings.HasPrefix(s.where, "file ") {
 			text = comment.ReplaceAllString(text, "")
 		}
@@ -43,6 +70,23 @@ func Call(spec *manifest.Service, name Holding, stack string, files MountedFiles
 		}
 	}
 	return ""
+}
+
+// NamesFor returns the names by which a caller reaches a service of a stack, including the usual generated ones.
+func NamesFor(caller *manifest.Service, stack string, callee *manifest.Service) (all []Holding) {
+	for _, name := range calledNames(callee) {
+		if !isAttached(caller, name.Network) {
+			continue
+		}
+		all = append(all, name)
+		if name.Kind != KindName || name.Value != callee.Name {
+			continue
+		}
+		for _, generated := range []string{name.Value + "." + stack, stack + "-" + name.Value + "-1", stack + "_" + name.Value} {
+			all = append(all, Holding{Kind: KindName, Network: name.Network, Value: generated})
+		}
+	}
+	return all
 }
 
 // addressPattern matches a name as a caller would write it, with its port.

@@ -3,10 +3,11 @@ package sites
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file compares the certificate of a site with its earlier ones. That only causes warnings.
+// This file compares the certificate of a site with its earlier ones. That decides no deployment.
 
 // Certificate is what a TLS handshake has shown.
 type Certificate struct {
@@ -19,10 +20,19 @@ func (r *round) recordCertificate(s *state.Site, w *watch) {
 	switch {
 	case s.IsTrial, w.open.answer == state.AnswerNoRoute && s.Answer != notFound: // the proxy may still be loading its settings
 	case w.open.certificate != nil:
-		s.Certificate = w.open.certificate.compare(s.Certificate, r.now.Wall)
+		s.Certificate = r.withDuration(w.open.certificate.compare(s.Certificate, r.now.Wall), s.Certificate)
 	case statusOf(w.open.answer) != 0 && s.Grade == state.SiteWorking && w.phase != phaseConfirming: // it works without TLS now
 		s.Certificate = state.SiteCertificate{}
 	}
+}
+
+// withDuration adds for how long a certificate has not matched.
+func (r *round) withDuration(next, before state.SiteCertificate) state.SiteCertificate {
+	if next.Status == state.CertificateMismatched && r.v.Format >= state.SiteCausesFormat {
+		next.MismatchedSince = plan.Earlier(before.MismatchedSince, r.now.Log)
+		next.IsLasting = r.now.Log.Sub(next.MismatchedSince) >= mismatchGrace
+	}
+	return next
 }
 
 func (c *Certificate) compare(before state.SiteCertificate, now time.Time) (next state.SiteCertificate) {

@@ -56,11 +56,14 @@ type round struct {
 	targets    map[string]*discovery.Target
 	ids        []string             // of the targets and the stored records, sorted
 	errors     map[string]time.Time // by service, when its clients began to get errors
+	needs      Needs
+	suspicions
 }
 
 // Next grades the answers that have arrived, and returns the requests that are due. files reads mounted files.
 func (c *Checker) Next(v *state.View, now plan.Now, files func(manifest.Mount) map[string]string) Step {
 	r := round{Checker: c, v: v, now: now, groups: Groups{View: v}}
+	r.needs = Needs{Groups: &r.groups, files: files}
 	r.Requests = map[string]discovery.Request{}
 	r.Modes = map[string]Mode{}
 	r.activities = map[[2]string]activity{}
@@ -68,6 +71,7 @@ func (c *Checker) Next(v *state.View, now plan.Now, files func(manifest.Mount) m
 	r.targets = targets
 	r.load(targets)
 	r.ids = state.Keys(c.watches)
+	r.findSuspicions()
 	for _, id := range r.ids { // a site comes before its trials
 		if t := targets[id]; t != nil {
 			r.check(id, t)
@@ -167,7 +171,7 @@ func (r *round) check(id string, t *discovery.Target) {
 	}
 	unready := r.findUnready(t)
 	isEarly := r.isEarly(t, unready)
-	isExtra := s.IsTrial && isEarly || !r.isDue(s, w) && !r.isDueForTasks(t, s, w)
+	isExtra := s.IsTrial && isEarly || !r.isDue(s, w) && !r.isDueForTasks(t, s, w) && !r.hasPortOpened(t, s, w)
 	if !isExtra || r.isDueUnready(t, w, unready) {
 		r.open(s, w, &request{mode: ModeCheck, isEarly: isEarly, isExtra: isExtra})
 		r.send(id, t, unready)
@@ -279,6 +283,7 @@ func (r *round) askAfter(s *state.Site) (at time.Time) {
 		}
 	}
 	at = plan.Later(at, r.errors[state.ServiceKey(s.Stack, s.Service)])
+	at = plan.Later(at, r.suspectedSince(s))
 	return plan.Later(at, plan.Later(r.demanded[""], r.demanded[s.Stack]))
 }
 
@@ -317,6 +322,21 @@ func (r *round) isDue(s *state.Site, w *watch) bool {
 		lasted = min(lasted, last.Sub(w.busy))
 	}
 	return r.isAfter(last.Add(retryDelay(s, lasted, isAwaited)))
+}
+
+// hasPortOpened reports whether a port that was not requested can be now, although its task is the same.
+func (r *round) hasPortOpened(t *discovery.Target, s *state.Site, w *watch) bool {
+	isWaiting := s.Answer == state.AnswerIdle && t.Kind == discovery.KindEntrance && !s.IsTrial
+	if !isWaiting || deployment.IsOpen(lookup.Stack(r.v, s.Stack)) || r.groups.haveTasksChanged(s) {
+		return false
+	}
+	for id := range r.v.TasksOf(t.Service) {
+		if report, _ := r.v.Reports.Get(id); report.At.After(plan.Later(w.sent, s.Asked)) {
+			to, answer := r.prepare(t, new(*s))
+			return answer == "" && max(to.Port, to.TLSPort) != 0
+		}
+	}
+	return false
 }
 
 // isAfter reports whether a time has passed, and otherwise asks to be called then.
@@ -414,7 +434,11 @@ func (r *round) requestTo(t *discovery.Target, task *state.Task) (request discov
 // isOnlyForTrials reports whether a target is an upstream whose proxy shows its errors. It is requested to learn what a new
 // task must answer. A direct request may fail where the proxy's does not.
 func (r *round) isOnlyForTrials(t *discovery.Target) bool {
-	return t.UpstreamOf != "" && !mayBeLogin(r.twinOf(t, discovery.KindProxied).Good)
+	if t.UpstreamOf == "" {
+		return false
+	}
+	good := r.twinOf(t, discovery.KindProxied).Good
+	return !mayBeLogin(good) && statusOf(good)/100 != 4 // such an answer is not polled through the proxy
 }
 
 // twinOf returns the record of the same host at the proxy or at the task. It is zero if there is none.

@@ -24,6 +24,8 @@ func clearFailure(s *state.Site) {
 	s.Confirmed = time.Time{}
 	s.IsDown = false
 	s.IsUnrelated = false
+	s.Needs = ""
+	s.IsProxyHung = false
 }
 
 func (r *round) recordFailure(t *discovery.Target, s *state.Site, w *watch) {
@@ -55,6 +57,17 @@ func (r *round) recordFailure(t *discovery.Target, s *state.Site, w *watch) {
 	isOverdue := s.Good != "" && failed.Sub(plan.Later(s.FailingSince, w.unserved)) >= deployment.NormalStart
 	s.IsDown = s.IsDown || !s.Confirmed.IsZero() || isOverdue
 	s.IsUnrelated = isUnrelated(t, s, w, &a)
+	r.recordCauses(t, s)
+}
+
+// recordCauses notes what may have caused a failure that counts.
+func (r *round) recordCauses(t *discovery.Target, s *state.Site) {
+	s.Needs = ""
+	s.IsProxyHung = false
+	if r.v.Format >= state.SiteCausesFormat && s.IsDown && s.Grade == state.SiteFailing && !s.IsTrial {
+		s.Needs = r.findNeeds(t, s)
+		s.IsProxyHung = r.isProxyHung(t, s)
+	}
 }
 
 // isStarting reports whether a failure looks like a slow start, which may last until the progress deadline.

@@ -68,12 +68,25 @@ func (g *Groups) groupsOf(s *state.Site) (own, other string) {
 	return own, other
 }
 
-// groupAtPort returns a group of the stacks outside another that publish a port, or else those that use the host's network.
+// groupAtPort returns a group of the stacks outside another that may listen at a port of a node.
 func (g *Groups) groupAtPort(outside, source string, port uint16) string {
 	group := fmt.Sprint(outside, " ", port)
 	if _, isKnown := g.stacks[group]; isKnown {
 		return group
 	}
+	stacks := g.servingAtPort(source, port)
+	g.stacks[group] = slices.DeleteFunc(stacks, func(s *state.Stack) bool { return g.groups[s.Name] == outside })
+	for _, s := range g.stacks[group] {
+		g.atPorts[s.Name] = append(g.atPorts[s.Name], group)
+		if slices.Contains(g.active[g.groups[s.Name]], s) {
+			g.active[group] = append(g.active[group], s)
+		}
+	}
+	return group
+}
+
+// servingAtPort returns the stacks of a source that publish a port, or else those that use the host's network.
+func (g *Groups) servingAtPort(source string, port uint16) []*state.Stack {
 	having := func(matches func(*manifest.Service) bool) (all []*state.Stack) {
 		for name := range g.View.Stacks.All() {
 			s := &g.View.Stacks.Ref(name).Value
@@ -92,14 +105,7 @@ func (g *Groups) groupAtPort(outside, source string, port uint16) string {
 	if len(stacks) == 0 {
 		stacks = having(func(spec *manifest.Service) bool { return spec.NetworkMode == "host" })
 	}
-	g.stacks[group] = slices.DeleteFunc(stacks, func(s *state.Stack) bool { return g.groups[s.Name] == outside })
-	for _, s := range g.stacks[group] {
-		g.atPorts[s.Name] = append(g.atPorts[s.Name], group)
-		if slices.Contains(g.active[g.groups[s.Name]], s) {
-			g.active[group] = append(g.active[group], s)
-		}
-	}
-	return group
+	return stacks
 }
 
 // StacksOf returns the stacks that may be behind a site.

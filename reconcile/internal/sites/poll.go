@@ -7,7 +7,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
-	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -68,13 +67,13 @@ func (r *round) poll(id string, t *discovery.Target) {
 // pollModeOf returns what a site gets in each period, if anything.
 func (r *round) pollModeOf(t *discovery.Target, s *state.Site) (mode Mode, isPolled bool) {
 	switch {
-	case r.v.ServiceSpec(lookup.Service(r.v, t.Service).Target).SkipsPolling:
+	case whyUnpolled(r.v, s) != "":
 		return "", false
 	case !s.FailingSince.IsZero(), r.findUnready(t) != nil: // it is being requested already
-	case t.Kind == discovery.KindDeclared:
+	case t.Kind == discovery.KindDeclared, t.Kind == discovery.KindEntrance && s.Answer == state.AnswerIdle:
 		return ModePoll, true
 	case t.Kind == discovery.KindBehind && statusOf(r.twinOf(t, discovery.KindProxied).Answer)/100 == 2: // that reaches it
-	case hasPage(s.Good) && !r.leadsOutside(t, s):
+	case canPoll(s) && !r.leadsOutside(t, s):
 		return ModePoll, true
 	}
 	if s.Certificate.Status != "" {
@@ -83,12 +82,19 @@ func (r *round) pollModeOf(t *discovery.Target, s *state.Site) (mode Mode, isPol
 	return ModeConnect, s.Grade == state.SiteWorking && statusOf(s.Answer) >= 400 && !r.leadsOutside(t, s)
 }
 
-func hasPage(answer state.SiteAnswer) bool { return statusOf(answer) >= 200 && statusOf(answer) < 400 }
+// canPoll reports whether the request for a site may be repeated forever. Applications lock out a client that keeps
+// failing their login, and proxies ban one that gets many errors.
+func canPoll(s *state.Site) bool {
+	status := statusOf(s.Good)
+	return status >= 200 && status < 400 || status/100 == 4 && !isDenial(s.Good) && s.Proxy == ""
+}
+
+func isDenial(answer state.SiteAnswer) bool { return answer == "401" || answer == "403" }
 
 // leadsOutside reports whether the upstream of a site is another machine.
 func (r *round) leadsOutside(t *discovery.Target, s *state.Site) bool {
 	u := t.Unknown
-	return u.Address != "" && !u.IsLoopback && !r.mayBeServedInside(s, u)
+	return u.Address != "" && !u.IsLoopback && !r.groups.mayBeServedInside(s, u.Port, u.PortOnNode(r.v) != 0)
 }
 
 // isDisturbed reports whether a poll could fail for a reason that is intended, or that is reported elsewhere.

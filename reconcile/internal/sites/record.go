@@ -28,7 +28,7 @@ func (r *round) record(id string, t *discovery.Target) {
 	before := *s
 	s.Answer = r.interpret(t, w.open.answer)
 	if t.Kind != discovery.KindClients {
-		s.Detail = cmp.Or(r.describeRefusal(t, s), r.describeDistance(t, s))
+		s.Detail = cmp.Or(r.describeRefusal(t, s), r.describeRefusalBehind(t, s), r.describeDistance(t, s))
 	}
 	r.recordGrade(t, s, &before, w)
 	mayBeLeaving := t.Unknown.LooksLikeService && r.hasLeavingService(s)
@@ -252,6 +252,17 @@ func (r *round) describeRefusal(t *discovery.Target, s *state.Site) string {
 		return ""
 	}
 	return fmt.Sprintf("leads to port %s, but the task listens on %s", port, state.ListSome(open))
+}
+
+// describeRefusalBehind adds the ports of a task to the error of its proxy, or returns "".
+func (r *round) describeRefusalBehind(t *discovery.Target, s *state.Site) string {
+	if s.Answer != badGateway || t.Proxy == "" {
+		return ""
+	}
+	if direct := r.directOf(t, s); direct.Answer == state.AnswerRefused && direct.Detail != "" {
+		return "answers 502: it " + direct.Detail
+	}
+	return ""
 }
 
 // describeDistance names the nodes if a proxy fails to reach a task on the host network of another node, or returns "".

@@ -38,6 +38,7 @@ const (
 	restartTime   = 20 * time.Second // after a change of a node or of the leader, tasks may be starting again
 	unknownWait   = 30 * time.Second // for a node that the leader does not reach
 	clientSilence = 10 * time.Second // the errors of clients count if they are this recent
+	mismatchGrace = 2 * time.Minute  // a proxy may serve its default certificate while it starts
 )
 
 // graceOf returns how long a site must fail while nothing changes.
@@ -59,13 +60,16 @@ func graceOf(s *state.Site, hasNewImage, mayMigrate bool) time.Duration {
 
 // retryDelay returns the time between the requests for a site that has not worked for some time.
 func retryDelay(s *state.Site, lasted time.Duration, isAwaited bool) time.Duration {
+	isUnrouted := s.Answer == state.AnswerNoRoute && s.AddedBy != ""
 	switch {
-	case s.Grade == state.SiteDoubted && (s.Answer == notFound || s.DropsLocalhost):
+	case s.Grade == state.SiteDoubted && (s.Answer == notFound || s.DropsLocalhost || isUnrouted):
 		return min(max(lasted/2, time.Second), problemPeriod)
 	case s.Grade == state.SiteDoubted:
 		return min(max(lasted/2, time.Second), time.Hour)
 	case isAwaited, !s.IsDown && lasted < errorGrace: // many uneven tries tell an outage from occasional errors
 		return min(max(lasted/5, 100*time.Millisecond), time.Second)
+	case s.IsDown:
+		return min(max(lasted/5, time.Second), problemPeriod)
 	}
 	return min(max(lasted/20, time.Second), problemPeriod)
 }

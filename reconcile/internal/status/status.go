@@ -97,6 +97,8 @@ type StackStatus struct {
 	DownSince time.Time `json:"downSince,omitzero"`
 	// StoppedProxy names the proxy of one of its sites, if a user has stopped that.
 	StoppedProxy string `json:"stoppedProxy,omitempty"`
+	// StoppedNeed names a service that the site of Down needs, such as its database, if a user has stopped that.
+	StoppedNeed string `json:"stoppedNeed,omitempty"`
 	// LastErrors is when a route last failed that has not answered since, even if that is no outage yet.
 	LastErrors time.Time `json:"-"`
 	// StillNew names the services that keep the new version after others were rolled back.
@@ -259,6 +261,8 @@ func (st *StackStatus) addHealth(v *state.View, s *state.Stack, rel *state.Relea
 		st.Down = answers.RegressionOf(v, s, rel)
 	}
 	st.Health = stackHealth(s, st)
+	st.StoppedNeed = st.findStoppedNeed(v)
+	sites.MarkUnwatched(v, st.Sites)
 	st.dropOutdatedAnswers(v)
 	if !s.Removing {
 		st.Services = append(st.Services, unlistedServices(v, *s, *rel)...)
@@ -503,6 +507,9 @@ func (st *StackStatus) dropOutdatedAnswers(v *state.View) {
 		if site.Grade == state.SiteWorking && (isCutOff || slices.ContainsFunc(st.Services, isDown)) {
 			site.Grade = ""
 			site.Answer = state.AnswerIdle
+		}
+		if st.isUnroutedForNow(v, site) {
+			site.Grade = ""
 		}
 	}
 }

@@ -1,0 +1,38 @@
+package status
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file adds what the records of a stack's sites do not say themselves.
+
+// findStoppedNeed returns [StackStatus.StoppedNeed].
+func (st *StackStatus) findStoppedNeed(v *state.View) string {
+	at := slices.IndexFunc(st.Sites, func(site state.Site) bool { return site.IsDown && site.URL == st.Down.Cause.Site })
+	if at < 0 {
+		return ""
+	}
+	needs := sites.Needs{Groups: &sites.Groups{View: v}}
+	needs.DatabasesOf = func(stack string, client *manifest.Service) []string { return migration.DatabasesOf(v, stack, client) }
+	return needs.FindStopped(&st.Sites[at])
+}
+
+// isUnroutedForNow reports whether a new site gets its proxy's own 404 page only because its service has no ready task,
+// or because the proxy has just started.
+func (st *StackStatus) isUnroutedForNow(v *state.View, site *state.Site) bool {
+	if site.Grade != state.SiteDoubted || site.Answer != state.AnswerNoRoute || site.Good != "" {
+		return false
+	}
+	for id := range v.TasksOf(site.Proxy) {
+		if report, _ := v.Reports.Get(id); !site.IsDown && site.Asked.Before(report.At.Add(deployment.NormalStart)) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(st.Services, func(svc ServiceStatus) bool { return svc.Name == site.Service && svc.Ready == 0 })
+}
