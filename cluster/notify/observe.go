@@ -379,6 +379,8 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		switch {
 		case c.Reason == api.ReasonSiteUnproven: // the title names no site
 			p.Recovery = resolvedPrefix + truncate(c.Cause, maxTitle*3/4)
+		case c.Reason == verdict.ReasonSiteCertificate && severity == api.NotifySeverityError: // it is news after its warning
+			p.Fingerprint = string(severity)
 		case strings.HasPrefix(c.Reason, "backup."):
 			p.Kind, p.Severity = kindBackup, api.NotifySeverityError
 		case c.Reason == api.ReasonRestoreFailed: // it also ends by time

@@ -23,7 +23,7 @@ With --accept, the failing answers of the stack's sites count as working from no
 was rolled back for such an answer, it is deployed again. It also ends the warning about a published
 port that is closed beside a working one.
 
-Exit codes: 0 no site fails, 1 a site fails, 2 error.`,
+Exit codes: 0 no site fails, 1 a site fails or its certificate is an error, 2 error.`,
 		Example: "  gitopsctl check\n" +
 			"  gitopsctl check shop --accept",
 		Args:              cobra.MaximumNArgs(1),
@@ -71,7 +71,10 @@ func (c *cli) checkSites(ctx context.Context, stack string, options api.SiteChec
 	if err := c.print(c.siteTable(sites), list(sites)); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(sites, func(s state.Site) bool { return s.Grade == state.SiteFailing }) {
+	if c.isTable() {
+		c.noteUnwatched(sites)
+	}
+	if slices.ContainsFunc(sites, func(s state.Site) bool { return s.Grade == state.SiteFailing || s.HasCertificateError() }) {
 		return exit(exitDifferent)
 	}
 	return nil
@@ -105,8 +108,24 @@ func (c *cli) siteTable(sites []state.Site) *table {
 		if s.Grade == state.SiteWorking && s.CertificateWarning() != "" {
 			result = text("certificate " + string(s.Certificate.Status))
 		}
+		if s.NotWatched != "" {
+			result.text = strings.TrimPrefix(result.text+", not watched", dash("")+", ")
+		}
 		t.add(s.URL, text(s.URL), text(state.ServiceKey(s.Stack, s.Service)), text(s.Proxy), text(string(s.Answer)),
 			result, text(c.when(s.Asked)))
 	}
 	return t
+}
+
+// noteUnwatched says why sites are not watched, in one line for each reason.
+func (c *cli) noteUnwatched(sites []state.Site) {
+	byReason := map[string][]string{}
+	for _, s := range sites {
+		if s.NotWatched != "" && !slices.Contains(byReason[s.NotWatched], s.URL) {
+			byReason[s.NotWatched] = append(byReason[s.NotWatched], s.URL)
+		}
+	}
+	for _, why := range state.Keys(byReason) {
+		c.noteWrapped(strings.Join(byReason[why], ", ") + ": not watched: " + why)
+	}
 }

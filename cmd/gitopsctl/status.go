@@ -347,6 +347,7 @@ func (c *cli) writeStack(s reconcile.StackStatus, concerns []api.Concern) {
 			c.writeTable(t)
 		}
 	}
+	c.noteUnwatched(s.Sites)
 	c.writeProblemsOf(s, concerns)
 }
 

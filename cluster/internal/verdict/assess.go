@@ -31,6 +31,7 @@ func Concerns(e Evidence) []Concern {
 		stacks[e.Stacks[i].Name] = &e.Stacks[i]
 		all = append(all, stackConcerns(&e.Stacks[i], e.Sources)...)
 	}
+	all = addSharedCauses(all, stacks)
 	all = append(all, certificateConcerns(stacks)...)
 	for _, n := range e.Notices {
 		all = append(all, n.concern())

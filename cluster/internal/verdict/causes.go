@@ -62,16 +62,19 @@ func traceCauses(all []Concern, statuses map[string]*reconcile.StackStatus) {
 	}
 	for i := range all {
 		c, s := &all[i], statuses[all[i].Stack]
-		if s == nil {
+		if s == nil || c.isSharedCause {
 			continue
 		}
-		if node := lostNodeOf(c, s, lostNodes); node != "" && c.Kind != ConcernFeature {
+		if outage := findAwaitedOutage(c, statuses, ofStack); outage != nil {
+			c.follows = outage.Subject
+			outage.Hint = joinAdvice(outage.Hint, "the update of "+c.Stack+" is stalled until this site works")
+		} else if node := lostNodeOf(c, s, lostNodes); node != "" && c.Kind != ConcernFeature {
 			c.follows = "node " + node
 			if isCutOff[node] && c.Title == c.Subject+" is down" { // it may still serve there
 				c.Title = c.Subject + " is unreachable"
 			}
 		} else {
-			c.follows = cmp.Or(dependencyOf(c, s, ofStack), failedProxyOf(c, s, ofStack))
+			c.follows = cmp.Or(c.follows, dependencyOf(c, s, ofStack), failedProxyOf(c, s, ofStack))
 		}
 	}
 }

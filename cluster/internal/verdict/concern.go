@@ -91,6 +91,7 @@ type Concern struct {
 	isDependent      bool     // it only waits for a dependency
 	awaitsStack      bool     // that dependency is another stack
 	hasOutcomeAdvice bool     // Next has the advice of the stalled deployment
+	isSharedCause    bool     // see [addSharedCauses]
 	site             string   // the URL that fails
 	blamedTask       string   // the task whose failure it waits for
 	users            []string // see [Notice.Users]

@@ -175,7 +175,7 @@ func findFailure(s *reconcile.StackStatus, service string) (f failure, found boo
 
 // addFailure names the update behind a concern of a stack, says what clients get now, and sets the next step.
 func (c *Concern) addFailure(s *reconcile.StackStatus, all []reconcile.StackStatus) {
-	if s == nil || c.Severity == SeverityInfo {
+	if s == nil || c.Severity == SeverityInfo || c.isSharedCause {
 		return
 	}
 	own := s
@@ -234,7 +234,9 @@ func (c *Concern) advise(f failure) {
 // findCulprit returns the stack that has stalled for a site, if that has no advice of its own stack.
 func (c *Concern) findCulprit(all []reconcile.StackStatus) (found *reconcile.StackStatus) {
 	for i := 0; i < len(all) && c.site != "" && c.Action != ""; i++ {
-		if o := &all[i].Outcome; all[i].Source == c.Source && o.Kind == state.Stalled && o.Reason.Cause.Site == c.site {
+		o := &all[i].Outcome
+		isSuspect := o.Kind == state.Stalled && o.Reason.Cause.Site == c.site && o.Reason.ID != reasonSiteAwaited
+		if isSuspect && all[i].Source == c.Source {
 			found = &all[i]
 		}
 	}

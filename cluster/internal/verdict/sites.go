@@ -9,9 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// ReasonSiteCertificate is given for a certificate that no longer matches its site, has expired, or is about to.
-const ReasonSiteCertificate = "site.certificate"
-
 // ReasonProxyStopped is given for a stack whose sites are unreachable, because a user has stopped their proxy.
 const ReasonProxyStopped = "site.proxy-stopped"
 
@@ -54,16 +51,21 @@ func siteConcerns(s *reconcile.StackStatus) (all []Concern) {
 	return all
 }
 
+const titleOfSilence = " does not answer"
+
 func siteOutage(s *reconcile.StackStatus) Concern {
 	why := s.Down
 	c := newStackConcern(ConcernService, state.ServiceKey(s.Name, why.Cause.Service), SeverityCritical, why)
 	c.Title = c.Subject + " answers with errors"
+	if slices.ContainsFunc(s.Sites, func(site state.Site) bool { return site.URL == why.Cause.Site && site.Answer.IsSilence() }) {
+		c.Title = c.Subject + titleOfSilence
+	}
 	c.Since = s.DownSince
 	c.site = why.Cause.Site
 	if why.ID == reconcile.ReasonErrorsRose { // some requests succeed, and the message has the next step
 		c.Severity = SeverityError
 	}
-	if s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == why.ID {
+	if isStalledForOutage(s) {
 		c.quote(c.Subject+": ", s.Outcome.Reason)
 	} else if why.ID != reconcile.ReasonErrorsRose {
 		c.Action = adviseOnOutage(s)
@@ -78,6 +80,12 @@ func IsSiteOutage(c Concern) bool {
 
 // adviseOnOutage names the logs of the task at fault, and the way to keep an answer such as a maintenance page.
 func adviseOnOutage(s *reconcile.StackStatus) string {
+	if proxy := hungProxyOf(s); proxy != "" {
+		return "run `gitopsctl restart " + proxy + "`, because that proxy answers no request"
+	}
+	if s.StoppedNeed != "" {
+		return "run `gitopsctl start " + s.StoppedNeed + "`, because the site needs that stopped service"
+	}
 	stack, _, _ := strings.Cut(s.Down.Cause.Task, "/")
 	advice := state.TraitsOf(s.Down.ID).Next(cmp.Or(stack, s.Name))
 	mayHaveHungProxy := func(site state.Site) bool {
@@ -92,6 +100,12 @@ func adviseOnOutage(s *reconcile.StackStatus) string {
 	if slices.ContainsFunc(s.Sites, mayBeIntended) {
 		advice += "; if that answer is intended, run `gitopsctl check " + s.Name + " --accept`"
 	}
+	mayBeWaking := func(site state.Site) bool {
+		return site.URL == s.Down.Cause.Site && site.Answer == "503" && site.NotWatched == ""
+	}
+	if slices.ContainsFunc(s.Sites, mayBeWaking) {
+		advice += "; if the site sleeps while it is idle, set `x-gitops: {rollout: {pollSites: false}}`"
+	}
 	return advice
 }
 
@@ -100,32 +114,6 @@ func (c *Concern) isUnrelatedOutage(s *reconcile.StackStatus) bool {
 	return s.Outcome.Kind != state.Stalled && slices.ContainsFunc(s.Sites, func(site state.Site) bool {
 		return site.URL == c.site && site.IsUnrelated
 	})
-}
-
-// certificateConcerns returns one warning for each service that presents bad certificates. If the stack of a proxy is
-// not among the stacks, its sites get the warning.
-func certificateConcerns(stacks map[string]*reconcile.StackStatus) (all []Concern) {
-	warnings := map[string][]string{}
-	for _, stack := range state.Keys(stacks) {
-		for _, site := range stacks[stack].Sites {
-			subject := site.Proxy
-			name, _, _ := strings.Cut(subject, "/")
-			if stacks[name] == nil {
-				subject = state.ServiceKey(stack, site.Service)
-			}
-			if warning := site.CertificateWarning(); warning != "" {
-				warnings[subject] = append(warnings[subject], site.URL+" "+warning)
-			}
-		}
-	}
-	for _, subject := range state.Keys(warnings) {
-		message := state.ListSome(slices.Compact(slices.Sorted(slices.Values(warnings[subject]))))
-		c := newStackConcern(ConcernFeature, subject, SeverityWarning, state.Reason{ID: ReasonSiteCertificate, Message: message})
-		c.Action = "see `gitopsctl logs " + subject + "`, and renew the certificate or correct its path; if it is intended, " +
-			"run `gitopsctl check " + c.Stack + " --accept`"
-		all = append(all, c)
-	}
-	return all
 }
 
 func describeSites(sites []state.Site) string {

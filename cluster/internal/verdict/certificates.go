@@ -1,0 +1,83 @@
+package verdict
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// ReasonSiteCertificate is given for a certificate that no longer matches its site, has expired, or is about to.
+const ReasonSiteCertificate = "site.certificate"
+
+// certificateHeadlines continue "the certificate of HOST".
+var certificateHeadlines = map[state.CertificateStatus]string{
+	state.CertificateExpired:    "has expired",
+	state.CertificateMismatched: "no longer matches its host",
+	state.CertificateExpiring:   "expires soon",
+}
+
+// certificateConcerns returns one concern for each service that presents bad certificates. If the stack of a proxy is
+// not among the stacks, its sites get the concern.
+func certificateConcerns(stacks map[string]*reconcile.StackStatus) (all []Concern) {
+	bad := map[string][]state.Site{}
+	for _, stack := range state.Keys(stacks) {
+		for _, site := range stacks[stack].Sites {
+			subject := site.Proxy
+			name, _, _ := strings.Cut(subject, "/")
+			if stacks[name] == nil {
+				subject = state.ServiceKey(stack, site.Service)
+			}
+			if site.CertificateWarning() != "" {
+				bad[subject] = append(bad[subject], site)
+			}
+		}
+	}
+	for _, subject := range state.Keys(bad) {
+		all = append(all, certificateConcern(subject, bad[subject]))
+	}
+	return all
+}
+
+// certificateConcern takes its severity and its title from the worst certificate of some sites.
+func certificateConcern(subject string, sites []state.Site) Concern {
+	rank := func(site state.Site) int { return map[bool]int{false: 1}[site.HasCertificateError()] }
+	slices.SortStableFunc(sites, func(a, b state.Site) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.URL, b.URL)) })
+	worst := sites[0]
+	c := newStackConcern(ConcernFeature, subject, SeverityWarning, state.Reason{ID: ReasonSiteCertificate, Message: describeCertificates(sites)})
+	c.Title = subject + ": the certificate of " + worst.URL + " " + certificateHeadlines[worst.Certificate.Status]
+	c.Action = "see `gitopsctl logs " + subject + "`, and renew the certificate or correct its path; if it is intended, " +
+		"run `gitopsctl check " + c.Stack + " --accept`"
+	if worst.HasCertificateError() {
+		c.Severity = SeverityError
+	}
+	c.Since = worst.Certificate.MismatchedSince
+	if worst.Certificate.Status == state.CertificateExpired {
+		c.Since = worst.Certificate.Expires
+	}
+	return c
+}
+
+// describeCertificates states each problem once, because many hosts can share a certificate.
+func describeCertificates(sites []state.Site) string {
+	var warnings, texts []string
+	urls := map[string][]string{}
+	for _, site := range sites {
+		warning := site.CertificateWarning()
+		if urls[warning] == nil {
+			warnings = append(warnings, warning)
+		}
+		urls[warning] = append(urls[warning], site.URL)
+	}
+	for _, warning := range warnings {
+		same := slices.Compact(urls[warning])
+		text := same[0] + " " + warning
+		if len(same) > 1 {
+			text += " (also " + state.ListSome(same[1:]) + ")"
+		}
+		texts = append(texts, text)
+	}
+	return state.ListSome(texts)
+}

@@ -1,0 +1,110 @@
+package verdict
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file connects the outage of a site to its cause, and to the updates that have stalled for it.
+
+// reasonSiteAwaited is that of a deployment which has stalled for a site that does not need it.
+const reasonSiteAwaited = "site.awaited"
+
+// isStalledForOutage reports whether the stall of a stack explains the failure of its site, and has the advice.
+func isStalledForOutage(s *reconcile.StackStatus) bool {
+	return s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == s.Down.ID
+}
+
+// hungProxyOf returns the proxy that answers for no host, if that is why the site of a stack is down.
+func hungProxyOf(s *reconcile.StackStatus) string {
+	for i := range s.Sites {
+		if site := &s.Sites[i]; site.URL == s.Down.Cause.Site && site.IsProxyHung {
+			return site.Proxy
+		}
+	}
+	return ""
+}
+
+// addSharedCauses adds one concern for each hung proxy or stopped service that takes sites down. Their tasks show no
+// fault, so nothing else reports them.
+func addSharedCauses(all []Concern, stacks map[string]*reconcile.StackStatus) []Concern {
+	for i := range len(all) {
+		s := stacks[all[i].Stack]
+		if all[i].site == "" || s == nil || isStalledForOutage(s) {
+			continue
+		}
+		cause, isFound := findSharedCause(s, stacks)
+		if !isFound {
+			continue
+		}
+		all[i].follows = cause.Subject
+		at := slices.IndexFunc(all, func(c Concern) bool {
+			return c.Subject == cause.Subject && c.Kind == ConcernService && c.Severity.AtLeast(cause.Severity)
+		})
+		switch {
+		case at < 0:
+			all = append(all, cause)
+		case all[at].site != "" || all[at].isSharedCause: // the proxy's own port or page is one more of its sites
+			cause.Since = earliest(all[at], cause)
+			all[at] = cause
+		}
+	}
+	return all
+}
+
+func earliest(a, b Concern) time.Time {
+	if b.Since.IsZero() || !a.Since.IsZero() && a.Since.Before(b.Since) {
+		return a.Since
+	}
+	return b.Since
+}
+
+// findSharedCause returns the concern of the service that takes the site of a stack down.
+func findSharedCause(s *reconcile.StackStatus, stacks map[string]*reconcile.StackStatus) (c Concern, isFound bool) {
+	proxy := hungProxyOf(s)
+	subject := cmp.Or(proxy, s.StoppedNeed)
+	name, _, _ := strings.Cut(subject, "/")
+	switch owner := stacks[name]; {
+	case owner == nil:
+		return c, false
+	case proxy == "":
+		why := state.Reason{ID: ReasonStopped, Message: "sites that need it fail"}
+		c = newStackConcern(ConcernService, subject, SeverityWarning, why)
+		c.Title = subject + " is stopped"
+		c.Action = "run `gitopsctl start " + subject + "`"
+	case owner.Outcome.Kind == state.Stalled: // its update is the cause
+		return c, false
+	default:
+		why := state.Reason{ID: reconcile.ReasonRouteErrors, Message: "this proxy answers no request, although the tasks behind it do"}
+		c = newStackConcern(ConcernService, subject, SeverityCritical, why)
+		c.Title = subject + titleOfSilence
+		c.Action = "see `gitopsctl logs " + subject + "`, and run `gitopsctl restart " + subject + "`"
+		c.Since = s.DownSince
+	}
+	c.isSharedCause = true
+	return c, true
+}
+
+// findAwaitedOutage returns the concern of the site for which a stack has stalled, if c is about that stall.
+func findAwaitedOutage(c *Concern, statuses map[string]*reconcile.StackStatus, ofStack map[string][]*Concern) *Concern {
+	if c.Reason != reasonSiteAwaited {
+		return nil
+	}
+	stalled := statuses[c.Stack]
+	isAwaited := func(site state.Site) bool {
+		return site.URL == stalled.Outcome.Reason.Cause.Site && site.Grade == state.SiteFailing
+	}
+	isOutage := func(o *Concern) bool { return o.Kind == ConcernService && o.Severity == SeverityCritical }
+	for _, name := range state.Keys(statuses) {
+		s := statuses[name]
+		if at := slices.IndexFunc(ofStack[name], isOutage); at >= 0 && s.Source == stalled.Source && slices.ContainsFunc(s.Sites, isAwaited) {
+			return ofStack[name][at]
+		}
+	}
+	return nil
+}
