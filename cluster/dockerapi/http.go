@@ -96,6 +96,7 @@ var controlRoutes = map[string]func(*request) error{
 	"/containers/{id}/start":   (*request).startContainer,
 	"/containers/{id}/restart": (*request).restartContainer,
 	"/containers/{id}/kill":    (*request).killContainer,
+	"/containers/{id}/wait":    (*request).waitForContainer,
 	"/containers/{id}/exec":    (*request).createExec,
 	"/exec/{id}/start":         (*request).startExec,
 	"/exec/{id}/resize":        (*request).resizeExec,
