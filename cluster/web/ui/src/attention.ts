@@ -9,6 +9,9 @@ export interface Concern {
   title?: string;
   reason?: Reason;
   findings?: string[];
+  since?: string;
+  /** The concerns that only follow from this one. */
+  effects?: Reported[];
   /** Further lines by their label. */
   details?: Record<string, string | undefined>;
   link?: { label: string; href: string };
@@ -83,6 +86,8 @@ function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Conce
 export function display(concern: Reported, overview: Overview, isOnStackPage = false): Concern {
   const {
     kind,
+    subject,
+    since,
     reason,
     message,
     title,
@@ -103,15 +108,23 @@ export function display(concern: Reported, overview: Overview, isOnStackPage = f
       : kind === "source"
         ? describeSource(concern, overview)
         : { ...describeStack(concern, isOnStackPage), ...describeHold(concern, overview) };
+  const effects = overview.concerns.filter((c) => c.causedBy === subject && affects && needsAttention(c));
   return {
     ...own,
+    since,
+    effects,
     tone: toneOfConcern(concern),
     title: own.title ?? title,
     reason: { id: reason, message: cause ?? message },
     findings,
     steps,
     update: update ? { text: update, stack, commit } : undefined,
-    details: { Now: now, Affects: affects?.join(", "), Hint: hint, Next: steps?.length ? undefined : next },
+    details: {
+      Now: now,
+      Affects: effects.length > 0 ? undefined : affects?.join(", "),
+      Hint: hint,
+      Next: steps?.length ? undefined : next,
+    },
     advice: steps?.length ? next : undefined,
   };
 }

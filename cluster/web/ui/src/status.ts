@@ -5,8 +5,8 @@ export const tones = ["bad", "warn", "busy", "neutral", "good"] as const;
 export type Tone = (typeof tones)[number];
 
 const statusesByTone: Record<Tone, string> = {
-  bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk partlyrolledback canaryfailing sitefailing",
-  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved inconclusive awaitingpromotion",
+  bad: "degraded missing failed failing failure fail rolledback rollback stalled unhealthy unreachable gone error remove expired atrisk partlyrolledback canaryfailing sitefailing certificateexpired",
+  warn: "outofsync blocked block waiting wait paused aborted stuck unready unknown warn drift overdue reconnecting trouble expiring refused unsaved inconclusive awaitingpromotion certificatemismatched",
   busy: "progressing updating monitoring starting pulling pending running joining replace update connecting open",
   neutral: "",
   good: "healthy synced deployed following alive complete success create recovered heal live saved inuse valid connected enforce working",
@@ -28,8 +28,10 @@ export function serviceStatus({ name, asleep, health, reason }: Service, sites: 
   return health === "Healthy" && hasFailingSite ? "SiteFailing" : health;
 }
 
-export function siteStatus({ grade, answer, accepted }: Site) {
+export function siteStatus({ grade, answer, accepted, certificate }: Site) {
   if (grade === "doubted") return "inconclusive";
+  const hasBadCertificate = ["expired", "mismatched"].includes(certificate?.status ?? "") && !certificate?.accepted;
+  if (grade === "working" && hasBadCertificate) return `certificate ${certificate?.status}`;
   return grade === "working" && accepted && answer === accepted ? "Accepted" : grade;
 }
 

@@ -6,6 +6,7 @@ export interface Concern {
   severity: "critical" | "error" | "warning" | "info";
   message: string;
   action?: string;
+  since?: string;
   stack?: string;
   source?: string;
   node?: string;

@@ -97,6 +97,10 @@ export interface Site {
   grade?: string;
   trial?: boolean;
   asked?: string;
+  failingSince?: string;
+  /** Why a failure between deployments may go unnoticed. */
+  notWatched?: string;
+  certificate?: { status: string; accepted?: boolean };
 }
 
 export interface Service {

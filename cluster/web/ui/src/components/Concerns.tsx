@@ -8,7 +8,7 @@ import { Icon } from "./Icon";
 import { Loaded, usePaging } from "./layout";
 import { Dialog, dialog } from "./overlay";
 import { StepButton } from "./Step";
-import { CommitID, Message } from "./text";
+import { CommitID, Message, Time } from "./text";
 
 function Explanation({ id }: { id: string }) {
   const entry = useQuery("explain", { reason: id }, "never");
@@ -51,6 +51,34 @@ function Update({ text, stack, commit }: NonNullable<Concern["update"]>) {
   );
 }
 
+function Since({ at }: { at: string }) {
+  return (
+    <p class="muted">
+      <strong>Since:</strong> <Time at={at} />
+    </p>
+  );
+}
+
+/** Folds the concerns that only follow from another one. */
+function Effects({ effects }: Required<Pick<Concern, "effects">>) {
+  const subjects = [...new Set(effects.map(({ subject }) => subject))];
+  return (
+    <details class="muted">
+      <summary>Affects {subjects.length > 3 ? `${subjects.length} services or stacks` : subjects.join(", ")}</summary>
+      <ul>
+        {effects.map(({ subject, reason, title, cause, message, since }) => (
+          <li key={`${subject} ${reason}`}>
+            <p>
+              <strong>{title ?? subject}:</strong> <Message text={cause ?? message} />
+            </p>
+            {since && <Since at={since} />}
+          </li>
+        ))}
+      </ul>
+    </details>
+  );
+}
+
 const lastLines = 5;
 
 /** The task's page reports a log that cannot be read. */
@@ -65,7 +93,24 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
   return (
     <>
       {shown.map(
-        ({ tone, title, reason, findings, details = {}, link, operation, steps, advice, update, output }, i) => (
+        (
+          {
+            tone,
+            title,
+            reason,
+            findings,
+            since,
+            effects,
+            details = {},
+            link,
+            operation,
+            steps,
+            advice,
+            update,
+            output,
+          },
+          i,
+        ) => (
           <div class="concern" key={`${i} ${title ?? reason?.id}`}>
             <span class={`emblem ${tone}`}>
               <Icon name={tone} />
@@ -85,6 +130,7 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
                   ))}
                 </ul>
               )}
+              {since && <Since at={since} />}
               {Object.entries(details).map(
                 ([label, text]) =>
                   text && (
@@ -93,6 +139,7 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
                     </p>
                   ),
               )}
+              {effects && effects.length > 0 && <Effects effects={effects} />}
               {advice && (
                 <details class="muted">
                   <summary>Advice and commands</summary>

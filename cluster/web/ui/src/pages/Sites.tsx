@@ -1,7 +1,7 @@
 import { useQuery } from "../api/query";
 import { Action } from "../components/Action";
 import { Card, Empty, Loaded, Search, Table } from "../components/layout";
-import { Badge, Dash, ExternalLink, NodeLink, ServiceLink, Time } from "../components/text";
+import { Badge, Dash, ExternalLink, Message, NodeLink, ServiceLink, Time } from "../components/text";
 import { matches } from "../format";
 import { useParameter } from "../router";
 import { siteStatus } from "../status";
@@ -35,9 +35,26 @@ export function Sites({ stack }: { stack?: string }) {
               Answer: (s) => s.answer ?? <Dash />,
               Result: (s) => {
                 const status = siteStatus(s);
-                return status ? <Badge status={status} /> : <Dash />;
+                return (
+                  <div>
+                    {status ? <Badge status={status} /> : !s.notWatched && <Dash />}
+                    {s.notWatched && (
+                      <details class="muted">
+                        <summary>not watched</summary>
+                        <Message text={s.notWatched} />
+                      </details>
+                    )}
+                  </div>
+                );
               },
-              Requested: (s) => <Time at={s.asked} />,
+              Requested: (s) =>
+                s.grade === "failing" ? (
+                  <span>
+                    repeatedly, first <Time at={s.failingSince} />
+                  </span>
+                ) : (
+                  <Time at={s.asked} />
+                ),
             }}
           />
         )}
