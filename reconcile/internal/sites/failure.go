@@ -16,11 +16,16 @@ import (
 
 // This file decides when a failure counts, and whether a deployment may have caused it.
 
+// minClientErrors is how many errors of clients count as a failure.
+const minClientErrors = 5
+
 func clearFailure(s *state.Site) {
 	s.FailingSince = time.Time{}
 	s.Confirmed = time.Time{}
 	s.IsDown = false
 	s.IsUnrelated = false
+	s.Needs = ""
+	s.IsProxyHung = false
 }
 
 func (r *round) recordFailure(t *discovery.Target, s *state.Site, w *watch) {
@@ -52,6 +57,17 @@ func (r *round) recordFailure(t *discovery.Target, s *state.Site, w *watch) {
 	isOverdue := s.Good != "" && failed.Sub(plan.Later(s.FailingSince, w.unserved)) >= deployment.NormalStart
 	s.IsDown = s.IsDown || !s.Confirmed.IsZero() || isOverdue
 	s.IsUnrelated = isUnrelated(t, s, w, &a)
+	r.recordCauses(t, s)
+}
+
+// recordCauses notes what may have caused a failure that counts.
+func (r *round) recordCauses(t *discovery.Target, s *state.Site) {
+	s.Needs = ""
+	s.IsProxyHung = false
+	if r.v.Format >= state.SiteCausesFormat && s.IsDown && s.Grade == state.SiteFailing && !s.IsTrial {
+		s.Needs = r.findNeeds(t, s)
+		s.IsProxyHung = r.isProxyHung(t, s)
+	}
 }
 
 // isStarting reports whether a failure looks like a slow start, which may last until the progress deadline.
@@ -75,8 +91,8 @@ func isUnrelated(t *discovery.Target, s *state.Site, w *watch, a *activity) bool
 	if a.hasNodeChanged && !a.hasOutage && !s.IsDown && a.isDuring(s.FailingSince) { // that explains the first failure
 		return false
 	}
-	wasQuiet := !w.isChanging && !w.wasBusy && t.Kind != discovery.KindClients
-	return s.IsUnrelated || wasQuiet || !s.Confirmed.IsZero() && (a.hasOutage || !w.isChanging)
+	wasQuiet := !w.open.isChanging && !w.open.wasBusy && t.Kind != discovery.KindClients
+	return s.IsUnrelated || wasQuiet || !s.Confirmed.IsZero() && (a.hasOutage || !w.open.isChanging)
 }
 
 // hasNewImage reports whether a site's service tries an image that may take longer to start than the stable one.

@@ -7,20 +7,11 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
 	"github.com/gitopsd/gitopsd/reconcile/internal/imagecheck"
-	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file requests sites between deployments. A poll that sees no change writes nothing.
-
-const (
-	pollPeriod = 5 * time.Minute
-	// pollSlot spreads the polls of a period over ten batches, so that an idle leader wakes only for those.
-	pollSlot = pollPeriod / 10
-	// problemPeriod is the longest time until the end of a reported problem is noticed.
-	problemPeriod = time.Minute
-)
 
 // Mode says how a request is sent.
 type Mode string
@@ -66,9 +57,9 @@ func (r *round) poll(id string, t *discovery.Target) {
 	if !isDue {
 		return
 	}
-	if request, answer := r.prepare(t, s); answer == "" && max(request.Port, request.TLSPort) != 0 {
-		r.open(s, w, mode)
-		r.Requests[id] = request
+	if to, answer := r.prepare(t, s); answer == "" && max(to.Port, to.TLSPort) != 0 {
+		r.open(s, w, &request{mode: mode})
+		r.Requests[id] = to
 		r.Modes[id] = mode
 	}
 }
@@ -76,13 +67,13 @@ func (r *round) poll(id string, t *discovery.Target) {
 // pollModeOf returns what a site gets in each period, if anything.
 func (r *round) pollModeOf(t *discovery.Target, s *state.Site) (mode Mode, isPolled bool) {
 	switch {
-	case r.v.ServiceSpec(lookup.Service(r.v, t.Service).Target).SkipsPolling:
+	case whyUnpolled(r.v, s) != "":
 		return "", false
 	case !s.FailingSince.IsZero(), r.findUnready(t) != nil: // it is being requested already
-	case t.Kind == discovery.KindDeclared:
+	case t.Kind == discovery.KindDeclared, t.Kind == discovery.KindEntrance && s.Answer == state.AnswerIdle:
 		return ModePoll, true
 	case t.Kind == discovery.KindBehind && statusOf(r.twinOf(t, discovery.KindProxied).Answer)/100 == 2: // that reaches it
-	case hasPage(s.Good) && !r.leadsOutside(t, s):
+	case canPoll(s) && !r.leadsOutside(t, s):
 		return ModePoll, true
 	}
 	if s.Certificate.Status != "" {
@@ -91,12 +82,19 @@ func (r *round) pollModeOf(t *discovery.Target, s *state.Site) (mode Mode, isPol
 	return ModeConnect, s.Grade == state.SiteWorking && statusOf(s.Answer) >= 400 && !r.leadsOutside(t, s)
 }
 
-func hasPage(answer state.SiteAnswer) bool { return statusOf(answer) >= 200 && statusOf(answer) < 400 }
+// canPoll reports whether the request for a site may be repeated forever. Applications lock out a client that keeps
+// failing their login, and proxies ban one that gets many errors.
+func canPoll(s *state.Site) bool {
+	status := statusOf(s.Good)
+	return status >= 200 && status < 400 || status/100 == 4 && !isDenial(s.Good) && s.Proxy == ""
+}
+
+func isDenial(answer state.SiteAnswer) bool { return answer == "401" || answer == "403" }
 
 // leadsOutside reports whether the upstream of a site is another machine.
 func (r *round) leadsOutside(t *discovery.Target, s *state.Site) bool {
 	u := t.Unknown
-	return u.Address != "" && !u.IsLoopback && !r.mayBeServedInside(s, u)
+	return u.Address != "" && !u.IsLoopback && !r.groups.mayBeServedInside(s, u.Port, u.PortOnNode(r.v) != 0)
 }
 
 // isDisturbed reports whether a poll could fail for a reason that is intended, or that is reported elsewhere.
@@ -125,18 +123,24 @@ func (r *round) isSteady(service string) bool {
 // receive handles the answer to a request. A change that a poll has seen counts once a request without cookies sees it.
 func (r *round) receive(id string, t *discovery.Target) {
 	s, w := r.sites[id], r.watches[id]
-	w.isOpen = false
+	q := w.open
+	hasChanged := false
 	switch {
-	case w.mode == ModeCheck, w.mode == ModePoll && w.answer == state.AnswerTimeout: // a repeat would take too long
+	case q.mode == ModeCheck, q.mode == ModePoll && q.answer == state.AnswerTimeout: // a repeat would take too long
 		r.record(id, t)
-	case w.answer == state.AnswerUnknown, w.answer == tooManyRequests: // neither says anything about the site
-	case w.mode == ModeHandshake:
-		w.mustConfirm = w.certificate == nil && s.FailingSince.IsZero() && !r.leadsOutside(t, s)
-	case w.mode == ModeConnect:
-		w.mustConfirm = w.answer == state.AnswerTimeout
-		return
+	case q.answer == state.AnswerUnknown, q.answer == tooManyRequests: // neither says anything about the site
+	case q.mode == ModeHandshake:
+		hasChanged = q.certificate == nil && s.FailingSince.IsZero() && !r.leadsOutside(t, s)
+	case q.mode == ModeConnect:
+		hasChanged = q.answer == state.AnswerTimeout
 	default:
-		w.mustConfirm = r.interpret(t, w.answer) != s.Answer
+		hasChanged = r.interpret(t, q.answer) != s.Answer
 	}
-	r.recordCertificate(s, w)
+	if hasChanged {
+		w.phase = phaseConfirming
+	}
+	if q.mode != ModeConnect {
+		r.recordCertificate(s, w)
+	}
+	w.open = nil
 }
