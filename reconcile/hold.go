@@ -97,7 +97,7 @@ func (s *serviceRun) resumeAfterHold(svc *state.Service, target *manifest.Servic
 	}
 	returned := map[int]bool{}
 	for _, e := range s.v.TasksOf(s.key) {
-		if e.Value.Desired == state.DesiredRun && (target.Job() || !e.Value.Done.IsZero()) {
+		if e.Value.Desired == state.DesiredRun && (target.Job() || isBackAfterStop(s.v, &e.Value)) {
 			returned[e.Value.Slot] = true
 		}
 	}

@@ -79,6 +79,7 @@ type serviceDraft struct {
 	slots          []rollout.Slot
 	withSuccessors []rollout.Slot // slots, including the tasks of a rotation
 	inPlace        []rollout.Task // tasks that get the target without a restart
+	roomless       []int          // slots of the autoscaler that are left out, because they find no room
 	isMigrated     bool           // a new image may have changed local data
 
 	out            rollout.Output

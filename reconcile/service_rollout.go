@@ -61,7 +61,7 @@ func (s *serviceDraft) checkGate() {
 // loadSlots groups the tasks by slot. It starts a rollout for the slots that the last one has skipped.
 func (s *serviceDraft) loadSlots() {
 	s.withSuccessors, s.inPlace = s.gatherSlots(*s.svc, s.target)
-	s.slots = rollout.HideSuccessors(s.withSuccessors)
+	s.slots, s.roomless = s.splitRoomless(s.svc, s.target, rollout.HideSuccessors(s.withSuccessors))
 	if s.svc.Step == state.StepDone && hasSkippedSlot(s.slots) {
 		transition.Begin(s.svc, s.now.Log)
 	}
@@ -231,6 +231,7 @@ func (s *serviceDraft) checkPlacement() {
 	if len(s.svc.Failed) <= s.failedBefore { // a new failure keeps its reason for the next decision
 		s.reportAwaitedNodes(s.svc)
 	}
+	s.excuseRoomless(s.svc, s.target, s.slots, s.roomless)
 	if s.checkPlacementDeadline(s.svc, s.target, s.hasTaskChanges) {
 		s.out.Ended = true
 	}

@@ -112,7 +112,9 @@ func keepsImages(v *state.View, stack, from, to string) bool {
 func MayFix(v *state.View, previous *state.Release, next *manifest.Stack, specs []*manifest.Service) bool {
 	isSetting := func(c manifest.Change) bool {
 		isCount := c.Path == "replicas" || strings.HasPrefix(c.Path, "autoscale")
-		return !isCount && c.Path != "release" && !strings.HasSuffix(c.Path, "].image") && !strings.Contains(c.Path, "].builds")
+		isImage := strings.HasSuffix(c.Path, "].image") || strings.Contains(c.Path, "].builds") ||
+			deployment.KindOf(c) == deployment.NewDigests
+		return !isCount && !isImage && c.Path != "release"
 	}
 	isReconfigured := func(spec *manifest.Service) bool {
 		old := v.FindSpec(previous.Services[spec.Name])
