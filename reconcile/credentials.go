@@ -65,6 +65,7 @@ func (s *serviceRun) rotateCredentials(
 	steps := len(s.plan.Steps)
 	item = append(item, s.applyMoves(&apart, target, slots, out.Moves, nil)...)
 	if len(s.unplacedSlots) > 0 {
+		//inplace:ok these steps were just added to the plan of this decision
 		s.plan.Steps = append(s.plan.Steps[:steps], slices.DeleteFunc(s.plan.Steps[steps:], func(st Step) bool {
 			return st.Action == ActRefuse
 		})...)

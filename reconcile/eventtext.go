@@ -11,7 +11,7 @@ import (
 // WordEvents rewords the steps of a plan that is about to be committed, whose messages become events. A step has its
 // node in a field, which an event lacks. It drops the ticks of frequent jobs, which would displace all other events.
 func WordEvents(v *state.View, plan *Plan) {
-	plan.Steps = slices.DeleteFunc(plan.Steps, func(s Step) bool { return isFrequentTick(v, &s) })
+	plan.Steps = slices.DeleteFunc(slices.Clone(plan.Steps), func(s Step) bool { return isFrequentTick(v, &s) })
 	for i := range plan.Steps {
 		if s := &plan.Steps[i]; s.Action == ActCreate && s.Reason.ID == rollout.ReasonMissing && s.Node != "" {
 			s.Reason.Message = "created on " + v.NodeName(s.Node)

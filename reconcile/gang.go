@@ -116,7 +116,7 @@ func (s *serviceRun) placeInGang(ask *schedule.Ask, slot int) (refusal string) {
 	if i := slices.IndexFunc(plan.reserved, func(at gangSlot) bool { return at.service == s.service && at.slot == slot }); i >= 0 {
 		ask.Node = plan.reserved[i].node
 		s.board().Release(ask.Node, s.key, plan.reserved[i].spec)
-		plan.reserved = slices.Delete(plan.reserved, i, i+1)
+		plan.reserved = slices.Delete(slices.Clone(plan.reserved), i, i+1)
 	}
 	return plan.refusal
 }

@@ -115,7 +115,7 @@ func (s *serviceRun) holdForImageData(svc *state.Service, moves []rollout.Move) 
 	}
 	s.blockUpdate(plan.Reasonf(ReasonImageMovedData, "the new image of %s %s", s.key, problem).
 		Advise("to start without that data, run `gitopsctl approve %s`", s.name))
-	return slices.DeleteFunc(moves, isHandover)
+	return slices.DeleteFunc(slices.Clone(moves), isHandover)
 }
 
 // ReasonEarlierDigest is the note of a deployment that returns to the digest that a tag had before.

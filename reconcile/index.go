@@ -38,11 +38,12 @@ type Index struct {
 	tasks     *tasksIndex
 	projected *projectedBoard
 	addrs     *addressIndex
-	subnets   map[string][]address.Subnet // by node, in order of their addresses
-	demand    *networkDemand
-	tied      map[string]bool // stacks
-	services  *servicesIndex
-	volumes   *data.Index
+	//inplace:ok the index keeps each list sorted
+	subnets  map[string][]address.Subnet // by node, in order of their addresses
+	demand   *networkDemand
+	tied     map[string]bool // stacks
+	services *servicesIndex
+	volumes  *data.Index
 }
 
 // NewIndex makes an index of a view.

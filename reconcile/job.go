@@ -134,6 +134,7 @@ func (s *serviceRun) endJobs(
 
 // trimRunHistory removes a one-time job's oldest tasks beyond the history limit.
 func (s *serviceRun) trimRunHistory() state.Item {
+	//inplace:ok the list was collected for this service
 	slices.SortFunc(s.earlierRuns, func(a, b rollout.Task) int { return cmp.Compare(b.Gen, a.Gen) })
 	var item state.Item
 	runs := map[int]int{} // by slot, without the latest run

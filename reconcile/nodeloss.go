@@ -58,6 +58,8 @@ func isAbsent(n *schedule.Node) bool { return n == nil || n.Availability == sche
 
 // classifyLostTasks decides for each slot whether to replace its lost tasks or wait. gone holds
 // those tasks by slot.
+//
+//inplace:ok it edits the slots that gatherSlots is building
 func (s *serviceRun) classifyLostTasks(
 	slots []rollout.Slot, gone map[int][]rollout.Task, target *manifest.Service,
 ) []rollout.Slot {
@@ -187,7 +189,7 @@ func (s *serviceRun) resolveReturnedTask(slot *rollout.Slot, target *manifest.Se
 	without := func(t rollout.Task, why string) {
 		at := slices.IndexFunc(slot.Tasks, func(o rollout.Task) bool { return o.ID == t.ID })
 		if why == "" {
-			slot.Tasks = slices.Delete(slot.Tasks, at, at+1)
+			slot.Tasks = slices.Delete(slices.Clone(slot.Tasks), at, at+1)
 			return
 		}
 		slot.Tasks[at].Desired = state.DesiredStop // it occupies the slot until it is gone

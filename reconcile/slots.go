@@ -28,6 +28,7 @@ func (s *serviceRun) gatherSlots(
 	at := map[int]int{}
 	numbers := s.slotNumbers(&svc, target)
 	slots = make([]rollout.Slot, len(numbers))
+	//inplace:ok the slots of the previous service are no longer used
 	s.taskBuffer = slices.Grow(s.taskBuffer[:0], len(numbers))[:len(numbers)]
 	clear(s.taskBuffer)
 	room := s.taskBuffer

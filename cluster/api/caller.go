@@ -138,7 +138,7 @@ func stackOf(id string) string {
 
 // within keeps only the stack names and STACK/… names that are in the caller's scope.
 func (c Caller) within(names []string) []string {
-	return slices.DeleteFunc(names, func(n string) bool { return !c.sees(stackOf(n)) })
+	return without(names, func(n string) bool { return !c.sees(stackOf(n)) })
 }
 
 // notFound returns a NotFound error that suggests only names within the caller's scope.

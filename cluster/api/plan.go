@@ -180,7 +180,7 @@ func suppliedSecrets(s *manifest.Stack) []manifest.Secret {
 
 // withUncompared completes the steps from a daemon that was sent no secrets. Up to 0.3.0, it takes them as unchanged.
 func withUncompared(p Preview, b *manifest.Bundle) []reconcile.Step {
-	steps := slices.DeleteFunc(p.Steps, func(s reconcile.Step) bool { return s.Reason.ID == ReasonUncompared })
+	steps := without(p.Steps, func(s reconcile.Step) bool { return s.Reason.ID == ReasonUncompared })
 	for i := range b.Stacks {
 		if secrets := suppliedSecrets(&b.Stacks[i]); len(secrets) > 0 && !IsSettled(steps, b.Stacks[i].Name) {
 			steps = append(steps, UncomparedStep(p.Source, b.Stacks[i].Name, secrets))

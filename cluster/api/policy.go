@@ -1,8 +1,6 @@
 package api
 
 import (
-	"slices"
-
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -35,7 +33,7 @@ func (r Reader) VisiblePolicy(info PolicyInfo) PolicyInfo {
 		return info
 	}
 	info.Lifts = ""
-	info.Exemptions = slices.DeleteFunc(info.Exemptions, func(x policy.Exemption) bool {
+	info.Exemptions = without(info.Exemptions, func(x policy.Exemption) bool {
 		isForOther := x.Source != "" && r.caller.hasSources() && !r.caller.ownsSource(x.Source)
 		return isForOther || !r.caller.sees(x.Stack) && !r.caller.ownsSource(x.Source)
 	})

@@ -525,7 +525,7 @@ func (s *Server) oneSource(c Caller, name string) (string, error) {
 // finish prepares a preview for sending. It masks secrets and removes the stacks outside the caller's scope.
 func finish(c Caller, p Preview) Preview {
 	isOwner := c.ownsSource(p.Source)
-	p.Steps = slices.DeleteFunc(p.Steps, func(st reconcile.Step) bool {
+	p.Steps = without(p.Steps, func(st reconcile.Step) bool {
 		isAboutSource := st.Stack == "" || st.Reason.ID == reconcile.ReasonOwned
 		return !c.sees(st.Stack) && (!isOwner || !isAboutSource)
 	})
@@ -534,11 +534,11 @@ func finish(c Caller, p Preview) Preview {
 	}
 	// A problem of the whole revision has no stack and blocks all of them, so every caller sees it.
 	hidden := func(pr manifest.Problem) bool { return pr.Stack != "" && !c.sees(pr.Stack) }
-	p.Problems = slices.DeleteFunc(p.Problems, hidden)
-	p.Findings = slices.DeleteFunc(p.Findings, hidden)
-	p.Hardening = slices.DeleteFunc(p.Hardening, func(h Hardening) bool { return !c.sees(h.Stack) })
-	p.Data = slices.DeleteFunc(p.Data, func(d DataNote) bool { return !c.sees(d.Stack) })
-	p.Charts = slices.DeleteFunc(p.Charts, func(chart ChartChange) bool { return !c.sees(chart.Stack) })
+	p.Problems = without(p.Problems, hidden)
+	p.Findings = without(p.Findings, hidden)
+	p.Hardening = without(p.Hardening, func(h Hardening) bool { return !c.sees(h.Stack) })
+	p.Data = without(p.Data, func(d DataNote) bool { return !c.sees(d.Stack) })
+	p.Charts = without(p.Charts, func(chart ChartChange) bool { return !c.sees(chart.Stack) })
 	maskSteps(p.Steps)
 	p.Summary = Summarize(p.Steps)
 	if p.Steps == nil {

@@ -60,7 +60,7 @@ func (o observation) withoutDepartures(all []api.Concern, e api.Evidence) []api.
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(c api.Concern) bool {
+	return slices.DeleteFunc(slices.Clone(all), func(c api.Concern) bool {
 		isEffect := c.IsWaiting() && hasSilentTask[c.Subject] || hasSilentTask[c.CausedBy]
 		if isEffect {
 			o.keepOpen(c.Stack)

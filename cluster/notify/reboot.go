@@ -25,7 +25,7 @@ func (o observation) withoutStarts(v *state.View, all []api.Concern, e api.Evide
 			o[noticePrefix+api.ReasonSiteUnproven+"/"+stack] = signal{unsettled: true}
 		}
 	}
-	return slices.DeleteFunc(all, func(c api.Concern) bool {
+	return slices.DeleteFunc(slices.Clone(all), func(c api.Concern) bool {
 		isOfSite := c.Reason == reconcile.ReasonRouteErrors && c.Update == "" || c.Reason == api.ReasonSiteUnproven
 		mayLoadCertificate := c.Reason == verdict.ReasonSiteCertificate
 		isStarting := isAffected[c.Stack] && (c.IsWaiting() || isOfSite || mayLoadCertificate) && !strings.HasPrefix(c.CausedBy, "node ")

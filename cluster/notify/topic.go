@@ -277,7 +277,7 @@ func (t *topic) enqueue(subject string, n notification, now reconcile.Now) {
 	n.Time, n.Count = now.Wall.UTC(), 1
 	if last := len(t.Pending) - 1; last+1 >= limit {
 		n.Count += t.Pending[last].Count
-		t.Pending = t.Pending[:last]
+		t.Pending = slices.Clone(t.Pending[:last])
 	}
 	n.ID = shortHash(fmt.Sprintln(subject, now.Log.UnixNano(), len(t.Pending), n.Count))
 	t.Pending = append(t.Pending, n.sanitized())
@@ -287,7 +287,7 @@ func (t *topic) enqueue(subject string, n notification, now reconcile.Now) {
 func (t *topic) acknowledge(d destination, batch []notification, now reconcile.Now) (changed bool) {
 	for _, sent := range batch {
 		if i := slices.IndexFunc(t.Pending, func(n notification) bool { return n.ID == sent.ID }); i >= 0 {
-			t.Pending, changed = slices.Delete(t.Pending, i, i+1), true
+			t.Pending, changed = slices.Delete(slices.Clone(t.Pending), i, i+1), true
 			if sent.Kind == kindRecovered { // a new outage is not held back: "is back" must not be the last word
 				t.FlapsUntil = now.Log.Add(d.window())
 			} else if !sent.isOutcome() {

@@ -161,5 +161,5 @@ func whyFrozen(v *state.View, stack string) string {
 }
 
 func joinWarnings(all ...string) string {
-	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), "; ")
+	return strings.Join(slices.DeleteFunc(slices.Clone(all), func(s string) bool { return s == "" }), "; ")
 }

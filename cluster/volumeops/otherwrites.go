@@ -27,7 +27,7 @@ type otherWrites struct {
 	found       func(path string)
 	// commands has the last processes that have executed a file through the host's own mounts. One such as rm is gone
 	// before its events are read, and its cgroup with it.
-	commands []command
+	commands []command //inplace:ok it never leaves this type
 }
 
 type command struct {

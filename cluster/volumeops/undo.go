@@ -158,7 +158,7 @@ func (w *watch) sort(drafts, stopped []*draft) bool {
 			}
 		}
 	}
-	w.others = slices.DeleteFunc(w.others, func(path string) bool { // one host path of the task inside another
+	w.others = slices.DeleteFunc(slices.Clone(w.others), func(path string) bool { // one host path of the task inside another
 		return slices.ContainsFunc(w.drafts, func(d *draft) bool { return d.Volume.Name == path })
 	})
 	return len(w.drafts) > 0

@@ -118,5 +118,5 @@ func (c Config) Left(ctx context.Context) ([]Container, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", err)
 	}
-	return slices.DeleteFunc(all, c.owns), nil
+	return slices.DeleteFunc(slices.Clone(all), c.owns), nil
 }

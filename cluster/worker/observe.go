@@ -72,6 +72,7 @@ func (w *Worker) observe(ctx context.Context) error {
 	}
 	w.dirty = false
 	clear(w.touched)
+	//inplace:ok only the loop reads the list, and keeps it for one pass
 	w.containers = w.containers[:0]
 	specs := map[string]string{}
 	for _, c := range w.containersByID {

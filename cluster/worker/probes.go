@@ -164,7 +164,7 @@ func (w *Worker) checkExec(
 // outputTail keeps the end of a command's output.
 type outputTail struct {
 	mu  sync.Mutex
-	buf []byte
+	buf []byte //inplace:ok a private buffer
 }
 
 func (t *outputTail) Write(p []byte) (int, error) {

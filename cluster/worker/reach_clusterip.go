@@ -65,6 +65,8 @@ func mergeTranslations(into, more []network.Translation) []network.Translation {
 }
 
 // withClusterIP replaces the records that services have for a frontend with one for its own address.
+//
+//inplace:ok a copy for each address would take quadratic time
 func withClusterIP(records []names.Record, name string, vip network.VirtualIP) []names.Record {
 	own := names.Record{Names: []string{name}, VIP: vip.Addr, Addrs: vip.Backends, NoReverse: true}
 	isFrontend := func(r names.Record) bool { return slices.Equal(r.Names, own.Names) }

@@ -35,7 +35,7 @@ func (e *exposures) update(wanted []network.Service, assigned []converge.Assignm
 		}
 		e.wanted = wanted
 	}
-	e.withdrawn = slices.DeleteFunc(e.withdrawn, func(w withdrawal) bool {
+	e.withdrawn = slices.DeleteFunc(slices.Clone(e.withdrawn), func(w withdrawal) bool {
 		return now.After(w.until) || !hasTaskAt(assigned, w.service.Key, w.service.Backends[0])
 	})
 	all := slices.Clip(wanted)

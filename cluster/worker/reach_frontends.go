@@ -80,7 +80,7 @@ func frontendPorts(serving []endpoints.Task, id string) (out []network.Translati
 
 // withoutIdentities drops the translations that lead to the same port of all backends.
 func withoutIdentities(all []network.Translation, backends int) []network.Translation {
-	return slices.DeleteFunc(all, func(o network.Translation) bool {
+	return slices.DeleteFunc(slices.Clone(all), func(o network.Translation) bool {
 		return o.Port == o.Target && len(o.Backends) == backends
 	})
 }

@@ -85,7 +85,9 @@ func (w *Worker) withoutUnseen(v visibility, all []attachment) []attachment {
 			hasUnlisted[a.Network] = true
 		}
 	}
-	return slices.DeleteFunc(all, func(a attachment) bool { return !hasUnlisted[a.Network] && !v.canSee(a.task, a.Network) })
+	return slices.DeleteFunc(slices.Clone(all), func(a attachment) bool {
+		return !hasUnlisted[a.Network] && !v.canSee(a.task, a.Network)
+	})
 }
 
 func hasListedTask(s endpoints.Service) bool {

@@ -61,7 +61,7 @@ func (w *Worker) watchPeers(ctx context.Context) {
 				w.log.Warn("failed to apply the path MTU to the overlay", "err", err)
 			}
 			// The overlay is not at fault for a silent peer, and the report would arrive only after its return.
-			failed = slices.DeleteFunc(failed, func(id string) bool { return slices.Contains(silent, id) })
+			failed = slices.DeleteFunc(slices.Clone(failed), func(id string) bool { return slices.Contains(silent, id) })
 			unreachable := failures.record(w.cfg.Log.View(), failed, probed)
 			w.reach.unreachable.Store(&unreachable)
 		}

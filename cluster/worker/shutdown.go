@@ -201,6 +201,7 @@ func (t *stoppingTask) stop(ctx context.Context, rt Stopper) error {
 		}
 	}
 	position := func(c Container) int { return slices.Index(t.plan.StartOrder, c.Labels[labelContainer]) }
+	t.containers = slices.Clone(t.containers)
 	slices.SortFunc(t.containers, func(a, b Container) int { return position(b) - position(a) })
 	var all []containerStop
 	for _, c := range t.containers {

@@ -65,7 +65,7 @@ func (c *cli) completeFirst(names func(ctx context.Context) []string) cobra.Comp
 		}
 		ctx, cancel := context.WithTimeout(cmp.Or(cmd.Context(), context.Background()), completeLimit)
 		defer cancel()
-		return slices.Compact(names(ctx)), cobra.ShellCompDirectiveNoFileComp
+		return slices.Compact(slices.Clone(names(ctx))), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 

@@ -72,7 +72,7 @@ func (c *cli) bindExec(cmd *cobra.Command, o *execOptions, run func(context.Cont
 			if err := cmd.Flags().Parse(args[1:]); err != nil {
 				return exitCode{exitExec, err}
 			}
-			args = append(args[:1], cmd.Flags().Args()...)
+			args = append([]string{args[0]}, cmd.Flags().Args()...)
 		}
 		o.task, o.req.Command = args[0], args[1:]
 		if len(o.req.Command) > 0 && o.req.Command[0] == "--" { // flags end at the target, so the separator is left

@@ -91,9 +91,9 @@ func (c *cli) addSubjects(ctx context.Context, t *table, stack string) {
 	if len(subjects) == 0 {
 		return
 	}
-	t.columns = slices.Insert(t.columns, 1, "SUBJECT")
+	t.columns = slices.Insert(slices.Clip(t.columns), 1, "SUBJECT")
 	for i, id := range t.names {
-		t.rows[i] = slices.Insert(t.rows[i], 1, text(fmt.Sprintf("%.50s", subjects[id])))
+		t.rows[i] = slices.Insert(slices.Clip(t.rows[i]), 1, text(fmt.Sprintf("%.50s", subjects[id])))
 	}
 }
 

@@ -321,7 +321,9 @@ func (c *cli) awaitRun(ctx context.Context, op api.Operation) ([]reconcile.TaskS
 			return false, fmt.Errorf("job %s/%s was removed during the wait", op.Stack, op.Service)
 		}
 		svc, begun := st.Stacks[0].Services[i], len(runs) > 0
-		runs = slices.DeleteFunc(svc.Tasks, func(t reconcile.TaskStatus) bool { return t.Request != op.ID || t.Desired == state.DesiredStop })
+		runs = slices.DeleteFunc(slices.Clone(svc.Tasks), func(t reconcile.TaskStatus) bool {
+			return t.Request != op.ID || t.Desired == state.DesiredStop
+		})
 		switch {
 		case len(runs) == 0 && begun:
 			return false, fmt.Errorf("the run was replaced or removed: see `gitopsctl events %s`", op.Stack)
@@ -382,7 +384,9 @@ func (c *cli) jobLogs(ctx context.Context, name, run string, o logsOptions) erro
 	if err != nil {
 		return err
 	}
-	i, last := len(j.runs)-1, slices.DeleteFunc(slices.Clone(j.runs), func(t reconcile.TaskStatus) bool { return t.Earlier })
+	i, last := len(j.runs)-1, slices.DeleteFunc(slices.Clone(j.runs), func(t reconcile.TaskStatus) bool {
+		return t.Earlier
+	})
 	switch {
 	case run != "":
 		if i = slices.IndexFunc(j.runs, func(t reconcile.TaskStatus) bool { return strconv.Itoa(t.Gen) == run || t.ID == run }); i < 0 {

@@ -48,7 +48,7 @@ func (c *cli) render(ctx context.Context, o renderOptions, stack string) error {
 		return err
 	}
 	isOther := func(name string) bool { return stack != "" && name != "" && name != stack }
-	problems := slices.DeleteFunc(b.Problems, func(p manifest.Problem) bool { return isOther(p.Stack) })
+	problems := slices.DeleteFunc(slices.Clone(b.Problems), func(p manifest.Problem) bool { return isOther(p.Stack) })
 	var names []string
 	for _, found := range b.Found {
 		names = append(names, found.Name)

@@ -91,7 +91,7 @@ func loadWithin(ctx context.Context, opts render.Options) (*manifest.Bundle, err
 		isSelected[f.Name] = true
 	}
 	b.Stacks = slices.DeleteFunc(b.Stacks, func(s manifest.Stack) bool { return !isSelected[s.Name] })
-	b.Problems = slices.DeleteFunc(b.Problems, func(p manifest.Problem) bool {
+	b.Problems = slices.DeleteFunc(slices.Clone(b.Problems), func(p manifest.Problem) bool {
 		if p.Stack == "" {
 			return p.Severity != manifest.Error && !manifest.IsWithin(p.File, dir)
 		}

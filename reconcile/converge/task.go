@@ -15,6 +15,7 @@ type taskPlanner struct {
 	a   *Assignment
 	mem Memory
 	all []Container // every container of the task, any attempt
+	//inplace:ok it is collected for one task
 	cur []Container // the newest attempt, without finished containers
 	// complete means that no container of the newest attempt is missing.
 	complete bool

@@ -161,6 +161,8 @@ func (s Service) servesUnchecked(v *state.View, t Task) bool {
 
 // dropDuplicatePorts leaves each port to the publication with the highest standing and priority. One that loses all its
 // ports stays if other nodes may still forward them to its local tasks.
+//
+//inplace:ok it filters the new publications of its caller
 func dropDuplicatePorts(all []Publication) []Publication {
 	ranked := make([]*Publication, len(all))
 	for i := range all {

@@ -91,6 +91,7 @@ func (m *machine) dropStoppedLocally(slot Slot) (found bool) {
 // orderStateful orders a stateful service's slots. The lowest empty slot is filled once all before
 // it serve. Updates go from the last slot to the first.
 func (m *machine) orderStateful(waiting []Slot) []Slot {
+	waiting = slices.Clone(waiting)
 	slices.Reverse(waiting)
 	well := true // all earlier slots serve
 	for _, slot := range m.in.Slots {

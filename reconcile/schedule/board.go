@@ -44,9 +44,10 @@ type node struct {
 	index      int
 	freeCPU    manifest.CPU
 	freeMemory manifest.Bytes
-	generic    map[string]int64           // taken
-	ports      map[manifest.Port][]holder // sorted by service; more than one only while a task waits for another to leave
-	tasks      int
+	generic    map[string]int64 // taken
+	//inplace:ok the board keeps each list sorted
+	ports map[manifest.Port][]holder // sorted by service; more than one only while a task waits for another to leave
+	tasks int
 
 	replicas int32 // tasks of the query's service
 	fails    int32 // recent failures of the query's service

@@ -17,6 +17,7 @@ type query struct {
 	// fresh holds the nodes of the class that have no task or failure of the service and have not
 	// refused it.
 	fresh set
+	//inplace:ok it never leaves the query
 	known []int32 // nodes with a task of the service or a failure
 	local set     // nodes that have the service's images; nil if there are none
 

@@ -47,8 +47,8 @@ func newConverter(r *stackReader, project *types.Project, vars *variables.Set) *
 
 // part is one Compose service during the conversion. Its service has exactly one container at first.
 type part struct {
-	service   manifest.Service
-	join      string // the service whose network it shares; it becomes a container of that service's tasks
+	service   manifest.Service //inplace:ok it is being built, and nothing else has it yet
+	join      string           // the service whose network it shares; it becomes a container of that service's tasks
 	compose   types.ServiceConfig
 	extension *extension.Service
 }

@@ -48,6 +48,7 @@ func (d *diagnostics) add(line []byte) string {
 	text := terminalCode.ReplaceAllString(cmp.Or(m.Error.Message, m.Message, string(line)), "")
 	text = strings.Join(strings.Fields(text), " ")
 	if text != "" {
+		//inplace:ok the receiver is the list of one command
 		*d = append((*d)[:min(len(*d), keepFirst)], text)
 	}
 	return text

@@ -265,7 +265,7 @@ const maxLine = 64 << 20
 // lineWriter calls handle for each complete line.
 type lineWriter struct {
 	handle func([]byte)
-	rest   []byte
+	rest   []byte //inplace:ok a private buffer
 }
 
 func (w *lineWriter) Write(p []byte) (int, error) {

@@ -63,6 +63,8 @@ func Concerns(e Evidence) []Concern {
 }
 
 // LowerPreviews keeps the problems of previews from failing the status of the cluster.
+//
+//inplace:ok it edits and reorders its argument
 func LowerPreviews(all []Concern) {
 	for i := range all {
 		all[i].limitPreview(SeverityWarning)

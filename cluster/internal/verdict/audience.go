@@ -30,7 +30,7 @@ func IsNotice(c Concern) bool { return c.Kind == ConcernFeature || c.named != ni
 // affect the listed stacks remain.
 func (a Audience) Select(all []Concern, listed []reconcile.StackStatus) []Concern {
 	if !a.IsScoped && !a.IsOneStack {
-		all = slices.DeleteFunc(all, func(c Concern) bool { return c.Inherited })
+		all = slices.DeleteFunc(slices.Clone(all), func(c Concern) bool { return c.Inherited })
 		attributeCauses(all)
 		return all
 	}

@@ -119,6 +119,7 @@ func newStackConcern(kind ConcernKind, subject string, severity Severity, why st
 
 func isError(c Concern) bool { return c.Severity.AtLeast(SeverityError) }
 
+//inplace:ok sorting its argument is its job
 func sortConcerns(all []Concern) {
 	slices.SortStableFunc(all, func(a, b Concern) int {
 		return cmp.Or(b.Severity.rank()-a.Severity.rank(), a.kindRank()-b.kindRank())

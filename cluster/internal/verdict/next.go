@@ -266,6 +266,7 @@ func (c *Concern) addSteps(own, culprit *reconcile.StackStatus) {
 			c.Steps = append(c.Steps, step)
 		}
 	}
+	c.Steps = slices.Clone(c.Steps)
 	slices.SortStableFunc(c.Steps, func(a, b Step) int { return strings.Index(c.Next, a.command()) - strings.Index(c.Next, b.command()) })
 }
 

@@ -316,6 +316,7 @@ func ObsoleteCheckpoints(all []state.Copy) []state.Copy {
 		}
 		return 1
 	}
+	all = slices.Clone(all)
 	slices.SortStableFunc(all, func(a, b state.Copy) int { return cmp.Compare(rank(a), rank(b)) })
 	return all[:max(0, len(all)-keptCheckpoints+1)]
 }

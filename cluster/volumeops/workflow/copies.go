@@ -239,7 +239,9 @@ func withCopies(v *state.View, snapshots []Part, copies []state.Copy) []Part {
 	lacksCopy := func(vol state.Volume) bool {
 		return !slices.ContainsFunc(copies, func(c state.Copy) bool { return c.Volume.Node == vol.Node && Contains(c.Volume, vol) })
 	}
-	parts := slices.DeleteFunc(snapshots, func(p Part) bool { return !slices.ContainsFunc(p.Volumes, lacksCopy) })
+	parts := slices.DeleteFunc(slices.Clone(snapshots), func(p Part) bool {
+		return !slices.ContainsFunc(p.Volumes, lacksCopy)
+	})
 	for _, c := range copies {
 		if !slices.ContainsFunc(parts, func(p Part) bool { return p.has(c.Volume) }) {
 			parts = append(parts, CopyPart(v, &c))

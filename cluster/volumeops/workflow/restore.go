@@ -67,11 +67,11 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 	point := findPoint(v, name, target)
 	for i := range point.Parts { // no update has changed what is only read
 		part := &point.Parts[i]
-		part.Volumes = slices.DeleteFunc(part.Volumes, func(vol state.Volume) bool {
+		part.Volumes = slices.DeleteFunc(slices.Clone(part.Volumes), func(vol state.Volume) bool {
 			return len(part.Policy.Include) > 0 && isOnlyRead(v, vol)
 		})
 	}
-	parts := withoutDuplicates(slices.DeleteFunc(point.Parts, func(p Part) bool { return p.Snapshot.ID == "" }))
+	parts := withoutDuplicates(slices.DeleteFunc(slices.Clone(point.Parts), func(p Part) bool { return p.Snapshot.ID == "" }))
 	relocate(v, parts)
 	if parts = withCopies(v, parts, copiesFor(v, stack, target)); len(parts) == 0 {
 		return op, plan, explainNoData(v, name, target)

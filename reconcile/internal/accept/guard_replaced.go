@@ -61,7 +61,7 @@ func (a *acceptance) replacedFiles(written volumes.WrittenFiles, was, now manife
 	if err != nil {
 		return []string{written.Source}
 	}
-	return slices.DeleteFunc(changed, func(name string) bool {
+	return slices.DeleteFunc(slices.Clone(changed), func(name string) bool {
 		return !slices.Contains(written.Binary, volumes.WrittenFileID(name))
 	})
 }

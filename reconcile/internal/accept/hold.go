@@ -47,7 +47,7 @@ const (
 
 // findings collects what a guard finds in one stack.
 type findings struct {
-	texts  []string
+	texts  []string //inplace:ok they are collected for one guard
 	stacks []string // the stacks that its services come from
 }
 

@@ -59,7 +59,7 @@ func dropUnusedWorkCopies(v *state.View, stack *manifest.Stack) {
 	for i := range stack.Services {
 		for k := range stack.Services[i].Containers {
 			c := &stack.Services[i].Containers[k]
-			c.Nested = slices.DeleteFunc(c.Nested, isUnused)
+			c.Nested = slices.DeleteFunc(slices.Clone(c.Nested), isUnused)
 			c.Mounts = slices.Clone(c.Mounts)
 			for j, m := range c.Mounts {
 				c.Mounts[j].Checkout = m.Checkout && !isUnused(m)
@@ -127,6 +127,7 @@ func (n *nesting) keepWritable(old, c *manifest.Container) (problems []manifest.
 			}
 		}
 	}
+	c.Nested = slices.Clone(c.Nested)
 	slices.SortStableFunc(c.Nested, func(a, b manifest.Mount) int { return strings.Compare(a.Target, b.Target) })
 	return problems
 }

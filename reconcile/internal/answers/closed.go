@@ -71,7 +71,7 @@ func AcceptClosedPorts(v *state.View, stack string) (item state.Item, accepted [
 			accepted = append(accepted, state.Site{URL: name, Stack: stack, Service: spec.Name, Answer: state.AnswerRefused})
 		}
 		if len(svc.AcceptedPorts) > len(entry.Value.AcceptedPorts) {
-			slices.Sort(svc.AcceptedPorts)
+			svc.AcceptedPorts = slices.Sorted(slices.Values(svc.AcceptedPorts))
 			item = append(item, state.Put(key, entry.Version, svc))
 		}
 	}

@@ -200,7 +200,7 @@ func joinMentions(prefix string, mentions []string) string {
 		return ""
 	}
 	if len(mentions) > maxMentions {
-		mentions = append(mentions[:maxMentions], "so do others")
+		mentions = append(mentions[:maxMentions:maxMentions], "so do others")
 	}
 	return prefix + strings.Join(mentions, ", and ")
 }

@@ -25,7 +25,8 @@ type Revision struct {
 	predecessors map[string][]data.User // by the key of a new service
 	deployed     []data.User
 	sight        Sight
-	arrivals     []data.User // the new services that CountUnreplaced has not used up
+	//inplace:ok each is used up once
+	arrivals []data.User // the new services that CountUnreplaced has not used up
 }
 
 // Rendered returns a stack of the revision, or nil if it is missing or does not render.

@@ -181,6 +181,7 @@ func (t *tying) findLosses() (losses []loss) {
 	return losses
 }
 
+//inplace:ok it filters holdings that were just listed
 func without(all, others []Holding) []Holding {
 	if slices.Equal(all, others) {
 		return nil

@@ -65,7 +65,7 @@ func isCaddyPreamble(d directive) bool {
 // caddySites returns the site blocks of a file. A single one needs no braces.
 func caddySites(file []directive) []directive {
 	isUnknown := func(d directive) bool { return d.name == unknownValue && !d.hasBlock } // a variable for more settings
-	file = slices.DeleteFunc(slices.DeleteFunc(file, isCaddyPreamble), isUnknown)
+	file = slices.DeleteFunc(slices.DeleteFunc(slices.Clone(file), isCaddyPreamble), isUnknown)
 	if len(file) > 0 && !file[0].hasBlock {
 		return []directive{{name: file[0].name, args: file[0].args, block: file[1:]}}
 	}

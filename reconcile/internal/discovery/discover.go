@@ -98,6 +98,8 @@ func (s source) hostsByDefault(m *member) []host {
 }
 
 // withoutIgnored removes the hosts that their service or their proxy exempts.
+//
+//inplace:ok it filters targets that were just listed
 func (s source) withoutIgnored(all []Target) []Target {
 	for _, m := range s {
 		for _, name := range m.spec.IgnoredHosts {

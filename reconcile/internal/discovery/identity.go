@@ -37,6 +37,8 @@ func TrialID(id, task string) string { return id + "@" + task }
 func (t *Target) Receiver() string { return cmp.Or(t.Proxy, t.Service) }
 
 // identify adds the sites of a source to the catalog.
+//
+//inplace:ok the catalog takes the targets over
 func (c *Catalog) identify(v *state.View, name string, all []Target) {
 	// A service that has no node yet comes last, because it is separate from none.
 	slices.SortStableFunc(all, func(a, b Target) int {

@@ -94,7 +94,7 @@ func describeList(prefix string, items []string, rest string) string {
 		return ""
 	}
 	if more := len(items) - maxListed; more > 0 {
-		items = append(items[:maxListed], state.Count(more, rest))
+		items = append(items[:maxListed:maxListed], state.Count(more, rest))
 	}
 	return prefix + strings.Join(items, ", ")
 }
@@ -136,7 +136,7 @@ func withHeldChanges(steps []plan.Step, v *state.View, in accept.Intake, now pla
 		own := slices.DeleteFunc(slices.Clone(resumed.Steps), func(s plan.Step) bool { return !isOwn(s) })
 		if at := slices.IndexFunc(own, plan.Step.Changes); at >= 0 {
 			wait := stepLike(own[at], plan.ActWait, own[at].Cause, held[name])
-			steps = slices.Concat(slices.DeleteFunc(steps, isOwn), []plan.Step{wait}, own)
+			steps = slices.Concat(slices.DeleteFunc(slices.Clone(steps), isOwn), []plan.Step{wait}, own)
 		}
 	}
 	return steps, err

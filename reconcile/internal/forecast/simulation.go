@@ -40,7 +40,7 @@ func (d *DryRun) unplaced() (keys []string) {
 
 // placements returns the nodes of a service's new tasks, ordered by slot.
 func (d *DryRun) placements(key string) []plan.Placement {
-	out := d.Places[key]
+	out := slices.Clone(d.Places[key])
 	slices.SortFunc(out, func(a, b plan.Placement) int { return cmp.Compare(a.Slot, b.Slot) })
 	return out
 }

@@ -41,9 +41,10 @@ type Schedule struct {
 // cronRun is one run of Schedule.Decide.
 type cronRun struct {
 	Schedule
-	plan    *plan.Plan
-	svc     *state.Service
-	target  *manifest.Service
+	plan   *plan.Plan
+	svc    *state.Service
+	target *manifest.Service
+	//inplace:ok they are collected for one decision
 	tasks   []rollout.Task  // by generation
 	changed map[string]bool // IDs of the tasks to write
 	item    state.Item

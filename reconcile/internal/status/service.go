@@ -407,6 +407,7 @@ func scheduleStatus(st *ServiceStatus, svc state.Service, sched *manifest.Schedu
 	if svc.Ticks != nil {
 		st.Next = svc.Ticks.Next
 	}
+	st.Tasks = slices.Clone(st.Tasks)
 	slices.SortFunc(st.Tasks, func(a, b TaskStatus) int { return cmp.Compare(a.Gen, b.Gen) })
 	last := LastRun(st.Tasks)
 	again := slices.IndexFunc(st.Tasks, func(t TaskStatus) bool {

@@ -30,9 +30,11 @@ func (s Set) Other(name string) string {
 func (s Set) Add(name string, by int) Set {
 	at, found := slices.BinarySearchFunc(s, name, func(e Entry, name string) int { return cmp.Compare(e.Name, name) })
 	if !found {
+		//inplace:ok like append, Add returns the set that replaces its receiver
 		s = slices.Insert(s, at, Entry{Name: name})
 	}
 	if s[at].n += by; s[at].n == 0 {
+		//inplace:ok like append, Add returns the set that replaces its receiver
 		s = slices.Delete(s, at, at+1)
 	}
 	return s
