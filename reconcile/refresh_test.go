@@ -170,7 +170,9 @@ func testRefreshRunsAwaitedJobsFirst(t *testing.T) {
 	}
 }
 
-func TestRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) { inBothFormats(t, testRefreshKeepsTheOldDigestAfterAFailedJob) }
+func TestRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) {
+	inBothFormats(t, testRefreshKeepsTheOldDigestAfterAFailedJob)
+}
 
 func testRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -202,7 +204,9 @@ func testRefreshKeepsTheOldDigestAfterAFailedJob(t *testing.T) {
 	}
 }
 
-func TestRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) { inBothFormats(t, testRefreshInterruptsNoJobAndKeepsTheirOrder) }
+func TestRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) {
+	inBothFormats(t, testRefreshInterruptsNoJobAndKeepsTheirOrder)
+}
 
 func testRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) {
 	r := newReleaseWorld(t, "")
@@ -228,7 +232,9 @@ func testRefreshInterruptsNoJobAndKeepsTheirOrder(t *testing.T) {
 	r.expectDigests("web", "v3")
 }
 
-func TestRefreshOfAJobAloneRunsNothing(t *testing.T) { inBothFormats(t, testRefreshOfAJobAloneRunsNothing) }
+func TestRefreshOfAJobAloneRunsNothing(t *testing.T) {
+	inBothFormats(t, testRefreshOfAJobAloneRunsNothing)
+}
 
 func testRefreshOfAJobAloneRunsNothing(t *testing.T) {
 	r := newMigratedShop(t, migratingShop)
@@ -265,7 +271,9 @@ func TestPullPolicyRunsAwaitedJobsFirst(t *testing.T) {
 
 const shopWithWorker = migratingShop + "\n  worker ends:main after=migrate:completed"
 
-func TestWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) { inBothFormats(t, testWaitingServicesGetTheDigestThatTheirJobRan) }
+func TestWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) {
+	inBothFormats(t, testWaitingServicesGetTheDigestThatTheirJobRan)
+}
 
 func testWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) {
 	r := newMigratedShop(t, shopWithWorker)
@@ -280,7 +288,9 @@ func testWaitingServicesGetTheDigestThatTheirJobRan(t *testing.T) {
 	r.expectDigests("worker", "v3")
 }
 
-func TestRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) { inBothFormats(t, testRefreshIsNotBlamedForTheImageThatItRepairs) }
+func TestRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) {
+	inBothFormats(t, testRefreshIsNotBlamedForTheImageThatItRepairs)
+}
 
 func testRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) {
 	r := newMigratedShop(t, shopWithWorker)
@@ -298,7 +308,9 @@ func testRefreshIsNotBlamedForTheImageThatItRepairs(t *testing.T) {
 	r.expectDigests("worker", "v3")
 }
 
-func TestRemovingADigestResolvesTheTag(t *testing.T) { inBothFormats(t, testRemovingADigestResolvesTheTag) }
+func TestRemovingADigestResolvesTheTag(t *testing.T) {
+	inBothFormats(t, testRemovingADigestResolvesTheTag)
+}
 
 func testRemovingADigestResolvesTheTag(t *testing.T) {
 	const stack = "shop\n  web ends:main"
@@ -311,7 +323,9 @@ func testRemovingADigestResolvesTheTag(t *testing.T) {
 	r.expectDigests("web", "fixed")
 }
 
-func TestRefreshNamesATagThatWasRolledBack(t *testing.T) { inBothFormats(t, testRefreshNamesATagThatWasRolledBack) }
+func TestRefreshNamesATagThatWasRolledBack(t *testing.T) {
+	inBothFormats(t, testRefreshNamesATagThatWasRolledBack)
+}
 
 func testRefreshNamesATagThatWasRolledBack(t *testing.T) {
 	r := newReleaseWorld(t, "shop\n  web web:1")
@@ -323,7 +337,9 @@ func testRefreshNamesATagThatWasRolledBack(t *testing.T) {
 	r.expectText(r.refresh("", "v2"), want)
 }
 
-func TestRefreshSaysThatItSkipsCanarySteps(t *testing.T) { inBothFormats(t, testRefreshSaysThatItSkipsCanarySteps) }
+func TestRefreshSaysThatItSkipsCanarySteps(t *testing.T) {
+	inBothFormats(t, testRefreshSaysThatItSkipsCanarySteps)
+}
 
 func testRefreshSaysThatItSkipsCanarySteps(t *testing.T) {
 	r := newReleaseWorld(t, "shop\n  web ends:main replicas=3 canary=1,promote")

@@ -56,17 +56,6 @@ func (j *job) openSnapshot(
 	return repo, s, nil
 }
 
-func (j *job) verify(ctx context.Context, part workflow.Part) error {
-	repo, s, err := j.openSnapshot(ctx, part)
-	if err != nil {
-		return err
-	}
-	if err := repo.Dump(ctx, s.ID, "/", j); err != nil {
-		return fmt.Errorf("snapshot %.8s cannot be read completely: %w", s.ID, err)
-	}
-	return nil
-}
-
 // openRestorable returns a part's snapshot if the backup policy can restore it.
 func (j *job) openRestorable(ctx context.Context, part workflow.Part) (*restic.Repository, api.Snapshot, error) {
 	repo, s, err := j.openSnapshot(ctx, part)

@@ -26,7 +26,7 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress, untouche
 		if p.End == api.EndDeployed {
 			deployed[p.Stack] = &ends[i]
 		}
-		if p.Reason.ID == reconcile.ReasonCheckpointSkipped && !slices.Contains(untouched, p.Stack) {
+		if isNote(p.Reason) && !slices.Contains(untouched, p.Stack) {
 			c.noteWrapped(p.Stack + ": " + p.Reason.Message)
 		}
 	}

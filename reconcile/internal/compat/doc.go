@@ -97,6 +97,7 @@
 //
 //   - Log formats 2 to 9: [UnsupportedKey] blocks a stack that some node could not read. state.Command.Adapt leaves
 //     out the other fields that have a `since` tag. The constants in reconcile/state/format.go gate the rest.
+//   - Log format 12: a refresh overwrites the digests of the running specs (format12.go in reconcile/internal/images).
 //   - Log format 8: [deferJobRules] leaves out what makes a Kubernetes Job wait for all its containers and run once.
 //   - Log format 4: data.ExclusionOf and reconcile.DataGates work without reported image volumes.
 //   - Up to 0.3.0, messages had no cause codes, and nodes compared their text. Package sentence has those texts and

@@ -279,12 +279,13 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 }
 
 // adviseOnPause says how to end a service's paused rollout. A stack can return only to another commit that it has
-// deployed.
+// deployed, or to its digests before a refresh.
 func adviseOnPause(v *state.View, key string) string {
 	name := lookup.StackName(key)
 	stack := lookup.Stack(v, name)
-	hasEarlierCommit := stack.Stable != nil && stack.Stable.Revision != stack.Outcome.Revision
-	if !hasEarlierCommit || stack.Pinned != nil || stack.Outcome.Trigger.Kind != "" {
+	hasEarlierCommit := stack.Stable != nil && stack.Stable.Revision != stack.Outcome.Revision && stack.Outcome.Trigger.Kind == ""
+	isRefresh := stack.Stable != nil && stack.Outcome.Trigger.Digests != ""
+	if !hasEarlierCommit && !isRefresh || stack.IsRollback() {
 		return adviseRollback("abort " + key)
 	}
 	switch restore := restoreFor(v, key); {
