@@ -47,9 +47,9 @@ func IsSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 		}
 		svc, _ := v.Services.Get(key)
 		if updates := svc.Value.Target != want && svc.Value.Bad != want; updates && !isTaken && !stack.IsRollback() {
-			old := v.Specs.Ref(svc.Value.Target)
-			pending = pending || old == nil || runsNewCode(&old.Value.Service, next) &&
-				images.EffectOf(v, stack.Name, svc.Value.Target, next) == manifest.Replace
+			old := v.FindSpec(svc.Value.Target)
+			isRestarted := images.EffectOf(v, stack.Name, svc.Value.Target, next) == manifest.Replace
+			pending = pending || old == nil || runsNewCode(old, next) && (isRestarted || images.ChangesOnlyNextRun(old, next))
 		}
 		rollingBack = rollingBack || svc.Value.Step == state.StepRollback
 	}
