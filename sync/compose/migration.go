@@ -18,7 +18,7 @@ func (c *converter) noteUnawaitedMigrations() {
 	}
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
-		if !s.Job() || s.Schedule != nil || c.isAwaited(s.Name) || c.isHook(s.Name) || !c.looksLikeMigration(s.Name) {
+		if !s.Job() || s.Schedule != nil || c.isOrderedJob(s.Name) || !c.looksLikeMigration(s.Name) {
 			continue
 		}
 		effect := "new versions start without it"
@@ -31,9 +31,15 @@ func (c *converter) noteUnawaitedMigrations() {
 	}
 }
 
-func (c *converter) isHook(name string) bool {
-	h := c.Out.Hooks
-	return h != nil && slices.Contains([]string{h.PreDeploy, h.PostDeploy, h.OnFailure}, name)
+// isOrderedJob reports whether a job is a hook, or is awaited through depends_on or a later wave.
+func (c *converter) isOrderedJob(name string) bool {
+	if h := c.Out.Hooks; h != nil && slices.Contains([]string{h.PreDeploy, h.PostDeploy, h.OnFailure}, name) {
+		return true
+	}
+	awaitsIt := func(d manifest.Dependency) bool { return d.Service == name && d.Condition == manifest.Completed }
+	return c.isAwaited(name) || slices.ContainsFunc(c.Out.Services, func(s manifest.Service) bool {
+		return slices.ContainsFunc(s.DependsOn, awaitsIt)
+	})
 }
 
 func (c *converter) looksLikeMigration(name string) bool {
