@@ -275,7 +275,8 @@ func (c *cli) watchEnds(ctx context.Context, source, stack string, after uint64,
 			return err
 		})
 		if errors.Is(err, errEnough) {
-			ends, err = early, nil
+			ends = early
+			return nil
 		}
 		return err
 	})

@@ -40,7 +40,9 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress, untouche
 	down := map[string]api.Concern{}
 	for stack, p := range deployed {
 		if now := st.VerdictOf(stack); now.End == api.EndDeployed && now.Revision == p.Revision {
-			p.Desired, p.Updated, p.Ready = now.Desired, now.Updated, now.Ready // tasks may have started meanwhile
+			p.Desired = now.Desired
+			p.Updated = now.Updated
+			p.Ready = now.Ready // tasks may have started meanwhile
 		}
 		if failure := st.VerdictOf(stack).Failure; failure != nil {
 			down[stack] = *failure
