@@ -21,6 +21,7 @@ type dryRun struct {
 // decideLateServicesLast models that services without a place try again after others have freed resources.
 func (s *stackRun) decideLateServicesLast() {
 	lateness := func(name string) int { return slices.Index(s.dry.late, state.ServiceKey(s.name, name)) }
+	//inplace:ok the order was built for this decision
 	slices.SortStableFunc(s.order, func(a, b string) int { return lateness(a) - lateness(b) })
 }
 

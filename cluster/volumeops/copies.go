@@ -99,8 +99,11 @@ func (j *job) stageCopy(ctx context.Context, part workflow.Part) (workflow.Snaps
 	err := j.eachPlace(part, func(p *place) error {
 		j.keeper.lockOf(j.op.Stack).Lock() // a new checkpoint may displace this one
 		defer j.keeper.lockOf(j.op.Stack).Unlock()
-		e, isKnown := j.keeper.store.Get(part.Copy, p.vol)
-		if !isKnown || e.IsPartial || !e.IsUsable() {
+		e, err := j.keeper.store.Load(part.Copy, p.vol)
+		if err != nil {
+			return err
+		}
+		if e.IsPartial || !e.IsUsable() {
 			return fmt.Errorf("copy %s no longer exists", part.Copy)
 		}
 		staged.ReplacesNothing = !exists(p.path)
@@ -115,7 +118,7 @@ func (j *job) stageCopy(ctx context.Context, part workflow.Part) (workflow.Snaps
 		if err := cmp.Or(p.prepare(), checkSpace(p.work, e.Bytes)); err != nil {
 			return err
 		}
-		err := withReserve(ctx, p.work, func(ctx context.Context) error {
+		err = withReserve(ctx, p.work, func(ctx context.Context) error {
 			return copies.WithPath(e.Path, func(data string) error {
 				return new(filetree.Mirror).Update(ctx, data, p.file(stagedName), filetree.Pass{})
 			})
@@ -139,8 +142,8 @@ func (j *job) listOldData(ctx context.Context, part workflow.Part) error {
 	j.keeper.lockOf(j.op.Stack).Lock()
 	defer j.keeper.lockOf(j.op.Stack).Unlock()
 	err := j.eachPlace(part, func(p *place) error {
-		if exists(p.file(journalName)) { // an unfinished exchange has replaced only some entries
-			return nil
+		if has, err := p.find(journalName); err != nil || has[journalName] { // an exchange has replaced only some entries
+			return err
 		}
 		c := j.keeper.newCopy(state.CopyReplaced, j.localVolume(p))
 		c.ID = j.op.ID
@@ -157,7 +160,11 @@ func (j *job) listOldData(ctx context.Context, part workflow.Part) error {
 		if j.op.Kind == workflow.Move {
 			c.Kind = state.CopyMoved
 		}
-		if _, isListed := j.keeper.store.Get(c.ID, c.Volume); !isListed && exists(c.Path) {
+		hasData, err := isPresent(c.Path)
+		if err != nil {
+			return err
+		}
+		if _, isListed := j.keeper.store.Get(c.ID, c.Volume); !isListed && hasData {
 			c.Bytes = sizeOf(ctx, c.Path)
 			if err := j.keeper.store.Put(copies.Entry{Copy: c}); err != nil {
 				return err
@@ -186,9 +193,9 @@ func (j *job) localVolume(p *place) state.Volume {
 
 // markRestored keeps a later rollback from restoring a copy again. After a failed update, its data is of no further use.
 func (j *job) markRestored(part workflow.Part, vol state.Volume) error {
-	e, isKnown := j.keeper.store.Get(part.Copy, vol)
-	if !isKnown || j.op.IsAbandoned || e.Taken.After(part.Snapshot.Time) { // a retry may have taken it again
-		return nil
+	e, err := j.keeper.store.Load(part.Copy, vol)
+	if e.ID == "" || j.op.IsAbandoned || e.Taken.After(part.Snapshot.Time) { // a retry may have taken it again
+		return err
 	}
 	if j.op.Undoes != "" && copies.RemoveData(&e.Copy) == nil {
 		e.Path = ""

@@ -44,6 +44,7 @@ func certificateConcerns(stacks map[string]*reconcile.StackStatus) (all []Concer
 // certificateConcern takes its severity and its title from the worst certificate of some sites.
 func certificateConcern(subject string, sites []state.Site) Concern {
 	rank := func(site state.Site) int { return map[bool]int{false: 1}[site.HasCertificateError()] }
+	sites = slices.Clone(sites)
 	slices.SortStableFunc(sites, func(a, b state.Site) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.URL, b.URL)) })
 	worst := sites[0]
 	c := newStackConcern(ConcernFeature, subject, SeverityWarning, state.Reason{ID: ReasonSiteCertificate, Message: describeCertificates(sites)})

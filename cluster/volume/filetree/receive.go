@@ -96,7 +96,10 @@ func (p *receiving) receiveEntry(e entry) error {
 	at, kind := filepath.Join(p.root, e.Path), e.Meta.Kind()
 	p.kinds[e.Path] = kind
 	var st unix.Stat_t
-	exists := unix.Lstat(at, &st) == nil
+	if err := unix.Lstat(at, &st); err != nil && !errors.Is(err, unix.ENOENT) {
+		return os.NewSyscallError("lstat", err)
+	}
+	exists := st.Mode != 0
 	reusable := st.Mode&unix.S_IFMT == kind && (kind == unix.S_IFDIR || e.Patch)
 	if exists && !reusable {
 		if err := os.RemoveAll(at); err != nil {
