@@ -48,6 +48,8 @@
 //	nodeloss.go, evacuate.go, rebalance.go, spread.go, priority.go   why a task moves
 //	handover_tasks.go            a removed service stops for its successor
 //	handover_ports.go            a port moves while both services run
+//	update_steps.go              which updates run canary or blue-green steps
+//	rotate_stable.go             secrets that change during those steps reach the stable version
 //	rollback_service.go          one service returns to its stable spec
 //	rollback_stack.go            the whole stack returns to its stable release, and the causes of that
 //	keep.go                      what has left Git serves until the rest of its commit is deployed

@@ -98,6 +98,7 @@ var stackSteps = []decisionStep[stackRun]{
 // concludeSteps draw the consequences of the services' rollouts. After a rollback, the next plan continues.
 var concludeSteps = []decisionStep[stackRun]{
 	{do: (*stackRun).requestUndos, dryRun: skips},
+	{endIf: (*stackRun).rotateStableRelease, dryRun: skips},
 	{do: (*stackRun).trackUndone, dryRun: skips},
 	{endIf: (*stackRun).rollBackForServices, dryRun: skips},
 	{do: (*stackRun).pruneAndCheckAnswers},

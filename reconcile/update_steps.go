@@ -2,7 +2,6 @@ package reconcile
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
@@ -108,67 +107,3 @@ func (s *serviceRun) selectSteps(svc, before *state.Service) {
 	}
 }
 
-// rotateStableSpec gives new secrets to the tasks that the steps of an update hold on the stable spec. It reports whether
-// it has stored that spec again, which leaves the tasks to the next plan.
-func (s *serviceDraft) rotateStableSpec() bool {
-	svc := s.svc
-	before := &s.stored.Value
-	hasBegun := s.isKnown && svc.Target != before.Target
-	if !hasBegun || svc.SkipsSteps || !rollout.Canary(*svc, s.target) || s.v.Format < state.DigestsFormat {
-		return false
-	}
-	last := s.v.ServiceSpec(cmp.Or(before.Bad, before.Target))
-	stable := s.ix.entry(svc.Stable)
-	if stable == nil || deployment.ChangeOf(last, s.target) != deployment.NewValues {
-		return false
-	}
-	rotated := *stable
-	rotated.Service = withNewValues(&stable.Service, last, s.target, s.next.Outcome.Trigger.IsValue())
-	hash := manifest.Hash(&rotated.Service)
-	if hash == svc.Stable {
-		return false
-	}
-	if !s.v.Specs.Has(hash) {
-		s.item = append(s.item, state.Set(hash, rotated))
-	}
-	for _, c := range rotated.Service.Containers {
-		if digest := images.PinOf(s.v, s.name, svc.Stable, c.Name); digest != "" && c.Digest == "" {
-			s.item = append(s.item, state.Set(images.PinKey(s.name, hash, c.Name), state.Image{Ref: c.Image, Digest: digest}))
-		}
-	}
-	svc.FormerStable = cmp.Or(svc.FormerStable, svc.Stable)
-	svc.Stable = hash
-	if svc.FormerStable == hash { // the value was reverted
-		svc.FormerStable = ""
-	}
-	s.storeService()
-	s.plan.WakeAt(s.name, s.now.Log)
-	return true
-}
-
-// withNewValues returns a stable spec with the secrets that have changed from last to next. It keeps a secret that the
-// update itself changes in Git, unless the new values are stored outside Git.
-func withNewValues(stable, last, next *manifest.Service, isStoredValue bool) manifest.Service {
-	refOf := func(spec *manifest.Service, container, secret string) string {
-		if c := spec.Container(container); c != nil {
-			if at := slices.IndexFunc(c.Secrets, func(use manifest.SecretUse) bool { return use.Secret == secret }); at >= 0 {
-				return c.Secrets[at].Ref
-			}
-		}
-		return ""
-	}
-	rotated := *stable
-	rotated.Containers = slices.Clone(stable.Containers)
-	for i := range rotated.Containers {
-		c := &rotated.Containers[i]
-		c.Secrets = slices.Clone(c.Secrets)
-		for k, use := range c.Secrets {
-			old := refOf(last, c.Name, use.Secret)
-			ref := refOf(next, c.Name, use.Secret)
-			if ref != old && (use.Ref == old || isStoredValue) {
-				c.Secrets[k].Ref = ref
-			}
-		}
-	}
-	return rotated
-}

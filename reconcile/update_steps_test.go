@@ -246,3 +246,39 @@ func TestSecretTakesNoNewImagePastTheSteps(t *testing.T) {
 	r.deploy(steppedShop(steps, "ends:main", "2"), "")
 	r.expectVersions("3 ends:main/2")
 }
+
+func TestEndOfACanaryKeepsARotationForTheWholeStack(t *testing.T) {
+	shop := func(setting, secret string) string {
+		return "shop rollback=stack\n  web ends:main replicas=3 canary=1,promote secret=db@" + secret + setting +
+			"\n  api ends:main secret=db@" + secret + setting + "\n  worker ends:main secret=db@" + secret
+	}
+	for name, end := range map[string]func(*releaseWorld){
+		"abort": func(r *releaseWorld) {
+			r.do("abort shop/web", "")
+			r.expect("shop RolledBack")
+			r.deploy(shop("", "2"), "")
+		},
+		"rollback": func(r *releaseWorld) {
+			r.rollBack("")
+			r.expect("")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newReleaseWorld(t, shop("", "1"))
+			r.deploy(shop(" env.A=1", "1"), "shop open")
+			r.deploy(shop(" env.A=1", "2"), "shop open")
+			worker := r.tasksOf("worker")[0].ID
+			end(r)
+			for _, service := range []string{"web", "api", "worker"} {
+				for _, task := range r.tasksOf(service) {
+					if c := r.view().ServiceSpec(task.Spec).Main(); c.Secrets[0].Ref != "2" || c.Env["A"] != "" {
+						t.Errorf("%s has the secret %s and the variables %v", task.ID, c.Secrets[0].Ref, c.Env)
+					}
+				}
+			}
+			if id := r.tasksOf("worker")[0].ID; id != worker {
+				t.Errorf("%s has replaced %s", id, worker)
+			}
+		})
+	}
+}

@@ -30,6 +30,8 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		return state.Trigger{}
 	case release == last.Release && last.Trigger.IsValue():
 		return last.Trigger
+	case last.Trigger.Digests != "" && last.Kind == "" && a.src.Accepted == a.in.Bundle.Revision:
+		return last.Trigger // a value joins an unfinished refresh, as it joins an unfinished commit
 	}
 	before, _ := a.v.Rendered(last.Release)
 	isNewCommit := a.src.Accepted != a.in.Bundle.Revision
