@@ -123,8 +123,9 @@ func describePin(v *state.View, s *state.Stack) string {
 	for slices.ContainsFunc(older.History, isApplied) {
 		older.History = older.History[1:]
 	}
-	if o, found := reconcile.RollbackTarget(v, older, ""); found && len(older.History) < len(s.History) && o.Revision != s.Applied.Revision {
-		message += fmt.Sprintf("; to roll back further, run `gitopsctl rollback %s %.8s`", s.Name, o.Revision.Commit)
+	if o, found := reconcile.RollbackTarget(v, older, ""); found && len(older.History) < len(s.History) {
+		name := reconcile.RevisionName(s, state.Applied{Revision: o.Revision, Release: o.Release})
+		message += fmt.Sprintf("; to roll back further, run `gitopsctl rollback %s %.8s`", s.Name, name)
 	}
 	return message
 }

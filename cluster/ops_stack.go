@@ -71,7 +71,7 @@ func (l *leader) setTracking(ctx context.Context, op api.Operation) (api.Result,
 }
 
 // restartServices replaces the tasks of a service or stack according to the update policy. Jobs are
-// skipped, because they must not run twice. A service that awaits jobs and has a new digest is refreshed instead.
+// skipped, because they must not run twice. A service that has a new digest is refreshed instead.
 func (l *leader) restartServices(
 	ctx context.Context, op api.Operation, images []reconcile.ImageRef,
 ) (api.Result, error) {
@@ -88,9 +88,9 @@ func (l *leader) restartServices(
 	if err != nil {
 		refresh.Message = err.Error()
 	}
-	isRefreshed := func(service string) bool { return slices.Contains(refresh.Waiting, service) && !op.Fresh }
+	isRefreshed := func(service string) bool { return slices.Contains(refresh.Covered, service) && !op.Fresh }
 	var items []state.Item
-	if slices.ContainsFunc(refresh.Waiting, isRefreshed) && len(refresh.Changes) > 0 {
+	if slices.ContainsFunc(refresh.Covered, isRefreshed) && len(refresh.Changes) > 0 {
 		items = []state.Item{nil} // the refresh is added below
 	}
 	for key, e := range v.Services.Below(op.Stack + "/") {
@@ -124,7 +124,7 @@ func (l *leader) restartServices(
 		}
 	}
 	switch {
-	case len(items) == 0 && len(refresh.Waiting) > 0:
+	case len(items) == 0 && len(refresh.Covered) > 0:
 		return api.Result{}, api.Conflictf("%s", refresh.Message)
 	case len(items) == 0 && leaving != "":
 		return api.Result{}, api.Conflictf("%s has left Git and does not serve; revert its removal to run it again", leaving)

@@ -99,7 +99,7 @@ func (s *serviceRun) holdForPulledImages(
 		case m.Verb != rollout.Make || m.Held != nil:
 		case isUnresolved:
 			m.Ready = true
-			m.Why = plan.Reasonf(images.ReasonResolving, "resolves the image for the jobs that the service awaits")
+			m.Why = plan.Reasonf(images.ReasonResolving, "resolves the image before any task starts with it")
 		case awaitsJobs && m.Why.ID == rollout.ReasonMissing && s.mayRunStable(svc, target, m.Slot):
 			m.Held = &state.Kept{Spec: svc.Stable, Revision: svc.StableRevision}
 		case awaitsJobs:

@@ -306,3 +306,50 @@ func TestCommitAfterAFailedRefreshRunsNoHookWithItsDigest(t *testing.T) {
 	r.expect("")
 	r.expectDigests("web", "old")
 }
+
+func TestPullPolicyDoesNotResolveToARolledBackDigest(t *testing.T) {
+	const stack = "shop\n  web ends:main pull=always order=start-first"
+	r := newReleaseWorld(t, stack)
+	r.refresh("", "crashes-web")
+	r.expect("shop RolledBack")
+	r.deploy(stack+" env.A=1", "")
+	r.expectDigests("web", "old")
+	r.do("tag ends:main fixed", "")
+	r.deploy(stack+" env.A=2", "")
+	r.expectDigests("web", "fixed")
+}
+
+func TestAReleaseNamesOneRefreshOfACommit(t *testing.T) {
+	r := newReleaseWorld(t, movingShop)
+	names := map[string]string{}
+	applied := map[string]state.Applied{"old": *r.stack().Applied}
+	for _, digest := range []string{"v2", "v3"} {
+		r.refresh("", digest)
+		r.expect("")
+		applied[digest] = *r.stack().Applied
+	}
+	for digest, to := range applied {
+		names[digest] = reconcile.RevisionName(new(r.stack()), to)[:8]
+	}
+	for _, digest := range []string{"old", "v3", "v2"} {
+		r.rollBack(names[digest])
+		r.expect("")
+		r.expectDigests("worker", digest)
+	}
+}
+
+func TestRepeatedRollbackTriesAgain(t *testing.T) {
+	r := newReleaseWorld(t, "shop\n  web ends:1")
+	r.deploy("shop\n  web ends:2", "")
+	r.crashes = "shop/web"
+	r.rollBack("")
+	r.do("settle for=1s", "")
+	r.crashes = ""
+	r.expect("shop RolledBack")
+	r.rollBack("c1")
+	r.expect("")
+	r.expectDigests("web", "old")
+	if image := r.image(r.tasksOf("web")[0].Spec); image != "ends:1" {
+		t.Errorf("web runs %s", image)
+	}
+}

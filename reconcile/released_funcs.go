@@ -142,6 +142,10 @@ func PlanRefresh(v *state.View, req RefreshRequest, now time.Time) (RefreshResul
 	return operate.Refresh(v, req, now)
 }
 
+// RevisionName returns what a rollback must name to return to a release of a stack: its commit, or the release itself if
+// a refresh has deployed that commit again.
+func RevisionName(s *state.Stack, to state.Applied) string { return deployment.RevisionName(s, to) }
+
 // Unpin lets a stack follow Git again. The caller writes the stack in one item with the returned changes.
 func Unpin(v *state.View, s *state.Stack) state.Item { return operate.Unpin(v, s) }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -29,14 +30,7 @@ func (s *serviceDraft) rotateStableSpec() bool {
 	if deployment.ChangeOf(last, s.target) != deployment.NewValues {
 		return false
 	}
-	rotations := findRotations(last, s.target)
-	if s.next.Outcome.Trigger.IsValue() { // the stable spec never got a value that has failed since
-		sinceStable := findRotations(s.v.ServiceSpec(svc.Stable), s.target)
-		for _, secret := range state.Keys(rotations) {
-			rotations[secret] = sinceStable[secret]
-		}
-	}
-	hash, item := s.storeRotated(svc.Stable, rotations)
+	hash, item := s.storeRotated(svc.Stable, s.rotationsOfStable(last, s.target))
 	if hash == svc.Stable {
 		return false
 	}
@@ -46,6 +40,54 @@ func (s *serviceDraft) rotateStableSpec() bool {
 		svc.FormerStable = ""
 	}
 	s.item = append(s.item, item...)
+	s.storeService()
+	s.plan.WakeAt(s.name, s.now.Log)
+	return true
+}
+
+// rotationsOfStable returns what the stable spec needs of the secrets that have changed from last to next. A stored value
+// replaces whichever one that spec has. A value in Git does not replace another that only the update has changed.
+func (s *serviceDraft) rotationsOfStable(last, next *manifest.Service) map[string]rotation {
+	before := &s.stored.Value
+	isSameCommit := s.next.Applied.Revision == cmp.Or(before.BadRevision, before.Revision)
+	rotations := findRotations(last, next)
+	sinceStable := findRotations(s.v.ServiceSpec(s.svc.Stable), next)
+	for _, name := range state.Keys(rotations) {
+		isExternal := func(secret manifest.Secret) bool { return secret.Name == name && secret.External }
+		if isSameCommit || s.next.Outcome.Trigger.IsValue() || slices.ContainsFunc(s.release.Stack.Secrets, isExternal) {
+			rotations[name] = sinceStable[name]
+		}
+	}
+	return rotations
+}
+
+// rotateAbortedService gives new secrets only to the version that runs, if a user has aborted the one in Git. It reports
+// whether it did, which leaves the tasks to the next plan.
+func (s *serviceDraft) rotateAbortedService() bool {
+	svc := s.svc
+	isAborted := svc.Reason.ID == rollout.ReasonAborted || svc.BadReason.ID == rollout.ReasonAborted
+	if !isAborted || svc.Bad == s.want || svc.Step == state.StepRollback || s.v.Format < state.DigestsFormat {
+		return false
+	}
+	at := slices.IndexFunc(s.next.Undone, func(u state.Undone) bool { return u.Service == s.service && u.Spec == svc.Bad })
+	aborted := s.v.ServiceSpec(svc.Bad)
+	next := s.v.ServiceSpec(s.want)
+	if at < 0 || next.Job() || deployment.ChangeOf(aborted, next) != deployment.NewValues {
+		return false
+	}
+	if isOnlyValueAborted := deployment.ChangeOf(s.v.ServiceSpec(svc.Target), next)&^deployment.NewValues == 0; isOnlyValueAborted {
+		return false
+	}
+	hash, item := s.storeRotated(svc.Target, s.rotationsOfStable(aborted, next))
+	s.next.Undone = slices.Clone(s.next.Undone)
+	s.next.Undone[at].Spec = s.want
+	svc.Bad = s.want
+	if hash != svc.Target {
+		svc.Target = hash
+		svc.Stable = hash // as in a restart, a failure pauses it and the other tasks keep their value
+		transition.Begin(svc, s.now.Log)
+	}
+	s.item = item
 	s.storeService()
 	s.plan.WakeAt(s.name, s.now.Log)
 	return true

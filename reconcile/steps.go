@@ -30,6 +30,7 @@ var prepareSteps = []decisionStep[stackRun]{
 // serviceSteps run for each service, dependencies first.
 var serviceSteps = []decisionStep[serviceDraft]{
 	{endIf: (*serviceDraft).yieldToPreemption, dryRun: skips},
+	{endIf: (*serviceDraft).rotateAbortedService},
 	{endIf: (*serviceDraft).lacksTarget},
 	{do: (*serviceDraft).adoptTarget},
 	{endIf: (*serviceDraft).rotateStableSpec, dryRun: skips},

@@ -34,7 +34,6 @@ var stepRules = []struct {
 	{(*steppedUpdate).hasOnlyNewValues, (*steppedUpdate).skipSteps},
 	{(*steppedUpdate).isPlainRefresh, (*steppedUpdate).skipSteps},
 	{(*steppedUpdate).followsSkippedSteps, (*steppedUpdate).skipSteps},
-	{(*steppedUpdate).rotatesAfterSwitch, (*steppedUpdate).skipSteps},
 	{(*steppedUpdate).rotatesCanary, (*steppedUpdate).keepStep},
 }
 
@@ -54,13 +53,9 @@ func (u *steppedUpdate) followsSkippedSteps() bool {
 	return u.wasRolling && u.before.SkipsSteps && u.sinceLast&^deployment.NewValues == 0
 }
 
-func (u *steppedUpdate) isRotation() bool { return u.wasRolling && u.sinceLast == deployment.NewValues }
-
-func (u *steppedUpdate) rotatesAfterSwitch() bool {
-	return u.isRotation() && u.next.BlueGreen != nil && u.before.Stage >= len(rollout.Steps(u.next))-1
+func (u *steppedUpdate) rotatesCanary() bool {
+	return u.wasRolling && u.sinceLast == deployment.NewValues && u.next.BlueGreen == nil
 }
-
-func (u *steppedUpdate) rotatesCanary() bool { return u.isRotation() && u.next.BlueGreen == nil }
 
 // skipSteps updates all slots by the update policy. A blue-green rollout still starts all new tasks before it switches.
 func (u *steppedUpdate) skipSteps(svc *state.Service) {
@@ -80,6 +75,15 @@ func (u *steppedUpdate) keepStep(svc *state.Service) {
 // selectSteps sets the step at which the update that a service has just begun starts.
 func (s *serviceRun) selectSteps(svc, before *state.Service) {
 	svc.SkipsSteps = false
+	last := s.v.ServiceSpec(cmp.Or(before.Bad, before.Target))
+	hasSwitched := deployment.HasSwitched(before, last)
+	isThirdVersion := hasSwitched && svc.Target != svc.Stable &&
+		images.EffectOf(s.v, s.name, before.Target, s.v.ServiceSpec(svc.Target)) == manifest.Replace
+	if isThirdVersion { // its failure returns to the version that serves, not to the one that is kept
+		svc.Stable = before.Target
+		svc.StableRevision = before.Revision
+		svc.FormerStable = ""
+	}
 	stable := s.ix.spec(svc.Stable)
 	next := s.ix.spec(svc.Target)
 	if stable == nil || next == nil || len(rollout.Steps(next)) == 0 {
@@ -89,7 +93,6 @@ func (s *serviceRun) selectSteps(svc, before *state.Service) {
 		svc.Stage = len(rollout.Steps(next))
 		return
 	}
-	last := s.v.ServiceSpec(cmp.Or(before.Bad, before.Target))
 	u := steppedUpdate{
 		stack:       &s.next,
 		before:      before,
@@ -97,7 +100,7 @@ func (s *serviceRun) selectSteps(svc, before *state.Service) {
 		sinceStable: deployment.ChangeOf(stable, next),
 		sinceLast:   deployment.ChangeOf(last, next),
 		wasRolling:  deployment.IsRollingOut(before.Step) && before.Bad == "" && before.Stable != before.Target,
-		wasInSteps:  rollout.Canary(*before, last) && !before.SkipsSteps,
+		wasInSteps:  rollout.Canary(*before, last) && !before.SkipsSteps && !hasSwitched,
 	}
 	for _, rule := range stepRules {
 		if rule.applies(&u) {
@@ -106,4 +109,3 @@ func (s *serviceRun) selectSteps(svc, before *state.Service) {
 		}
 	}
 }
-

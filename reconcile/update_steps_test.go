@@ -282,3 +282,58 @@ func TestEndOfACanaryKeepsARotationForTheWholeStack(t *testing.T) {
 		})
 	}
 }
+
+func TestCorrectedSecretReachesBothVersions(t *testing.T) {
+	const steps = "canary=1,promote"
+	r := newReleaseWorld(t, steppedShop(steps, "ends:main", "1"))
+	r.do("commit c2", steppedShop(steps, "ends:2", "1"))
+	r.expect("shop open")
+	r.do("commit c2", steppedShop(steps, "ends:2", "bad"))
+	r.propose(r.decide())
+	if status := r.do("status", ""); strings.Contains(status, "promote") {
+		t.Errorf("a promotion is advised before the tasks have the value:\n%s", status)
+	}
+	r.expect("shop RolledBack")
+	r.expectText(r.do("status", ""), "a new value of db")
+	r.do("commit c2", steppedShop(steps, "ends:2", "2"))
+	r.expect("shop open")
+	r.expectVersions("1 ends:2/2, 2 ends:main/2")
+}
+
+func TestSecretBringsNoAbortedVersionBack(t *testing.T) {
+	for kind, steps := range steppedRollouts {
+		t.Run(kind, func(t *testing.T) {
+			r := newReleaseWorld(t, steppedShop(steps, "ends:main", "1"))
+			r.deploy(steppedShop(steps, "ends:2", "1"), "shop open")
+			r.do("abort shop/web", "")
+			r.expect("shop RolledBack")
+			r.deploy(steppedShop(steps, "ends:2", "2"), "")
+			r.expectVersions("3 ends:main/2")
+			r.deploy(steppedShop(steps, "ends:2", "bad"), "shop Stalled")
+			r.deploy(steppedShop(steps, "ends:2", "3"), "")
+			r.expectVersions("3 ends:main/3")
+			r.do("retry shop", "")
+			r.expect("shop open")
+			r.promoteAll()
+			r.expectVersions("3 ends:2/3")
+		})
+	}
+}
+
+func TestFailureDuringKeepReturnsToTheVersionThatServes(t *testing.T) {
+	const steps = "blue-green=0s,10m"
+	r := newReleaseWorld(t, steppedShop(steps, "ends:1", "1"))
+	r.deploy(steppedShop(steps, "ends:main", "1"), "shop open")
+	r.expectVersions("3 ends:main/1, 3 idle ends:1/1")
+	r.deploy(steppedShop(steps, "crash:3", "1"), "shop RolledBack")
+	r.expectVersions("3 ends:main/1")
+}
+
+func TestRefreshDuringKeepSkipsTheSteps(t *testing.T) {
+	const steps = "blue-green=0s,10m"
+	r := newReleaseWorld(t, steppedShop(steps, "ends:1", "1"))
+	r.deploy(steppedShop(steps, "ends:main", "1"), "shop open")
+	r.refresh("", "v2")
+	r.expect("")
+	r.expectVersions("3 v2/1")
+}

@@ -443,6 +443,9 @@ type DataRollback struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// From is the revision to which another rollback with data can return, if there is one.
 	From manifest.Revision `json:"from,omitzero"`
+	// Name and FromName select Revision and From in a rollback. After a refresh, they are releases instead of commits.
+	Name     string `json:"name,omitempty"`
+	FromName string `json:"fromName,omitempty"`
 }
 
 // VolumeCopyRequest asks the old node of a moving volume for the next pass of the copy.

@@ -35,7 +35,7 @@ func TestHungProxyIsOneAlarm(t *testing.T) {
 		e.Stacks[1].Outcome = e.Stacks[0].Outcome
 		e.Stacks[1].Health = e.Stacks[0].Health
 		for _, n := range r.receive(state.New().View(), e) {
-			got = append(got, n.Stack+" "+string(n.Kind))
+			got = append(got, n.Stack+" "+n.Kind)
 		}
 	}
 	if !slices.Equal(got, []string{"edge degraded", "edge recovered"}) {

@@ -533,7 +533,8 @@ func (f fakeFreezer) Pause(ctx context.Context, _ []string, _ time.Duration, wor
 
 	ctx, expire := withExpiry(ctx)
 	defer expire()
-	defer s.setStall(s.setStall(expire))
+	previous := s.setStall(expire)
+	defer func() { s.setStall(previous) }()
 	if s.duringPause != nil {
 		s.duringPause(expire)
 	}

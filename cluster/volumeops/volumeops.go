@@ -188,9 +188,10 @@ func (s *service) rollBackStacks(ctx context.Context, l control.Leader) error {
 		if op.Phase != workflow.RollingBack || op.Abort != "" || op.IsRolledBack(v) {
 			continue
 		}
+		stack, _ := v.Stacks.Get(op.Stack)
 		_, err := s.Backend.Operate(ctx, api.Operation{
 			ID: "volume-" + id, Kind: api.OpRollback, Actor: op.Actor, Stack: op.Stack, Force: true, // the data goes back too
-			Revision: op.Rollback.Revision.Commit, Reason: "the data is being restored, by " + op.Actor,
+			Revision: reconcile.RevisionName(&stack.Value, *op.Rollback), Reason: "the data is being restored, by " + op.Actor,
 		})
 		switch {
 		case op.IsRolledBack(l.View()):

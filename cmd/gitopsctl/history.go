@@ -18,9 +18,10 @@ func (c *cli) historyCmd() *cobra.Command {
 		Use:   "history STACK",
 		Short: "Show the revision history of a stack",
 		Long: `Show the outcome of each revision of a stack, newest first. You can pass any of them to
-rollback. If the newest revision of the source is not being deployed, it comes first, with the
-reason. A new secret, variable or image has a row of its own. If the newest one failed, the log
-tail of the failed task follows; -o json also has those of earlier failures.
+rollback, or the RELEASE of -o wide where several share a commit. If the newest revision of the
+source is not being deployed, it comes first, with the reason. A new secret, variable or image has a
+row of its own. If the newest one failed, the log tail of the failed task follows; -o json also has
+those of earlier failures.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl history shop",

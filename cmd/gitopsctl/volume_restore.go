@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -154,7 +155,7 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, parti
 	if err := c.confirmDataLoss(ctx, loss, yes); err != nil {
 		return err
 	}
-	op.Revision = plan.Revision.Commit
+	op.Revision = cmp.Or(plan.Name, plan.Revision.Commit)
 	if err := c.runVolumeOperation(ctx,
 		api.RollBackWithData.With(op, api.VolumeOperationRef{ID: plan.Backup, Partial: len(plan.Lacks) > 0})); err != nil {
 		return err
@@ -165,7 +166,7 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, parti
 		if len(plan.Lacks) > 0 { // the way back lacks the same data
 			flags += " --partial"
 		}
-		c.note("to undo this rollback, run `gitopsctl rollback %s %.8s %s`", op.Stack, plan.From.Commit, flags)
+		c.note("to undo this rollback, run `gitopsctl rollback %s %.8s %s`", op.Stack, cmp.Or(plan.FromName, plan.From.Commit), flags)
 	}
 	return nil
 }

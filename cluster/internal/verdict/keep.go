@@ -43,7 +43,10 @@ func hasSwitched(v *state.View, svc *state.Service, status reconcile.ServiceStat
 	target := v.ServiceSpec(svc.Target)
 	isLastStep := target.BlueGreen != nil && rollout.Canary(*svc, target) && svc.Stage == len(rollout.Steps(target))-1
 	isRunning := svc.Step != state.StepPaused && svc.Halted == nil && len(svc.Failed) == 0
-	hasTraffic := slices.Contains(svc.Aside, svc.Stable) && !slices.Contains(svc.Aside, svc.Target) && len(svc.Withheld) == 0
+	isOtherServing := slices.ContainsFunc(status.Tasks, func(t reconcile.TaskStatus) bool {
+		return t.Desired == state.DesiredRun && t.Spec != svc.Target && !slices.Contains(svc.Aside, t.Spec)
+	})
+	hasTraffic := !isOtherServing && !slices.Contains(svc.Aside, svc.Target) && len(svc.Withheld) == 0
 	serves := status.Ready >= status.Desired && status.Down.ID == "" && servesTarget(v, status)
 	return isLastStep && isRunning && hasTraffic && serves
 }

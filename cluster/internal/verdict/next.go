@@ -142,7 +142,7 @@ func (f failure) next() string {
 
 func (f failure) String() string {
 	if f.FromDigest != f.ToDigest {
-		return f.Service + ", to the new image " + FamiliarName(strings.TrimSuffix(f.To+"@"+f.ToDigest, "@"))
+		return f.Service + ", to the new image " + FamiliarName(f.To+"@"+f.ToDigest)
 	}
 	if f.From == f.To {
 		return f.Service + ", with the same image " + FamiliarName(f.To)

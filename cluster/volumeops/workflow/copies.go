@@ -174,15 +174,12 @@ func rollbackCommandFor(v *state.View, c *state.Copy) string {
 		}
 		return "gitopsctl volume recover " + c.ID
 	}
-	op, plan, err := PlanRollback(v, c.Stack, o.Revision.Commit)
-	if err != nil || len(plan.Lacks) > 0 {
+	stack, _ := applied(v, c.Stack)
+	name := reconcile.RevisionName(stack, state.Applied{Revision: o.Revision, Release: o.Release})
+	if _, plan, err := PlanRollback(v, c.Stack, name); err != nil || len(plan.Lacks) > 0 {
 		return ""
 	}
-	wanted := releaseImages(v, &v.Releases.Ref(o.Release).Value)
-	if !hasImages(v, &v.Releases.Ref(op.Rollback.Release).Value, wanted) { // the commit names a later refresh
-		return ""
-	}
-	return fmt.Sprintf("gitopsctl rollback %s %.8s --with-data", c.Stack, o.Revision.Commit)
+	return fmt.Sprintf("gitopsctl rollback %s %.8s --with-data", c.Stack, name)
 }
 
 // copiesFor returns, for each volume, the data that the images of an earlier deployment last wrote. It ignores copies

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file plans restores, and rollbacks that include data.
@@ -80,12 +81,14 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 	op.Rollback = &state.Applied{Revision: target.Revision, Release: target.Release}
 	oldest := slices.MinFunc(parts, func(a, b Part) int { return a.Snapshot.Time.Compare(b.Snapshot.Time) })
 	plan = api.DataRollback{Backup: cmp.Or(oldest.Copy, point.ID), Revision: target.Revision, Time: oldest.Snapshot.Time}
+	plan.Name = reconcile.RevisionName(stack, *op.Rollback)
 	plan.Lacks = findLacks(v, &op, target)
 	plan.Warnings = warningsOf(v, &op)
 	changesImages := !hasImages(v, &v.Releases.Ref(target.Release).Value, op.Images)
 	runsApplied := hasImages(v, v.AppliedRelease(stack), op.Images)
 	if v.Format >= state.CopiesFormat && changesImages && runsApplied {
 		plan.From = stack.Applied.Revision
+		plan.FromName = reconcile.RevisionName(stack, *stack.Applied)
 	}
 	for _, e := range v.Volumes.All() {
 		if slices.ContainsFunc(op.volumes(), func(vol state.Volume) bool { return Contains(vol, e.Value) }) {
@@ -117,10 +120,23 @@ func findPoint(v *state.View, stack string, target state.Outcome) Operation {
 	return Operation{}
 }
 
-// IsRolledBack reports whether the stack is pinned to the operation's revision.
+// IsRolledBack reports whether the stack is pinned to the operation's revision, with the digests that it had. An earlier
+// rollback to it that has failed does not count.
 func (op *Operation) IsRolledBack(v *state.View) bool {
-	stack, _ := applied(v, op.Stack)
-	return stack.IsRollback() && stack.Applied.Revision.Commit == op.Rollback.Revision.Commit
+	stack, rel := applied(v, op.Stack)
+	if !stack.IsRollback() || stack.Applied.Revision.Commit != op.Rollback.Revision.Commit {
+		return false
+	}
+	hasFailedEarlier := stack.Outcome.Kind == state.RolledBack && stack.Outcome.Started.Before(op.Created)
+	target, _ := v.Releases.Get(op.Rollback.Release)
+	return !hasFailedEarlier && !slices.ContainsFunc(target.Value.Names(), func(name string) bool {
+		hash := target.Value.Services[name]
+		return slices.ContainsFunc(v.ServiceSpec(hash).Containers, func(c manifest.Container) bool {
+			want := reconcile.DigestOf(v, op.Stack, hash, c.Name)
+			have := reconcile.DigestOf(v, op.Stack, rel.Services[name], c.Name)
+			return want != "" && have != "" && want != have
+		})
+	})
 }
 
 // neededPoint returns the backup that a rollback with data restores by default, or an empty operation.
@@ -134,13 +150,13 @@ func neededPoint(v *state.View, name string) Operation {
 
 func rollbackTarget(v *state.View, stack *state.Stack, revision string) (state.Outcome, bool) {
 	if revision == "" && stack.IsRollback() && stack.Pinned.ID != reconcile.ReasonRolledBack { // the code is back already
-		revision = stack.Applied.Revision.Commit
+		revision = reconcile.RevisionName(stack, *stack.Applied)
 	}
 	if bump, found := lastBump(v, stack); revision == "" && found {
 		return bump, true
 	}
 	if revision == "" && stack.IsRollback() {
-		revision = stack.Applied.Revision.Commit
+		revision = reconcile.RevisionName(stack, *stack.Applied)
 	}
 	return reconcile.RollbackTarget(v, *stack, revision)
 }

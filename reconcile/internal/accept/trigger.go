@@ -23,6 +23,7 @@ const editBatch = 10 * time.Second
 // triggerOf returns what, other than a commit, has given the stack this release.
 func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release string) state.Trigger {
 	last, _ := deployment.Latest(old)
+	isUnfinished := last.Kind == "" || last.Kind == state.Stalled
 	switch {
 	case release == old.Wanted.Release:
 		return old.Wanted.Trigger
@@ -30,7 +31,7 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		return state.Trigger{}
 	case release == last.Release && last.Trigger.IsValue():
 		return last.Trigger
-	case last.Trigger.Digests != "" && last.Kind == "" && a.src.Accepted == a.in.Bundle.Revision:
+	case last.Trigger.Digests != "" && isUnfinished && a.src.Accepted == a.in.Bundle.Revision:
 		return last.Trigger // a value joins an unfinished refresh, as it joins an unfinished commit
 	}
 	before, _ := a.v.Rendered(last.Release)

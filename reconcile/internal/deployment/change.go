@@ -1,8 +1,10 @@
 package deployment
 
 import (
+	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -43,3 +45,13 @@ func KindOf(field manifest.Change) Change {
 
 // ShortDigest returns the start of a digest, for messages.
 func ShortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
+
+// RevisionName returns what a rollback must name to return to a release of a stack: its commit, or the release itself if
+// a refresh has deployed that commit again.
+func RevisionName(s *state.Stack, to state.Applied) string {
+	isRefresh := func(o state.Outcome) bool { return o.Revision == to.Revision && o.Trigger.Digests != "" }
+	if isRefresh(s.Outcome) || slices.ContainsFunc(s.History, isRefresh) {
+		return to.Release
+	}
+	return to.Revision.Commit
+}

@@ -1,6 +1,7 @@
 package deployment
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
@@ -105,4 +106,10 @@ func TasksOf(v *state.View, key string) []rollout.Task {
 		}
 	}
 	return out
+}
+
+// HasSwitched reports whether the target of a blue-green rollout gets all traffic, while the old tasks are still kept.
+func HasSwitched(svc *state.Service, target *manifest.Service) bool {
+	isLastStep := target.BlueGreen != nil && svc.Stage >= len(rollout.Steps(target))-1 && !slices.Contains(svc.Aside, svc.Target)
+	return isLastStep && IsRollingOut(svc.Step) && len(svc.Failed) == 0 && svc.Bad == "" && svc.Stable != svc.Target
 }

@@ -47,14 +47,14 @@ func RefreshPins(v *state.View, req Request, now time.Time) (r Result, err error
 	awaited := JobsBefore(v, req.Stack, req.Images, now)
 	for _, service := range state.Keys(awaited) {
 		r.Jobs = append(r.Jobs, awaited[service]...)
-		r.Waiting = append(r.Waiting, service)
+		r.Covered = append(r.Covered, service)
 	}
 	var refreshed, pinned []Ref
 	for i, ref := range req.Images {
 		if len(Pin(v, req.Stack, req.Images[i:i+1])) > 0 {
 			r.Replaced = append(r.Replaced, ref.Service)
 		}
-		if awaitsJobs := slices.Contains(r.Waiting, ref.Service); !req.IsRestart || awaitsJobs && !req.IsFresh {
+		if awaitsJobs := slices.Contains(r.Covered, ref.Service); !req.IsRestart || awaitsJobs && !req.IsFresh {
 			refreshed = append(refreshed, ref)
 		} else {
 			pinned = append(pinned, ref)

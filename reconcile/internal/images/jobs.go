@@ -130,7 +130,8 @@ func hasOtherDigests(v *state.View, stack string, job *state.Service, refreshes 
 }
 
 // Pulled returns the tags that the update of a service resolves again, without those that prove to be unchanged. A
-// digest is empty until a node has resolved it. It returns none once a task of the update may have started.
+// digest is empty until a node has resolved it. It returns none once a task of the update may have started, and
+// none if neither a job nor a rolled-back digest makes the update wait for the result.
 func Pulled(v *state.View, s *state.Stack, svc *state.Service, digestOf func(container string) string) (all []state.Refresh) {
 	if svc.Stable == svc.Target || s.Pinned != nil {
 		return nil
@@ -146,7 +147,8 @@ func Pulled(v *state.View, s *state.Stack, svc *state.Service, digestOf func(con
 			all = append(all, state.Refresh{Service: spec.Name, Container: c.Name, Image: c.Image, Digest: digest, At: svc.Started})
 		}
 	}
-	if len(all) == 0 || len(AwaitedJobs(v, s.Name, spec.Name)) == 0 {
+	mayBeRolledBack := slices.ContainsFunc(all, func(r state.Refresh) bool { return mayResolveRolledBack(s, r.Image) })
+	if len(all) == 0 || !mayBeRolledBack && len(AwaitedJobs(v, s.Name, spec.Name)) == 0 {
 		return nil
 	}
 	for _, t := range v.TasksOf(state.ServiceKey(s.Name, spec.Name)) {

@@ -90,6 +90,7 @@ func RecordDigests(v *state.View, t *rollout.Task, learnt map[string]bool) state
 			ref = c.Image
 		}
 		item = append(item, state.Set(key, state.Image{Ref: ref, Digest: t.Report.Images[name]}))
+		item = append(item, keepWorkingDigest(v, t, name)...)
 	}
 	return item
 }

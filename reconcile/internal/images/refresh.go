@@ -49,8 +49,8 @@ type Result struct {
 	Message string
 	// Replaced lists the services that get new tasks, and Jobs those that run first. Policy must allow both.
 	Replaced, Jobs []string
-	// Waiting lists the replaced services that await jobs. A restart leaves them to the refresh.
-	Waiting []string
+	// Covered lists the services whose tasks a restart can leave to the refresh.
+	Covered []string
 }
 
 // Base returns the release whose tags a refresh resolves: the applied one, or the failed one after an automatic rollback
@@ -95,6 +95,9 @@ func Move(v *state.View, req Request) (next manifest.Stack, moved []string, r Re
 	m.joinWaitingServices()
 	for _, name := range m.result.Replaced {
 		m.rerunJobsOf(name)
+		if !m.isInSteps(name) { // otherwise some tasks stay on the stable spec
+			m.result.Covered = append(m.result.Covered, name)
+		}
 	}
 	m.result.Message = cmp.Or(strings.Join(m.notes, "; "), m.req.idleMessage())
 	for _, ref := range m.moved {
@@ -195,15 +198,21 @@ func (m *mover) isPending(service string, c *manifest.Container) bool {
 	return c.Digest != "" && c.Digest != PinOf(m.v, m.stack.Name, stable, c.Name)
 }
 
+// isInSteps reports whether a service is trying a version that has yet to get the traffic of all clients.
+func (m *mover) isInSteps(service string) bool {
+	svc := lookup.Service(m.v, state.ServiceKey(m.stack.Name, service))
+	target := m.v.ServiceSpec(svc.Target)
+	return rollout.Canary(*svc, target) && !svc.SkipsSteps && !deployment.HasSwitched(svc, target)
+}
+
 // describeSteps returns the end of the note about a new digest of a service.
 func (m *mover) describeSteps(spec *manifest.Service, hasFailedInGit bool) string {
-	svc := lookup.Service(m.v, state.ServiceKey(m.stack.Name, spec.Name))
 	switch {
 	case hasFailedInGit:
 		return ", which tries its rolled-back change again"
 	case len(rollout.Steps(spec)) == 0 || m.req.IsCanary:
 		return ""
-	case rollout.Canary(*svc, m.v.ServiceSpec(svc.Target)) && !svc.SkipsSteps:
+	case m.isInSteps(spec.Name):
 		return ", only in the version that is being tried"
 	}
 	return " WITHOUT its canary or blue-green steps, which `gitopsctl refresh --canary` runs"
@@ -230,9 +239,8 @@ func (m *mover) joinWaitingServices() {
 
 // rerunJobsOf changes the jobs that a service awaits, unless their last run had the digests that they should have.
 func (m *mover) rerunJobsOf(service string) {
-	awaited := awaitedJobs(m.v, m.base, service)
 	var due []string
-	for _, name := range awaited {
+	for _, name := range awaitedJobs(m.v, m.base, service) {
 		job := m.next.Service(name)
 		last := lastRun(m.v, m.stack.Name, lookup.Service(m.v, state.ServiceKey(m.stack.Name, name)))
 		for _, c := range job.Containers {
@@ -253,9 +261,6 @@ func (m *mover) rerunJobsOf(service string) {
 				setDigest(job, m.edit(job, c.Name), want)
 			}
 		}
-	}
-	if len(awaited) > 0 {
-		m.result.Waiting = append(m.result.Waiting, service)
 	}
 	if due = slices.Compact(due); len(due) > 0 {
 		m.result.Jobs = append(m.result.Jobs, due...)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -74,4 +75,24 @@ func HasRolledBackDigest(v *state.View, s *state.Stack, refresh state.Trigger) b
 	return slices.ContainsFunc(RolledBack(v, s), func(r state.Refresh) bool {
 		return slices.Contains(references, r.Image+"@"+r.Digest)
 	})
+}
+
+// mayResolveRolledBack reports whether a tag may still point to a digest that a refresh was rolled back from.
+func mayResolveRolledBack(s *state.Stack, image string) bool {
+	return slices.ContainsFunc(s.RolledBackImages, func(r state.Refresh) bool { return r.Image == image })
+}
+
+// keepWorkingDigest returns the change that pins the stable digest, if a task that was only prepared to resolve its tag
+// has found one that was rolled back.
+func keepWorkingDigest(v *state.View, t *rollout.Task, container string) state.Item {
+	c := v.ServiceSpec(t.Spec).Container(container)
+	rolledBack := lookup.Stack(v, t.Stack).RolledBackImages
+	if c == nil || t.Why.ID != ReasonResolving || !isRolledBack(rolledBack, c.Image, t.Report.Images[container]) {
+		return nil
+	}
+	working := PinOf(v, t.Stack, lookup.Service(v, t.Key()).Stable, container)
+	if working == "" {
+		return nil
+	}
+	return state.Item{state.Set(PinKey(t.Stack, t.Spec, container), state.Image{Ref: c.Image, Digest: working})}
 }

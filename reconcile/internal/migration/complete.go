@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -99,7 +100,7 @@ func RestoreOf(v *state.View, c *state.Copy) Restore {
 		return o.Kind == state.CopyCheckpoint && !o.IsInterim && o.Created.After(c.Created)
 	}
 	if slices.ContainsFunc(state.CopiesOf(v, c.Stack), isNewer) {
-		r.Commit = before.Revision.Commit
+		r.Commit = deployment.RevisionName(lookup.Stack(v, c.Stack), state.Applied{Revision: before.Revision, Release: before.Release})
 	}
 	return r
 }

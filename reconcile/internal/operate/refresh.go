@@ -47,7 +47,8 @@ func Refresh(v *state.View, req images.Request, now time.Time) (images.Result, e
 		item = append(item, deployment.RestartRelocated(v, &stack, accept.ReleaseOf(&next), now)...)
 	}
 	deployment.Begin(&stack, state.Applied{Revision: base.Revision, Release: release}, trigger, now)
-	r.Changes = append(item, state.Put(req.Stack, e.Version, stack))
+	item = append(item, state.Put(req.Stack, e.Version, stack))
+	r.Changes = item
 	return r, nil
 }
 

@@ -3,6 +3,7 @@
 package operate
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -46,10 +47,14 @@ func Abort(v *state.View, stack, service string, why state.Reason, now time.Time
 
 // RollbackTarget returns the entry of a stack's history that a manual rollback selects. commit is a
 // prefix; if it is empty, the newest deployed entry that changes something is selected. One commit can
-// have several releases, because variables and secrets change, so a deployed entry precedes a newer failed one.
+// have several releases, because variables, secrets and digests change, so a deployed entry precedes a newer failed one.
+// The prefix of a release selects exactly that one.
 func RollbackTarget(v *state.View, stack state.Stack, commit string) (target state.Outcome, found bool) {
 	if commit == "" && lacksEarlierDigests(&stack) {
 		return target, false
+	}
+	if o, isNamed := findByRelease(v, &stack, commit); isNamed {
+		return o, true
 	}
 	// After a failure, a return to the same release ends the deployment that failed.
 	hasSucceeded := stack.Outcome.Kind == state.Deployed && stack.Pinned == nil
@@ -80,6 +85,20 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 		}
 	}
 	return target, found
+}
+
+// minReleasePrefix is the number of characters that name a release.
+const minReleasePrefix = 8
+
+// findByRelease returns the newest entry of the history whose release has a prefix.
+func findByRelease(v *state.View, s *state.Stack, prefix string) (state.Outcome, bool) {
+	for _, o := range s.History {
+		o.Release = cmp.Or(o.WorkingRelease(), o.Release)
+		if len(prefix) >= minReleasePrefix && strings.HasPrefix(o.Release, prefix) && v.Releases.Has(o.Release) {
+			return o, true
+		}
+	}
+	return state.Outcome{}, false
 }
 
 // hasRotatedStable reports whether the stable release has got new secrets during the steps of an unfinished update.
@@ -114,10 +133,18 @@ func RollBackStack(v *state.View, stack *state.Stack, to state.Applied, message 
 		svc := e.Value
 		keepsSpec := svc.Target == rel.Value.Services[key[len(stack.Name)+1:]]
 		isWritten := slices.ContainsFunc(item, func(c state.Change) bool { return c.Key == key })
-		if keepsSpec && deployment.HasFailed(&svc) && svc.Reason.ID != rollout.ReasonMigrating && svc.Bad == "" && !isWritten {
+		isRepeated := stack.IsRollback() && stack.Applied.Release == to.Release
+		switch {
+		case isWritten:
+			continue
+		case keepsSpec && deployment.HasFailed(&svc) && svc.Reason.ID != rollout.ReasonMigrating && svc.Bad == "":
 			deployment.Restart(&svc, now)
-			item = append(item, state.Put(key, e.Version, svc))
+		case isRepeated && svc.Bad == rel.Value.Services[key[len(stack.Name)+1:]] && svc.Bad != "": // now perhaps with its data
+			rollout.Retry(&svc)
+		default:
+			continue
 		}
+		item = append(item, state.Put(key, e.Version, svc))
 	}
 	images.Remember(v, stack)
 	if stack.Wanted.Trigger.Kind == state.TriggerImage && to.Release == stack.Wanted.Release { // a return is no refresh

@@ -469,7 +469,10 @@ func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *mani
 	if told != "" {
 		why.Message += "; " + told
 	}
+	hasKeptStep := !svc.StageAt.IsZero() && svc.StageAt.Before(svc.Started)
 	switch {
+	case svc.FormerStable != "" || hasKeptStep && st.Updated == 0 && st.Desired > 0:
+		why.Message += "; tasks are being replaced for a new secret"
 	case target.BlueGreen != nil && rollout.Steps(target)[svc.Stage].Promote && slices.Contains(svc.Aside, svc.Target):
 		return plan.Reasonf(rollout.ReasonPromote, "new version %s is ready and receives no traffic", svc.Revision).
 			Advise("run `gitopsctl promote %s/%s` to switch, or abort to discard it", st.Stack, st.Name)

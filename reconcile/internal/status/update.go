@@ -35,7 +35,7 @@ type Update struct {
 	From     string            `json:"from"` // the images are the same if something else has changed
 	To       string            `json:"to"`
 	Revision manifest.Revision `json:"revision"` // that has brought it
-	// FromDigest and ToDigest are set if a refresh has changed the digest of the same tag.
+	// FromDigest and ToDigest are set if the same tag has got another digest.
 	FromDigest string `json:"fromDigest,omitempty"`
 	ToDigest   string `json:"toDigest,omitempty"`
 	// Back is the commit that a rollback must name, because later ones have been deployed since.
@@ -126,20 +126,25 @@ func (u *Update) addImages(v *state.View, stack, from, to string) {
 	for i := range next.Containers {
 		c := &next.Containers[i]
 		was := old.Container(c.Name)
-		if was == nil || was.Reference() == c.Reference() {
+		if was == nil {
 			continue
 		}
-		u.From = was.Image
-		u.To = c.Image
-		if was.Image == c.Image {
-			u.FromDigest = images.PinOf(v, stack, from, c.Name)
-			u.ToDigest = images.PinOf(v, stack, to, c.Name)
+		ran := images.PinOf(v, stack, from, c.Name)
+		digest := images.PinOf(v, stack, to, c.Name)
+		hasTagMoved := was.Image == c.Image && ran != "" && digest != "" && ran != digest
+		if hasTagMoved {
+			u.FromDigest = ran
+			u.ToDigest = digest
 		}
-		return
+		if hasTagMoved || was.Image != c.Image {
+			u.From = was.Image
+			u.To = c.Image
+			return
+		}
 	}
 }
 
-// lastCommitWith returns the newest commit that has run a service with a spec, or "".
+// lastCommitWith names the newest deployment that has run a service with a spec, or "".
 func lastCommitWith(v *state.View, s *state.Stack, service, spec string) string {
 	at := slices.IndexFunc(s.History, func(o state.Outcome) bool {
 		return lookup.ReleaseByHash(v, o.WorkingRelease()).Services[service] == spec
@@ -147,7 +152,7 @@ func lastCommitWith(v *state.View, s *state.Stack, service, spec string) string 
 	if at < 0 {
 		return ""
 	}
-	return s.History[at].Revision.Commit
+	return deployment.RevisionName(s, state.Applied{Revision: s.History[at].Revision, Release: s.History[at].WorkingRelease()})
 }
 
 // firstRevisionWith returns the revision that brought a spec, if later ones have only tried it again.
