@@ -24,22 +24,21 @@ func TestRefreshFollowsMovedTagIfPolicyAllows(t *testing.T) {
 	for _, step := range []struct {
 		image, digest string
 		failure       api.Kind
-		restarts      uint64
+		released      string // what the latest deployment names
 	}{
-		{"sha256:a 1000", "sha256:a", 0, 0},
-		{"sha256:root", "sha256:a", api.Denied, 0},
-		{"", "sha256:a", api.Conflict, 0},
-		{"sha256:b 1000", "sha256:b", 0, 1},
+		{"sha256:a 1000", "sha256:a", 0, ""},
+		{"sha256:root", "sha256:a", api.Denied, ""},
+		{"", "sha256:a", api.Conflict, ""},
+		{"sha256:b 1000", "sha256:b", 0, "web:1@sha256:b"},
 	} {
 		registry.set("web:1", step.image)
 		_, err := r.Operate(t.Context(), api.Operation{Kind: api.OpRefresh, ID: api.NewRequestID(), Stack: "shop"})
 		if (err != nil || step.failure != 0) && api.KindOf(err) != step.failure {
 			t.Errorf("%+v: %v", step, err)
 		}
-		svc, _ := r.View().Services.Get("shop/web")
-		if got := reconcile.ImageRefs(r.View(), "shop", "")[0].Digest; got != step.digest ||
-			svc.Value.Restart != step.restarts {
-			t.Errorf("%+v: pinned %s after %d restarts", step, got, svc.Value.Restart)
+		released := r.View().Stacks.Ref("shop").Value.Outcome.Trigger.Digests
+		if got := reconcile.ImageRefs(r.View(), "shop", "")[0].Digest; got != step.digest || released != step.released {
+			t.Errorf("%+v: the digest is %s, and the deployment names %q", step, got, released)
 		}
 	}
 }

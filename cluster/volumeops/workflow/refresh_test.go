@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -25,7 +26,8 @@ func (w *world) refresh(service, digest string) {
 // expectDigest checks the digest of a service's running tasks and the one that a new task would get.
 func (w *world) expectDigest(service, want string) {
 	w.Helper()
-	got := []string{reconcile.ImageRefs(w.view(), "shop", service)[0].Digest}
+	target := w.view().Services.Ref("shop/" + service).Value.Target
+	got := []string{reconcile.DigestOf(w.view(), "shop", target, service)}
 	for id := range w.view().TasksOf("shop/" + service) {
 		if r, _ := w.view().Reports.Get(id); r.Value.Running() {
 			got = append(got, r.Value.Images[service])
@@ -36,10 +38,17 @@ func (w *world) expectDigest(service, want string) {
 	}
 }
 
+// inBothFormats runs a test with refreshes that are releases, and with those of the last format, which change a pin.
+func inBothFormats(t *testing.T, test func(t *testing.T, format int)) {
+	for _, format := range []int{state.DigestsFormat - 1, state.Format} {
+		t.Run(fmt.Sprint("format ", format), func(t *testing.T) { test(t, format) })
+	}
+}
+
 // newBlockedRefresh returns a world in which the stopped snapshot for a refresh of db has failed.
-func newBlockedRefresh(t *testing.T) *world {
+func newBlockedRefresh(t *testing.T, format int) *world {
 	t.Helper()
-	w := newWorld(t, manifest.Backup{BeforeUpdate: true}, shop+" env.A=1")
+	w := newWorldInFormat(t, format, manifest.Backup{BeforeUpdate: true}, shop+" env.A=1")
 	w.push("b", shop)
 	w.trace, w.fails = nil, Snapshotting
 	w.refresh("db", "new")
@@ -49,7 +58,11 @@ func newBlockedRefresh(t *testing.T) *world {
 }
 
 func TestRefreshKeepsTheOldDigestUntilASnapshotSucceeds(t *testing.T) {
-	w := newBlockedRefresh(t)
+	inBothFormats(t, testRefreshKeepsTheOldDigestUntilASnapshotSucceeds)
+}
+
+func testRefreshKeepsTheOldDigestUntilASnapshotSucceeds(t *testing.T, format int) {
+	w := newBlockedRefresh(t, format)
 	w.fails = ""
 	w.run(retryDelay)
 	w.expect("preparing snapshotting db:1", reconcile.Healthy)
@@ -62,16 +75,24 @@ func TestRefreshKeepsTheOldDigestUntilASnapshotSucceeds(t *testing.T) {
 }
 
 func TestRefreshWaitsWithoutARunningTask(t *testing.T) {
+	inBothFormats(t, testRefreshWaitsWithoutARunningTask)
+}
+
+func testRefreshWaitsWithoutARunningTask(t *testing.T, format int) {
 	for _, service := range []string{"db", "seed"} {
-		w := newWorld(t, manifest.Backup{BeforeUpdate: true}, shop+"\n  seed seed:1 job")
+		w := newWorldInFormat(t, format, manifest.Backup{BeforeUpdate: true}, shop+"\n  seed seed:1 job")
 		w.apply(state.Item{state.Holds.Set("shop/user", state.Hold{})})
 		w.run(0)
 		w.fails = Snapshotting
 		w.refresh(service, "new")
 		w.expectDigest(service, service+":1")
 		st, _ := reconcile.StatusOf(w.view(), "shop")
-		for _, s := range st.Services { // `rollout status --watch` waits for the step
-			if (s.Step == state.StepUpdating) != (s.Name == service) {
+		if _, isAwaited := reconcile.AwaitedGate(w.view(), w.view().Stacks.Ref("shop").Value); !isAwaited {
+			t.Errorf("the refresh of %s awaits no snapshot", service)
+		}
+		isRelease := format >= state.DigestsFormat // as after a commit, no update begins before the snapshot
+		for _, s := range st.Services {
+			if (s.Step == state.StepUpdating) != (s.Name == service && !isRelease) {
 				t.Errorf("during a refresh of %s, %s has the step %q", service, s.Name, s.Step)
 			}
 		}
@@ -82,7 +103,11 @@ func TestRefreshWaitsWithoutARunningTask(t *testing.T) {
 }
 
 func TestRefreshDuringASnapshotGetsItsOwn(t *testing.T) {
-	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
+	inBothFormats(t, testRefreshDuringASnapshotGetsItsOwn)
+}
+
+func testRefreshDuringASnapshotGetsItsOwn(t *testing.T, format int) {
+	w := newWorldInFormat(t, format, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
 	w.hangs = Snapshotting
 	w.refresh("db", "new")
 	w.refresh("db", "newer")
@@ -93,16 +118,27 @@ func TestRefreshDuringASnapshotGetsItsOwn(t *testing.T) {
 }
 
 func TestRestartWithANewDigestWaitsAndRestartsOnce(t *testing.T) {
-	w := newWorld(t, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
+	inBothFormats(t, testRestartWithANewDigestWaitsAndRestartsOnce)
+}
+
+func testRestartWithANewDigestWaitsAndRestartsOnce(t *testing.T, format int) {
+	w := newWorldInFormat(t, format, manifest.Backup{BeforeUpdate: true, Consistency: manifest.ConsistencyLive}, shop)
+	request := reconcile.RefreshRequest{Stack: "shop", Images: movedTag("db", "new"), IsRestart: true}
+	refresh, err := reconcile.PlanRefresh(w.view(), request, w.now.Log)
+	w.must(err)
 	svc := w.view().Services.Ref("shop/db").Value
 	svc.Restart, svc.Step, svc.Started = 1, state.StepUpdating, w.now.Log
-	w.apply(append(reconcile.PinImages(w.view(), "shop", movedTag("db", "new")), state.Set("shop/db", svc)))
+	w.apply(append(refresh.Changes, state.Set("shop/db", svc)))
 	w.run(0)
 	w.expect("snapshotting db:1", reconcile.Healthy)
 	w.expectDigest("db", "new")
 }
 
 func TestBlockedRefreshEnds(t *testing.T) {
+	inBothFormats(t, testBlockedRefreshEnds)
+}
+
+func testBlockedRefreshEnds(t *testing.T, format int) {
 	for name, tt := range map[string]struct {
 		act           func(*world)
 		trace, digest string
@@ -129,7 +165,7 @@ func TestBlockedRefreshEnds(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newBlockedRefresh(t)
+			w := newBlockedRefresh(t, format)
 			tt.act(w)
 			w.run(retryDelay)
 			w.expect(tt.trace, reconcile.Healthy)
