@@ -15,12 +15,21 @@ import (
 // findStoppedNeed returns [StackStatus.StoppedNeed].
 func (st *StackStatus) findStoppedNeed(v *state.View) string {
 	at := slices.IndexFunc(st.Sites, func(site state.Site) bool { return site.IsDown && site.URL == st.Down.Cause.Site })
-	if at < 0 {
+	if at < 0 || !hasStoppedService(v) { // the search reads all sites
 		return ""
 	}
 	needs := sites.Needs{Groups: &sites.Groups{View: v}}
 	needs.DatabasesOf = func(stack string, client *manifest.Service) []string { return migration.DatabasesOf(v, stack, client) }
 	return needs.FindStopped(&st.Sites[at])
+}
+
+func hasStoppedService(v *state.View) bool {
+	for _, e := range v.Services.All() {
+		if e.Value.Hold == state.HoldStopped {
+			return true
+		}
+	}
+	return false
 }
 
 // isUnroutedForNow reports whether a new site gets its proxy's own 404 page only because its service has no ready task,
