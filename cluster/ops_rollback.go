@@ -99,11 +99,7 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 		undone = reconcile.NotUndone(v, op.Stack, next.Applied.Release, to.Release)
 	}
 	undone += warnOfNewerData(v, op.Stack, to)
-	if isRefresh := next.Outcome.Trigger.Digests != ""; isRefresh || rendered == nil && next.Outcome.Trigger.IsValue() {
-		undone += "; this also undoes " + next.Outcome.Change()
-	} else if next.Outcome.Trigger.Kind == state.TriggerImage {
-		undone += "; unchanged tags keep their digests, because the last refresh has not recorded the earlier ones"
-	}
+	undone += describeUndoneChange(v, &next, to, rendered != nil)
 	pin := fmt.Sprintf("%s rolled it back to %s%s", op.Actor, to.Revision, describeReason(op))
 	item = append(item, reconcile.RollBackStack(v, &next, to, pin, l.Now().Log)...)
 	next.Pinned = new(next.Pinned.Advise("run `gitopsctl unpin %s` to sync from Git again", op.Stack))
@@ -113,6 +109,24 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	res.Revision = to.Revision
 	res.Source = next.Source
 	return res, err
+}
+
+// describeUndoneChange returns the end of a rollback's message, which names what it undoes apart from commits.
+func describeUndoneChange(v *state.View, s *state.Stack, to state.Applied, hasCurrentValues bool) (text string) {
+	trigger := s.Outcome.Trigger
+	switch {
+	case trigger.IsValue() && !hasCurrentValues:
+		return "; this also undoes " + trigger.String()
+	case trigger.Digests != "":
+		text = "; this also undoes " + trigger.String()
+	case trigger.Kind == state.TriggerImage:
+		text = "; unchanged tags keep their digests, because the last refresh has not recorded the earlier ones"
+	}
+	earlier, _ := reconcile.Rendered(v, to.Release)
+	if names := replacedSecrets(&earlier, new(admission.AppliedSpec(v, *s))); len(names) > 0 {
+		text += "; its tasks get the earlier value of " + state.ListSome(names)
+	}
+	return text
 }
 
 // describePin says where a stack is pinned, and how to go further back.

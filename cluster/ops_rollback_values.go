@@ -59,11 +59,17 @@ func haveValuesChanged(v *state.View, s *state.Stack, since state.Outcome) bool 
 		return o.Trigger.IsValue() && o.Kind == state.Deployed && o.Started.After(since.Started)
 	}
 	earlier, _ := reconcile.Rendered(v, since.Release)
-	current := admission.AppliedSpec(v, *s)
-	isReplaced := func(old manifest.Secret) bool {
-		return slices.ContainsFunc(current.Secrets, func(now manifest.Secret) bool {
-			return now.External && now.Name == old.Name && now.Ref != old.Ref
-		})
+	hasNewSecrets := len(replacedSecrets(&earlier, new(admission.AppliedSpec(v, *s)))) > 0
+	return isNewValue(s.Outcome) || slices.ContainsFunc(s.History, isNewValue) || hasNewSecrets
+}
+
+// replacedSecrets returns the names of the stored secrets that have another value than in an earlier version of a stack.
+func replacedSecrets(earlier, current *manifest.Stack) (names []string) {
+	for _, old := range earlier.Secrets {
+		isReplaced := func(now manifest.Secret) bool { return now.External && now.Name == old.Name && now.Ref != old.Ref }
+		if slices.ContainsFunc(current.Secrets, isReplaced) {
+			names = append(names, old.Name)
+		}
 	}
-	return isNewValue(s.Outcome) || slices.ContainsFunc(s.History, isNewValue) || slices.ContainsFunc(earlier.Secrets, isReplaced)
+	return names
 }

@@ -23,7 +23,6 @@ const editBatch = 10 * time.Second
 // triggerOf returns what, other than a commit, has given the stack this release.
 func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release string) state.Trigger {
 	last, _ := deployment.Latest(old)
-	isUnfinished := last.Kind == "" || last.Kind == state.Stalled
 	switch {
 	case release == old.Wanted.Release:
 		return old.Wanted.Trigger
@@ -31,11 +30,13 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		return state.Trigger{}
 	case release == last.Release && last.Trigger.IsValue():
 		return last.Trigger
-	case last.Trigger.Digests != "" && isUnfinished && a.src.Accepted == a.in.Bundle.Revision:
-		return last.Trigger // a value joins an unfinished refresh, as it joins an unfinished commit
 	}
 	before, _ := a.v.Rendered(last.Release)
 	isNewCommit := a.src.Accepted != a.in.Bundle.Revision
+	isRefreshUnfinished := last.Trigger.Digests != "" && (last.Kind == "" || last.Kind == state.Stalled)
+	if isRefreshUnfinished && (!isNewCommit || differsOnlyInValues(&before, spec)) {
+		return last.Trigger // a value joins it, as it joins an unfinished commit
+	}
 	editedAfter := a.unrenderedSince(last, isNewCommit)
 	if hasUndeployedCommit(old, last) {
 		if old.Stable == nil {

@@ -30,6 +30,8 @@ func NextStep(stack string, o state.Outcome) string {
 		return ""
 	case o.Trigger.IsValue():
 		return correctionOf(stack, o.Trigger) + "; if the value is right, " + retry
+	case o.Trigger.Digests != "" && o.Reason.ID != plan.ReasonRouteErrors:
+		return correctionOf(stack, o.Trigger) + "; if the image is right, " + retry
 	case o.Reason.ID == plan.ReasonRouteErrors:
 		return AdviseLogs(stack, o.Reason) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(stack, o.Reason)
 	case traits.Fault == state.FaultChange && traits.EndedBy == state.ByOperator && traits.Next(stack) != "":
