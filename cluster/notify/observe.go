@@ -376,7 +376,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		}
 	default:
 		subject, p.Recovery = noticePrefix+c.Reason+"/"+c.Stack+c.Node, resolvedPrefix+c.Title
-		p.Fingerprint = escalationOf(c)
+		p.Fingerprint = c.Occurrence
 		switch {
 		case c.Reason == api.ReasonSiteUnproven: // the title names no site
 			p.Recovery = resolvedPrefix + truncate(c.Cause, maxTitle*3/4)
@@ -389,14 +389,6 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		}
 	}
 	return subject, p
-}
-
-// escalationOf returns the fingerprint that makes the error of a certificate news after its warning, or "".
-func escalationOf(c api.Concern) string {
-	if c.Reason == verdict.ReasonSiteCertificate && c.Severity.AtLeast(api.SeverityError) {
-		return string(api.NotifySeverityError)
-	}
-	return ""
 }
 
 // lastCommitOf returns the commit that has changed or removed a stack.

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,5 +41,33 @@ func TestHungProxyIsOneAlarm(t *testing.T) {
 	}
 	if !slices.Equal(got, []string{"edge degraded", "edge recovered"}) {
 		t.Errorf("got %v", got)
+	}
+}
+
+func TestEachExpiredCertificateIsSentOnce(t *testing.T) {
+	r, now := receiver{}, time.Unix(1e9, 0)
+	first := state.SiteCertificate{Status: state.CertificateExpired, Expires: now}
+	second := state.SiteCertificate{Status: state.CertificateExpired, Expires: now.Add(time.Hour)}
+	var got []string
+	for _, certificates := range []map[string]state.SiteCertificate{
+		{"b.test": first},
+		{"a.test": first, "b.test": first}, // a wildcard
+		{"a.test": first, "b.test": first, "c.test": second},
+		{"c.test": second},
+	} {
+		now = now.Add(time.Hour)
+		e := shopWith("well", now)
+		site := e.Stacks[0].Sites[0]
+		e.Stacks[0].Sites = nil
+		for _, host := range state.Keys(certificates) {
+			site.URL, site.Certificate = host, certificates[host]
+			e.Stacks[0].Sites = append(e.Stacks[0].Sites, site)
+		}
+		for _, n := range r.receive(state.New().View(), e) {
+			got = append(got, n.Title)
+		}
+	}
+	if len(got) != 2 || !strings.Contains(got[0], "b.test has expired") || !strings.Contains(got[1], "c.test has expired") {
+		t.Errorf("got %q", got)
 	}
 }

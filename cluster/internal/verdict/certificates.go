@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -41,24 +42,36 @@ func certificateConcerns(stacks map[string]*reconcile.StackStatus) (all []Concer
 	return all
 }
 
-// certificateConcern takes its severity and its title from the worst certificate of some sites.
+// certificateConcern takes its severity and its title from the worst certificate of some sites, and among equals
+// from the latest to go bad.
 func certificateConcern(subject string, sites []state.Site) Concern {
 	rank := func(site state.Site) int { return map[bool]int{false: 1}[site.HasCertificateError()] }
 	sites = slices.Clone(sites)
-	slices.SortStableFunc(sites, func(a, b state.Site) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.URL, b.URL)) })
+	slices.SortStableFunc(sites, func(a, b state.Site) int {
+		return cmp.Or(rank(a)-rank(b), badSince(b).Compare(badSince(a)), cmp.Compare(a.URL, b.URL))
+	})
 	worst := sites[0]
 	c := newStackConcern(ConcernFeature, subject, SeverityWarning, state.Reason{ID: ReasonSiteCertificate, Message: describeCertificates(sites)})
 	c.Title = subject + ": the certificate of " + worst.URL + " " + certificateHeadlines[worst.Certificate.Status]
 	c.Action = "see `gitopsctl logs " + subject + "`, and renew the certificate or correct its path; if it is intended, " +
 		"run `gitopsctl check " + c.Stack + " --accept`"
+	c.Since = badSince(worst)
 	if worst.HasCertificateError() {
 		c.Severity = SeverityError
-	}
-	c.Since = worst.Certificate.MismatchedSince
-	if worst.Certificate.Status == state.CertificateExpired {
-		c.Since = worst.Certificate.Expires
+		c.Occurrence = worst.URL
+		if worst.Certificate.Status == state.CertificateExpired { // the hosts of one certificate are polled at different times
+			c.Occurrence = worst.Certificate.Expires.UTC().Format(time.RFC3339)
+		}
 	}
 	return c
+}
+
+// badSince returns when a site's certificate expired or ceased to match, or zero.
+func badSince(site state.Site) time.Time {
+	if site.Certificate.Status == state.CertificateExpired {
+		return site.Certificate.Expires
+	}
+	return site.Certificate.MismatchedSince
 }
 
 // describeCertificates states each problem once, because many hosts can share a certificate.

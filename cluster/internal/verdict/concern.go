@@ -85,6 +85,8 @@ type Concern struct {
 
 	// Inherited marks a stack's copy of its source's concern, for readers who do not see the source.
 	Inherited bool `json:"-"`
+	// Occurrence changes when the same concern has a new problem to report, such as another expired certificate.
+	Occurrence string `json:"-"`
 
 	advice           string   // the [state.Reason.Next] of Message
 	named            []string // the stacks that Message names, if there may be several

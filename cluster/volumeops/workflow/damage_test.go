@@ -61,7 +61,7 @@ func (w *world) expectHeld(when string, want ...bool) {
 			w.Errorf("%s, the temporary snapshot would stay", when)
 		}
 	}
-	isReported := slices.ContainsFunc(Notices(w.view(), w.now), func(n api.Notice) bool { return n.ID == reasonDamaged })
+	isReported := slices.ContainsFunc(Notices(w.view(), w.now), func(n api.Notice) bool { return n.ID == ReasonDamaged })
 	if !slices.Equal(got, want) || isReported != slices.Contains(want, true) {
 		w.Errorf("%s, held: %v, want %v; reported: %t", when, got, want, isReported)
 	}
