@@ -12,6 +12,9 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// ReasonCanary is given during a canary or blue-green step that needs no operator.
+const ReasonCanary = rollout.ReasonCanary
+
 // Routes that describe one stack, or preview an operation.
 var (
 	GetStackDetail = newEndpoint[StackQuery, StackDetail]("GET /v1/stack", RoleViewer, stackScope,

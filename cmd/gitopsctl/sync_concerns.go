@@ -49,11 +49,7 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress, untouche
 			p.Reason = failure.AsReason()
 		}
 	}
-	for _, concern := range st.Concerns { // a stopped service was left out, and so is not known to work
-		if concern.Reason == api.ReasonStopped && deployed[concern.Stack] != nil && !slices.Contains(untouched, concern.Stack) {
-			c.note("%s", concern.Message)
-		}
-	}
+	c.noteStopped(st.Concerns, func(stack string) bool { return deployed[stack] != nil && !slices.Contains(untouched, stack) })
 	concerns := slices.DeleteFunc(concernsFrom(st.Concerns, api.SeverityWarning), func(concern api.Concern) bool {
 		failure, isDown := down[concern.Stack]
 		return deployed[concern.Stack] == nil || isDown && (concern.CausedBy != "" || concern.AsReason() == failure.AsReason())
@@ -67,6 +63,15 @@ func (c *cli) confirmDeployed(ctx context.Context, ends []api.Progress, untouche
 		c.note("Unchanged stacks have %s; see `gitopsctl status`.", plural(count, "warning"))
 	}
 	return down, nil
+}
+
+// noteStopped names the stopped services of the changed stacks. They were left out, and so are not known to work.
+func (c *cli) noteStopped(concerns []api.Concern, isChanged func(stack string) bool) {
+	for _, concern := range concerns {
+		if concern.Reason == api.ReasonStopped && isChanged(concern.Stack) {
+			c.note("%s", concern.Message)
+		}
+	}
 }
 
 func hasFailure(st api.Status, stacks []string) bool {

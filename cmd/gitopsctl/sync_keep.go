@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -24,7 +23,7 @@ func outlastsTimeout(ctx context.Context, p api.Progress) bool {
 // endAtSwitch returns the progress as the ending of a deployment that has succeeded.
 func endAtSwitch(p api.Progress) api.Progress {
 	p.End = api.EndDeployed
-	p.Reason = state.Reason{ID: rollout.ReasonCanary, Message: fmt.Sprintf("the new version serves all traffic; the previous "+
+	p.Reason = state.Reason{ID: api.ReasonCanary, Message: fmt.Sprintf("the new version serves all traffic; the previous "+
 		"one is kept for %s, which is too long to wait for. Until then, a failure still rolls it back", p.KeepsFor)}
 	return p
 }

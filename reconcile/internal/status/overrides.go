@@ -43,16 +43,20 @@ func addHoldStatus(v *state.View, st *ServiceStatus) {
 		return
 	}
 	blocked := svc.Step == state.StepPaused || plan.IsUnschedulable(svc.Reason) || rollout.Awaits(svc.Reason)
-	failing := slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
+	if svc.Hold != "" && !blocked && !hasFailingTask(v, st, &svc) && !awaitsStoppedDependency(v, st, svc) {
+		st.Health = Progressing
+	}
+}
+
+// hasFailingTask reports whether a task that should run has failed, or has not become ready in time.
+func hasFailingTask(v *state.View, st *ServiceStatus, svc *state.Service) bool {
+	return slices.ContainsFunc(st.Tasks, func(t TaskStatus) bool {
 		r := t.Report
 		unwell := r.Health == state.HealthUnhealthy || r.Phase == state.PhaseUnknown
 		deadline := v.ServiceSpec(t.Spec).Update.Deadline.Std()
 		isOverdue := r.Running() && !r.Ready() && svc.Step == state.StepDone && v.At.Sub(t.Since) > deadline
 		return t.Desired != state.DesiredStop && cmp.Or(r.Failures > 0, r.Retry, unwell, t.Over(), isOverdue)
 	})
-	if svc.Hold != "" && !blocked && !failing && !awaitsStoppedDependency(v, st, svc) {
-		st.Health = Progressing
-	}
 }
 
 // addRepeatStatus shows a service as updating while its retry or its new digest has yet to start.
