@@ -52,11 +52,12 @@ func (n *Node) leadTerm(ctx context.Context, term uint64) error {
 
 // beginTerm writes the state that the controllers depend on.
 func (l *leader) beginTerm(ctx context.Context) error {
-	if err := l.bootstrap(ctx); err != nil {
-		return fmt.Errorf("register the node: %w", err)
-	}
+	// The gap comes first, or the time of this boot would be converted as one from before it.
 	if err := l.recordLeaderlessPeriod(ctx); err != nil {
 		return fmt.Errorf("record the period without a leader: %w", err)
+	}
+	if err := l.bootstrap(ctx); err != nil {
+		return fmt.Errorf("register the node: %w", err)
 	}
 	return nil
 }
@@ -175,7 +176,7 @@ func (l *leader) recordLeaderlessPeriod(ctx context.Context) error {
 		Time: now.Wall.UTC(), Kind: "standstill", Actor: "leader",
 		Reason: state.Reason{
 			ID: ReasonStandstill,
-			Message: fmt.Sprintf("no leader for %s (or the clock jumped forward); scheduling was paused, "+
+			Message: fmt.Sprintf("no leader for %s (or less, after a power cut or a jump of the clock); scheduling was paused, "+
 				"and tasks on running nodes continued", gap.Round(time.Second)),
 		},
 	})

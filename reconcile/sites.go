@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
+	"github.com/gitopsd/gitopsd/reconcile/internal/status"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -238,3 +239,6 @@ func (s *stackRun) databasesOfWorkingImage(svc *state.Service, old, spec *manife
 	}
 	return strings.Join(migration.MigratableDatabases(s.v, s.name, spec), ", ")
 }
+
+// NeededServices returns a function that lists the services that STACK/SERVICE seems to call, directly or through others.
+func NeededServices(v *state.View) func(key string) []string { return status.NeededServices(v) }

@@ -31,11 +31,14 @@ var (
 
 // The types of notification destinations.
 const (
-	NotifyWebhook = "webhook"
-	NotifySlack   = "slack"
-	NotifyDiscord = "discord"
-	NotifyNtfy    = "ntfy"
-	NotifySMTP    = "smtp"
+	NotifyWebhook  = "webhook"
+	NotifySlack    = "slack"
+	NotifyDiscord  = "discord"
+	NotifyNtfy     = "ntfy"
+	NotifySMTP     = "smtp"
+	NotifyTelegram = "telegram"
+	NotifyGotify   = "gotify"
+	NotifyApprise  = "apprise"
 	// NotifyHeartbeat gets no messages. The leader requests its URL every minute.
 	NotifyHeartbeat = "heartbeat"
 )
@@ -71,6 +74,8 @@ type NotifySettings struct {
 	To          []string          `json:"to,omitempty"`          // SMTP only
 	// Logs adds the last lines of a failed task, with its known secrets masked.
 	Logs bool `json:"logs,omitempty" since:"11"`
+	// Delay is how long a problem must last before it is sent. The default is 90 seconds.
+	Delay *manifest.Duration `json:"delay,omitempty" since:"13"`
 }
 
 // NotifyCredentials is the part of a destination that is stored encrypted.
@@ -117,7 +122,10 @@ func validateNotifyAdd(op Operation, s NotifySpec) error {
 }
 
 func (s NotifySpec) settingsProblem() string {
-	types := []string{NotifyWebhook, NotifySlack, NotifyDiscord, NotifyNtfy, NotifySMTP, NotifyHeartbeat}
+	types := []string{
+		NotifyWebhook, NotifySlack, NotifyDiscord, NotifyNtfy, NotifyTelegram, NotifyGotify, NotifyApprise, NotifySMTP,
+		NotifyHeartbeat,
+	}
 	switch {
 	case !slices.Contains(types, s.Type):
 		return fmt.Sprintf("unknown type %q; use one of %s", clip.Marked(s.Type, 40), strings.Join(types, ", "))
@@ -127,6 +135,8 @@ func (s NotifySpec) settingsProblem() string {
 		return fmt.Sprintf("unknown severity %q; use info, warning or error", clip.Marked(string(s.Severity), 40))
 	case s.GroupWindow < 0 || s.GroupWindow > maxNotifyWindow:
 		return "the group window must be positive and at most 24h"
+	case s.Delay != nil && (*s.Delay < 0 || *s.Delay > maxNotifyWindow):
+		return "the delay must be between 0 and 24h"
 	case len(s.Stacks) > maxNotifyList || len(s.To) > maxNotifyList:
 		return fmt.Sprintf("at most %d stack patterns and recipients are allowed", maxNotifyList)
 	}
@@ -159,6 +169,22 @@ func (s NotifySpec) credentialsProblem() string {
 		return "the secret must be one line of text"
 	case s.CA != "" && !outbound.HasCertificate(s.CA):
 		return "the CA file contains no PEM certificate"
+	}
+	return s.pushProblem(u)
+}
+
+func (s NotifySpec) pushProblem(u *url.URL) string {
+	switch hasSecret := s.Secret != ""; {
+	case s.Type == NotifyTelegram && u.Query().Get("chat_id") == "":
+		return "the URL needs a chat; write it as https://api.telegram.org?chat_id=ID"
+	case s.Type == NotifyTelegram && hasSecret == strings.Contains(u.Path, "/bot"):
+		return "pass the bot's token once: with --secret-file, or in the URL as /botTOKEN"
+	case s.Type == NotifyGotify && !hasSecret && !u.Query().Has("token"):
+		return "Gotify needs an application token; pass --secret-file"
+	case s.Type == NotifyApprise && !strings.Contains(u.Path, "/notify"):
+		return "the URL must end with /notify/KEY"
+	case s.Type == NotifyApprise && hasSecret && u.User == nil:
+		return "a password needs a user name; write the URL as https://USER@HOST/notify/KEY"
 	}
 	return ""
 }

@@ -116,3 +116,14 @@ func limitLink(link string) string {
 	}
 	return link
 }
+
+// omitRepeatedCommits describes each commit once, so that more of its deployments fit into a message.
+func omitRepeatedCommits(batch []notification) {
+	for i := 1; i < len(batch); i++ {
+		if n := &batch[i]; n.Kind == kindDeployed && n.Commit == batch[i-1].Commit {
+			n.Subject = ""
+			n.Author = ""
+			n.CommitURL = ""
+		}
+	}
+}

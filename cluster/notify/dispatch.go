@@ -3,7 +3,6 @@ package notify
 import (
 	"context"
 	"errors"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -28,11 +27,13 @@ const (
 // Deliveries run concurrently, one per destination, so a slow receiver delays no other.
 type dispatcher struct {
 	control.State
-	observe func(*state.View) observation
+	observe func(*state.View) *observation
 	send    func(context.Context, destination, []notification) error
 	details Details
 	live    api.Live
 
+	passes  map[string]*pass // the latest, by destination
+	format  int              // of the log in those passes
 	senders map[string]*sender
 	results chan result
 	running sync.WaitGroup
@@ -121,30 +122,54 @@ func (d *dispatcher) plan(v *state.View, names []string) (items []state.Item) {
 		}
 	}
 	if len(names) == 0 {
+		d.passes = nil
 		return items
 	}
 	o := d.observe(v)
-	for _, to := range destinations.All(v) {
-		items = append(items, d.planTopics(v, to.Value, o)...)
+	passes := map[string]*pass{}
+	for name, to := range destinations.All(v) {
+		passes[name] = advance(d.loadTopics(v, name), to.Value, o)
+		items = append(items, storeTopics(v, name, passes[name].topics)...)
 	}
+	d.passes = passes
+	d.format = v.Format
 	return items
 }
 
-func (d *dispatcher) planTopics(v *state.View, to destination, o observation) (items []state.Item) {
-	now, prefix := d.Now(), to.Name+"/"
-	stored := make(map[string]state.Entry[topic], len(o))
-	for subject := range o {
-		stored[subject] = state.Entry[topic]{}
+// loadTopics returns those of a destination. Until the log can store incidents, they come from the previous pass.
+func (d *dispatcher) loadTopics(v *state.View, name string) map[string]topic {
+	all := map[string]topic{}
+	for key, e := range topics.Below(v, name+"/") {
+		all[key[len(name)+1:]] = e.Value
 	}
-	for key, e := range topics.Below(v, prefix) {
-		stored[key[len(prefix):]] = e
+	if previous := d.passes[name]; previous != nil && d.format < incidentsFormat {
+		for subject, kept := range previous.topics {
+			t := all[subject]
+			t.Incidents = kept.Incidents
+			t.Blips = kept.Blips
+			all[subject] = t
+		}
 	}
-	for subject, e := range stored {
-		switch next := e.Value.advance(to, subject, o, now); {
-		case next.isEmpty() && e.Version != 0:
-			items = append(items, state.Item{topics.Delete(prefix+subject, e.Version)})
-		case !next.isEmpty() && !reflect.DeepEqual(next, e.Value):
-			items = append(items, state.Item{topics.Put(prefix+subject, e.Version, next)})
+	return all
+}
+
+// storeTopics returns the changes that replace the topics of a destination.
+func storeTopics(v *state.View, name string, next map[string]topic) (items []state.Item) {
+	isKept := map[string]bool{}
+	for subject, t := range next {
+		if v.Format < incidentsFormat {
+			t.Incidents = nil
+			t.Blips = nil
+		}
+		key := name + "/" + subject
+		isKept[key] = !t.isEmpty()
+		if isKept[key] && !topics.Has(v, key, t) {
+			items = append(items, state.Item{topics.Set(key, t)})
+		}
+	}
+	for key, e := range topics.Below(v, name+"/") {
+		if !isKept[key] {
+			items = append(items, state.Item{topics.Delete(key, e.Version)})
 		}
 	}
 	return items
@@ -158,21 +183,22 @@ func (d *dispatcher) startDelivery(ctx context.Context, name string) time.Durati
 		s = &sender{version: to.Version}
 		d.senders[name] = s
 	}
-	if !exists || s.busy {
-		return idleInterval
-	}
-	if wait := time.Until(s.retryAt); wait > 0 {
+	due := d.passes[name].due()
+	wait := d.passes[name].wait
+	if !exists || s.busy || len(due) == 0 {
 		return wait
 	}
-	due, wait := d.due(name)
-	if len(due) == 0 {
-		return wait
+	if backoff := time.Until(s.retryAt); backoff > 0 {
+		return min(wait, backoff)
 	}
 	s.busy = true
 	d.running.Go(func() {
 		batch := d.details.add(ctx, d.View(), firstBatch(to.Value.Type, due))
 		if to.Value.Logs {
 			addLogLines(ctx, d.live, batch)
+		}
+		if to.Value.Type != api.NotifyWebhook {
+			omitRepeatedCommits(batch)
 		}
 		batch = firstBatch(to.Value.Type, batch)
 		r := result{to.Value, batch, d.send(ctx, to.Value, batch)}
@@ -182,20 +208,6 @@ func (d *dispatcher) startDelivery(ctx context.Context, name string) time.Durati
 		}
 	})
 	return wait
-}
-
-// due returns the notifications that may be sent, oldest first, and the time until more may be.
-func (d *dispatcher) due(name string) (due []notification, wait time.Duration) {
-	now, wait := d.Now(), idleInterval
-	for _, e := range topics.Below(d.View(), name+"/") {
-		if quiet := e.Value.QuietUntil.Sub(now.Log); quiet > 0 {
-			wait = min(wait, quiet)
-		} else {
-			due = append(due, e.Value.Pending...)
-		}
-	}
-	slices.SortStableFunc(due, func(a, b notification) int { return a.Time.Compare(b.Time) })
-	return due, wait
 }
 
 func (d *dispatcher) finishDelivery(ctx context.Context, r result) error {

@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 const (
@@ -52,12 +50,7 @@ func (n notification) text() string {
 	if n.Author != "" {
 		text += "\nAuthor: " + n.Author
 	}
-	lines := strings.Split(strings.TrimSpace(text+"\n"+n.Message), "\n")
-	for i, line := range lines {
-		if utf8.RuneCountInString(line) > report.Width {
-			lines[i] = report.Hang("", line, "  ", report.Width)
-		}
-	}
+	lines := []string{strings.TrimSpace(text + "\n" + n.Message)}
 	for _, line := range n.LogLines {
 		lines = append(lines, "log: "+line)
 	}
@@ -95,6 +88,16 @@ func (m message) mostSevere() notification {
 	})
 }
 
+// urgency returns how loud a phone should be: 0 for routine news, 1 for a warning and 2 for an error.
+func (m message) urgency() (urgency int) {
+	for _, n := range m.Notifications {
+		if !n.isRequested() {
+			urgency = max(urgency, n.Severity.Rank())
+		}
+	}
+	return urgency
+}
+
 // subject summarizes the message in one line.
 func (m message) subject() string {
 	subject := "[" + m.origin() + "] " + m.mostSevere().Title
@@ -104,11 +107,16 @@ func (m message) subject() string {
 	return strings.Join(strings.Fields(subject), " ")
 }
 
-// codeBlock returns Markdown in which the text cannot format, link or mention.
-func (m message) codeBlock() string {
+// withoutLinks returns the origin and the text of each notification.
+func (m message) withoutLinks() string {
 	parts := make([]string, len(m.Notifications))
 	for i, n := range m.Notifications {
 		parts[i] = n.text()
 	}
-	return "```\n" + strings.ReplaceAll(m.origin()+"\n"+strings.Join(parts, "\n\n"), "`", "'") + "\n```"
+	return m.origin() + "\n" + strings.Join(parts, "\n\n")
+}
+
+// codeBlock returns Markdown in which the text cannot format, link or mention.
+func (m message) codeBlock() string {
+	return "```\n" + strings.ReplaceAll(m.withoutLinks(), "`", "'") + "\n```"
 }

@@ -4,6 +4,9 @@
 // record per destination and subject (topic.go). A record holds both what was last seen and what is
 // still to be sent, so a new leader continues where the old one stopped. The event log cannot serve
 // as the queue, because one large commit or a long outage of the receiver would overrun it.
+//
+// A problem passes the stages of Prometheus and Alertmanager. It is pending, firing or clearing (incident.go), and is
+// inhibited by its cause (inhibit.go). Package alerting has the rules for each class of reason.
 package notify
 
 import (
@@ -11,6 +14,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -29,6 +33,7 @@ const (
 	topics       state.Records[topic]       = "notify-topic"    // by DESTINATION/SUBJECT
 
 	secretPrefix       = ".notify/"
+	defaultDelay       = 90 * time.Second
 	maxDestinations    = 20
 	defaultGroupWindow = manifest.Duration(5 * time.Minute)
 )
@@ -81,13 +86,17 @@ func NewWithDetails(host feature.Host, clusterName string, details Details) feat
 }
 
 func (n notifier) run(ctx context.Context, leader control.Leader) error {
-	d := dispatcher{State: leader, send: n.send, details: n.details, live: n.host.Live, observe: func(v *state.View) observation {
-		o := observe(v, api.GatherEvidence(v, n.host.Backend))
+	d := dispatcher{State: leader, send: n.send, details: n.details, live: n.host.Live}
+	d.observe = func(v *state.View) *observation {
+		e := api.GatherEvidence(v, n.host.Backend)
 		if gossip, ok := n.host.Backend.(interface{ Unheard() []string }); ok {
-			o.deferOverlay(v, gossip.Unheard())
+			unheard := gossip.Unheard()
+			for i := range e.Nodes {
+				e.Nodes[i].Silent = slices.Contains(unheard, e.Nodes[i].ID)
+			}
 		}
-		return o
-	}}
+		return observe(v, e, leader.Now().Log)
+	}
 	return d.run(ctx)
 }
 
@@ -114,6 +123,10 @@ func (n notifier) add(ctx context.Context, r feature.Request, spec api.NotifySpe
 	}
 	if spec.Type == api.NotifyHeartbeat && max(v.Format, v.Readable("")) < heartbeatFormat {
 		return api.Result{}, api.Conflictf("destination %s: a heartbeat needs every node to be upgraded first", spec.Name)
+	}
+	if isNew := spec.Delay != nil || pushServices[spec.Type] != nil; isNew && max(v.Format, v.Readable("")) < incidentsFormat {
+		return api.Result{}, api.Conflictf(
+			"destination %s: --delay and the types telegram, gotify and apprise need every node to be upgraded first", spec.Name)
 	}
 	sealed, err := n.host.Secrets.SealJSON(secretPrefix+spec.Name, spec.NotifyCredentials)
 	if err != nil {

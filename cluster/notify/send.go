@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"mime"
 	"net/http"
 	"net/url"
@@ -50,13 +51,18 @@ func deliver(ctx context.Context, to api.NotifySpec, m message) error {
 		return sendMail(ctx, u, newTLSConfig(to.CA), to, m)
 	}
 	if to.Type == api.NotifyHeartbeat {
-		return request(ctx, http.MethodGet, u.String(), newTLSConfig(to.CA), http.Header{"User-Agent": {"gitopsd"}}, nil)
+		return request(ctx, http.MethodGet, u.String(), to, http.Header{"User-Agent": {"gitopsd"}}, nil)
 	}
 	if to.Type == api.NotifyDiscord {
 		completeDiscordURL(u)
 	}
+	if prepare := pushServices[to.Type]; prepare != nil {
+		header := newHeader()
+		body := manifest.Canonical(prepare(u, header, string(to.Secret), m))
+		return request(ctx, http.MethodPost, u.String(), to, header, body)
+	}
 	header, body := encode(to, m)
-	return request(ctx, http.MethodPost, u.String(), newTLSConfig(to.CA), header, body)
+	return request(ctx, http.MethodPost, u.String(), to, header, body)
 }
 
 var discordHost = regexp.MustCompile(`(^|\.)discord(app)?\.com$`)
@@ -77,7 +83,7 @@ func completeDiscordURL(u *url.URL) {
 func PostSigned(ctx context.Context, to api.NotifyCredentials, body []byte) error {
 	header := newHeader()
 	sign(header, to.Secret, body)
-	return request(ctx, http.MethodPost, string(to.URL), newTLSConfig(to.CA), header, body)
+	return request(ctx, http.MethodPost, string(to.URL), api.NotifySpec{NotifyCredentials: to}, header, body)
 }
 
 func newTLSConfig(ca string) *tls.Config {
@@ -96,19 +102,32 @@ func withoutURL(err error) error {
 	return err
 }
 
-func request(ctx context.Context, method, address string, config *tls.Config, header http.Header, body []byte) error {
+func request(ctx context.Context, method, address string, to api.NotifySpec, header http.Header, body []byte) error {
 	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
 		return withoutURL(err)
 	}
 	req.Header = header
-	resp, err := outbound.NewClient(outbound.Options{TLS: config}).Do(req)
+	resp, err := outbound.NewClient(outbound.Options{TLS: newTLSConfig(to.CA)}).Do(req)
 	if err != nil {
 		return withoutURL(err)
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode >= http.StatusMultipleChoices {
+	return checkResponse(to.Type, resp)
+}
+
+// checkResponse also knows the services that report a failure with a successful status.
+func checkResponse(destinationType string, resp *http.Response) error {
+	const unknownCheck = "OK (not found)" // the answer of Healthchecks.io
+	switch {
+	case resp.StatusCode >= http.StatusMultipleChoices:
 		return &statusError{resp.StatusCode, parseRetryAfter(resp.Header.Get("Retry-After"))}
+	case destinationType == api.NotifyApprise && resp.StatusCode == http.StatusNoContent:
+		return errors.New("the server has no configuration for this key; check the end of the URL")
+	case destinationType == api.NotifyHeartbeat:
+		if body, _ := io.ReadAll(io.LimitReader(resp.Body, int64(len(unknownCheck)))); string(body) == unknownCheck {
+			return errors.New("the monitor does not know this check; copy its ping URL again")
+		}
 	}
 	return nil
 }
@@ -134,7 +153,7 @@ func encode(to api.NotifySpec, m message) (http.Header, []byte) {
 	case api.NotifyNtfy:
 		header.Set("Content-Type", "text/plain; charset=utf-8")
 		header.Set("Title", mime.BEncoding.Encode("UTF-8", m.subject()))
-		header.Set("Priority", strconv.Itoa(2+m.mostSevere().Severity.Rank())) // low, default, high
+		header.Set("Priority", strconv.Itoa(2+m.urgency())) // low, default, high
 		if to.Secret != "" {
 			header.Set("Authorization", "Bearer "+string(to.Secret))
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -32,13 +33,10 @@ const (
 )
 
 const (
-	maxTitle           = 200  // bytes
-	maxText            = 1000 // bytes
-	maxPendingOutcomes = 20   // per stack; later ones are grouped
-	maxPendingChanges  = 2    // per subject: the first change and the latest
-	maxOutages         = 40   // remembered per subject
-	recoveryDelay      = 10 * time.Second
-	retention          = 7 * 24 * time.Hour
+	maxTitle   = 200  // bytes
+	maxText    = 1000 // bytes
+	maxPending = 20   // per subject; later ones are grouped
+	retention  = 7 * 24 * time.Hour
 )
 
 // notification is one reported change. Its JSON is the public webhook format.
@@ -64,9 +62,9 @@ type notification struct {
 	LogLines  []string `json:"logLines,omitempty" since:"11"`
 }
 
-// isOutcome reports whether a notification is sent even if a later one follows at once.
-func (n notification) isOutcome() bool {
-	return n.Kind == kindDeployed || n.Kind == kindRolledBack || n.Kind == kindRemoved || n.Kind == kindSecurity
+// isRequested reports whether a notification only confirms that a user has aborted a rollout.
+func (n notification) isRequested() bool {
+	return n.Kind == kindRolledBack && state.TraitsOf(n.Reason).Fault == state.NoFault
 }
 
 func (n notification) sanitized() notification {
@@ -91,61 +89,24 @@ func (d destination) accepts(n notification) bool {
 
 // topic is the state of one subject for one destination.
 type topic struct {
-	Open       *problem       `json:"open,omitempty"`
-	Sequence   uint64         `json:"sequence,omitempty"` // of the last queued occurrence
-	Last       string         `json:"last,omitempty"`     // its identity
-	Pending    []notification `json:"pending,omitempty"`
-	QuietUntil time.Time      `json:"quietUntil,omitzero"` // log time; changes are grouped until then
-	// Outages has hashes of the critical causes that were sent since the subject was last calm. Only those are grouped.
-	Outages []string `json:"outages,omitempty"`
-	// Began is the wall time at which the problem of a queued recovery began.
-	Began time.Time `json:"began,omitzero" since:"11"`
-	// FlapsUntil is the log time until which another recovery is grouped, because one has just been sent.
-	FlapsUntil time.Time `json:"flapsUntil,omitzero" since:"11"`
+	Incidents map[string]incident `json:"incidents,omitempty" since:"13"` // by part
+	Blips     []time.Time         `json:"blips,omitempty" since:"13"`     // log times
+	Open      *problem            `json:"open,omitempty"`                 // what was sent and has not ended
+	Sequence  uint64              `json:"sequence,omitempty"`             // of the last queued occurrence
+	Last      string              `json:"last,omitempty"`                 // its identity
+	Pending   []notification      `json:"pending,omitempty"`              // not delivered yet
+	// QuietUntil is the log time until which further drift is grouped.
+	QuietUntil time.Time `json:"quietUntil,omitzero"`
+	formerFields
 }
 
 func (t topic) isEmpty() bool {
-	return t.Open == nil && t.Sequence == 0 && len(t.Pending) == 0 && t.QuietUntil.IsZero() && t.FlapsUntil.IsZero()
+	return t.Open == nil && t.Sequence == 0 && len(t.Pending)+len(t.Incidents)+len(t.Blips) == 0 && t.QuietUntil.IsZero()
 }
 
-// advance returns the topic with the subject's changes queued.
-func (t topic) advance(d destination, subject string, o observation, now reconcile.Now) topic {
-	isExpired := func(n notification) bool { return now.Wall.Sub(n.Time) > retention }
-	t.Pending = slices.DeleteFunc(slices.Clone(t.Pending), isExpired)
-	if len(t.Pending) == 0 && !now.Log.Before(t.QuietUntil) {
-		t.QuietUntil = time.Time{}
-		if t.Open == nil {
-			t.Outages = nil
-		}
-	}
-	if !now.Log.Before(t.FlapsUntil) {
-		t.FlapsUntil = time.Time{}
-	}
-	s, exists := o[subject]
-	if !exists && !strings.HasPrefix(subject, noticePrefix) { // a removed stack or node has not recovered
-		if t.Open != nil && now.Log.Before(t.QuietUntil) { // the grouped message would be out of date
-			t.Pending = nil
-		}
-		t.Open, t.Sequence, t.Last = nil, 0, ""
-		return t
-	}
-	t.trackOccurrences(d, subject, s, now)
-	isHeld := s.problem == nil && t.Open != nil && t.Open.Recovery != "" && o.holdsRecovery(subject, &t.Open.notification)
-	if !isHeld && !s.unsettled && !(s.isAftermath && t.Open != nil) {
-		if o.endsWithoutRecovery(s, t.Open) {
-			t.Open = nil
-		}
-		t.trackProblem(d, subject, s, now)
-	}
-	if t.hasQueuedRecovery() && o.holdsRecovery(subject, &t.Pending[len(t.Pending)-1]) {
-		t.delayRecovery(now)
-	}
-	return t
-}
-
-func (t *topic) trackOccurrences(d destination, subject string, s signal, now reconcile.Now) {
+func (t *topic) trackOccurrences(d destination, subject string, all []occurrence, now reconcile.Now) {
 	reported := t.Sequence
-	for _, e := range s.occurrences {
+	for _, e := range all {
 		if e.sequence > reported && e.at.After(d.Since) && d.accepts(e.notification) {
 			t.Sequence = max(t.Sequence, e.sequence)
 			if e.identity == "" || e.identity != t.Last {
@@ -156,122 +117,21 @@ func (t *topic) trackOccurrences(d destination, subject string, s signal, now re
 	}
 }
 
-// delayRecovery keeps a queued recovery from being sent, until requests succeed or a new problem replaces it.
-func (t *topic) delayRecovery(now reconcile.Now) {
-	if t.QuietUntil.Before(now.Log.Add(recoveryDelay)) {
-		t.QuietUntil = now.Log.Add(2 * recoveryDelay)
-	}
-}
-
-func (t *topic) hasQueuedRecovery() bool {
-	return len(t.Pending) > 0 && t.Pending[len(t.Pending)-1].Kind == kindRecovered
-}
-
-// ongoingPrefix marks the entries of [topic.Outages] that end with the open problem.
-const ongoingPrefix = "open:"
-
-// noteOutages records the critical causes of a problem, and reports whether one is new: something else is down, or the
-// same is down again after another change.
-func (t *topic) noteOutages(s signal) (isNew bool) {
-	for _, outage := range s.outages {
-		what := ongoingPrefix + shortHash(outage)
-		cause := shortHash(outage + s.change)
-		continues := t.Open != nil && slices.Contains(t.Outages, what)
-		isNew = isNew || !continues && !slices.Contains(t.Outages, cause)
-		for _, key := range []string{what, cause} {
-			if !slices.Contains(t.Outages, key) {
-				t.Outages = append(slices.Clip(t.Outages), key)
-			}
-		}
-	}
-	t.Outages = t.Outages[max(0, len(t.Outages)-max(maxOutages, 2*len(s.outages)+len(s.parts))):]
-	return isNew
-}
-
-// noteParts records the failing services of a problem, and reports whether each was sent since the problem began.
-func (t *topic) noteParts(s signal) (areKnown bool) {
-	areKnown = len(s.parts) > 0
-	for _, part := range s.parts {
-		if key := ongoingPrefix + shortHash("part "+part); !slices.Contains(t.Outages, key) {
-			t.Outages = append(slices.Clip(t.Outages), key)
-			areKnown = false
-		}
-	}
-	return areKnown
-}
-
-func (t *topic) trackProblem(d destination, subject string, s signal, now reconcile.Now) {
-	switch {
-	case s.problem == nil:
-		t.closeProblem(subject, s, now)
-	case !d.accepts(s.problem.notification), s.inherited && len(d.Stacks) == 0:
-		// An open problem that became less serious stays open until it recovers.
-	default:
-		t.openProblem(d, subject, s, now)
-	}
-}
-
-func (t *topic) openProblem(d destination, subject string, s signal, now reconcile.Now) {
-	isRepeated := t.noteParts(s)
-	isNewOutage := t.noteOutages(s)
-	if !isNewOutage && t.Open != nil && (isRepeated || t.Open.Fingerprint == s.problem.Fingerprint) {
-		return
-	}
-	open := *s.problem
-	open.notification = open.sanitized()
-	switch {
-	case t.Open != nil: // the same outage has changed
-		open.Time = t.Open.Time
-	case t.hasQueuedRecovery() && now.Log.Before(t.QuietUntil): // it has not ended after all
-		open.Time = cmp.Or(t.Began, now.Wall.UTC())
-		t.QuietUntil = now.Log.Add(d.window())
-	case open.Time.IsZero() || open.Time.After(now.Wall):
-		open.Time = now.Wall.UTC()
-	}
-	t.Open = &open
-	t.Began = time.Time{}
-	t.enqueue(subject, open.notification, now)
-	if isNewOutage {
-		t.QuietUntil = time.Time{}
-	}
-}
-
-// closeProblem queues the recovery of the open problem. It bypasses the severity filter, which the problem has passed.
-func (t *topic) closeProblem(subject string, s signal, now reconcile.Now) {
-	if t.Open != nil && t.Open.Kind == kindBlocked && t.Open.Recovery == "" { // stored by an older version
-		t.Open = &problem{notification: t.Open.notification, Recovery: t.Open.Title + " is resolved"}
-	}
-	if t.Open != nil && t.Open.Recovery != "" && !t.Open.mayBeOutsideNote() {
-		n := t.Open.notification
-		n.Kind, n.Severity = kindRecovered, api.NotifySeverityInfo
-		n.Title, n.Message, n.Task = t.Open.Recovery, s.remark, ""
-		if n.Time.After(s.remarkAt.Add(errorMemory)) {
-			n.Message = ""
-		}
-		if !n.Time.IsZero() { // older versions did not store it
-			n.Title += " after " + formatSpan(now.Wall.Sub(n.Time))
-		}
-		t.Began = n.Time
-		t.enqueue(subject, n, now)
-		if due := now.Log.Add(recoveryDelay); t.FlapsUntil.IsZero() && due.Before(t.QuietUntil) {
-			t.QuietUntil = due
-		}
-	}
-	t.Open = nil
-	hasEnded := func(key string) bool { return strings.HasPrefix(key, ongoingPrefix) }
-	t.Outages = slices.DeleteFunc(slices.Clone(t.Outages), hasEnded)
-}
-
 func (d destination) window() time.Duration {
 	return time.Duration(cmp.Or(d.GroupWindow, defaultGroupWindow))
 }
 
+func (d destination) delay() time.Duration {
+	if d.Delay == nil {
+		return defaultDelay
+	}
+	return time.Duration(*d.Delay)
+}
+
 // enqueue appends a notification, or groups it with the last one if the topic is quiet or full.
 func (t *topic) enqueue(subject string, n notification, now reconcile.Now) {
-	limit := maxPendingChanges
-	if n.isOutcome() {
-		limit = maxPendingOutcomes
-	} else if now.Log.Before(t.QuietUntil) {
+	limit := maxPending
+	if now.Log.Before(t.QuietUntil) {
 		limit = 1
 	}
 	n.Time, n.Count = now.Wall.UTC(), 1
@@ -288,9 +148,7 @@ func (t *topic) acknowledge(d destination, batch []notification, now reconcile.N
 	for _, sent := range batch {
 		if i := slices.IndexFunc(t.Pending, func(n notification) bool { return n.ID == sent.ID }); i >= 0 {
 			t.Pending, changed = slices.Delete(slices.Clone(t.Pending), i, i+1), true
-			if sent.Kind == kindRecovered { // a new outage is not held back: "is back" must not be the last word
-				t.FlapsUntil = now.Log.Add(d.window())
-			} else if !sent.isOutcome() {
+			if sent.Kind == kindDrift {
 				t.QuietUntil = now.Log.Add(d.window())
 			}
 		}

@@ -20,7 +20,7 @@ func (c *cli) notifyCmd() *cobra.Command {
 	remove := c.notifyActionCmd("rm", "Remove a destination and its undelivered notifications", api.NotifyRemove)
 	remove.Aliases = []string{"remove"}
 	return parent("notify", "Manage notification destinations",
-		"Send deployments, rollbacks and outages to a webhook, Slack, Discord, ntfy or a mail server.",
+		"Send deployments, rollbacks and outages to a webhook, a chat, a phone or a mail server.",
 		c.notifyAddCmd(), c.notifyListCmd(), remove,
 		c.notifyActionCmd("test", "Send a test notification from the leader", api.NotifyTest))
 }
@@ -28,6 +28,7 @@ func (c *cli) notifyCmd() *cobra.Command {
 func (c *cli) notifyAddCmd() *cobra.Command {
 	var spec api.NotifySpec
 	var secretFile, caFile string
+	var delay time.Duration
 	cmd := &cobra.Command{
 		Use: "add NAME [URL]", Short: "Add or replace a notification destination",
 		Long: `Add or replace a notification destination. Without URL, it is read from standard input, which
@@ -53,19 +54,23 @@ Exit codes: 0 success, 2 error.`,
 				}
 				args = append(args, strings.TrimSpace(string(url)))
 			}
+			if cmd.Flags().Changed("delay") { // older daemons lack it
+				spec.Delay = new(manifest.Duration(delay))
+			}
 			spec.Name, spec.URL, spec.Secret, spec.CA = args[0], api.Word(args[1]), api.Word(secret), ca
 			return c.operate(cmd.Context(), api.NotifyAdd.With(api.Operation{}, spec))
 		},
 	}
 	f := cmd.Flags()
 	f.StringVar(&spec.Type, "type", api.NotifyWebhook,
-		"`type` of the destination: webhook, slack, discord, ntfy, smtp or heartbeat")
+		"`type` of the destination: webhook, slack, discord, ntfy, telegram, gotify, apprise, smtp or heartbeat")
 	f.StringArrayVar(&spec.Stacks, "stack", nil, "report only stacks that match this `pattern` (repeatable)")
 	f.StringVar((*string)(&spec.Severity), "severity", "info", "lowest `severity` to send: info, warning or error")
 	f.DurationVar((*time.Duration)(&spec.GroupWindow), "group-window", 5*time.Minute,
 		"group further changes of a reported problem for this `duration`")
+	f.DurationVar(&delay, "delay", 90*time.Second, "send an outage once it has lasted this `duration`; 0 sends at once")
 	f.BoolVar(&spec.Logs, "logs", false, "add the last log lines of a failed task, with its known secrets masked")
-	f.StringVar(&secretFile, "secret-file", "", "`file` with the signing key, ntfy token or SMTP password")
+	f.StringVar(&secretFile, "secret-file", "", "`file` with the signing key, token or password")
 	f.StringVar(&caFile, "ca-file", "", "`file` with the CA certificates of the server")
 	f.StringVar(&spec.From, "from", "", "sender `address` for smtp")
 	f.StringArrayVar(&spec.To, "to", nil, "recipient `address` for smtp (repeatable)")

@@ -168,6 +168,7 @@ var reasonTraits = map[string]Traits{
 
 	// Tasks.
 	"task.missing":    {NoFault, ByItself, ClassWaiting, ""},
+	"task.restart":    {NoFault, ByItself, ClassWaiting, ""},
 	"task.preparing":  {NoFault, ByItself, ClassWaiting, ""},
 	"task.starting":   {NoFault, ByItself, ClassWaiting | ClassSymptom, ""},
 	"task.unready":    {FaultChange, ByCommit, ClassSymptom, seeLogs},

@@ -165,25 +165,31 @@ func (n *Needs) isNamed(settings change.Caller, caller, callee user) bool {
 	})
 }
 
+// CalledBy returns the keys of the services of its source that the service of a site calls, directly or through
+// others, nearest first.
+func (n *Needs) CalledBy(site *state.Site) []string {
+	proxies := n.ProxiesOf(site)
+	source := lookup.Stack(n.View, site.Stack).Source
+	found := []string{state.ServiceKey(site.Stack, site.Service)}
+	for i := 0; i < len(found); i++ {
+		spec := n.View.ServiceSpec(lookup.Service(n.View, found[i]).Target)
+		for _, key := range n.calleesOf(lookup.StackName(found[i]), spec) {
+			callee := n.View.FindSpec(lookup.Service(n.View, key).Target)
+			isServer := callee != nil && !callee.Job() && lookup.Stack(n.View, lookup.StackName(key)).Source == source
+			if isServer && !slices.Contains(proxies, key) && !slices.Contains(found, key) {
+				found = append(found, key)
+			}
+		}
+	}
+	return found[1:]
+}
+
 // FindStopped returns the key of a service that a user has stopped, and that the service of a site calls, directly or
 // through others, or else of one in a needed stack that is stopped as a whole. It returns "" if there is none.
 func (n *Needs) FindStopped(site *state.Site) string {
-	own := state.ServiceKey(site.Stack, site.Service)
-	seen := append(n.ProxiesOf(site), own)
-	for next := []string{own}; len(next) > 0; next = next[1:] {
-		spec := n.View.ServiceSpec(lookup.Service(n.View, next[0]).Target)
-		for _, key := range n.calleesOf(lookup.StackName(next[0]), spec) {
-			stack, service, _ := strings.Cut(key, "/")
-			callee := n.View.FindSpec(lookup.Service(n.View, key).Target)
-			isOfSource := lookup.Stack(n.View, stack).Source == lookup.Stack(n.View, site.Stack).Source
-			if slices.Contains(seen, key) || callee == nil || callee.Job() || !isOfSource {
-				continue
-			}
-			if deployment.IsStopped(n.View, stack, service) {
-				return key
-			}
-			seen = append(seen, key)
-			next = append(next, key)
+	for _, key := range n.CalledBy(site) {
+		if stack, service, _ := strings.Cut(key, "/"); deployment.IsStopped(n.View, stack, service) {
+			return key
 		}
 	}
 	for stack := range strings.FieldsSeq(site.Needs) {

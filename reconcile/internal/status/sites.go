@@ -2,8 +2,10 @@ package status
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -18,9 +20,38 @@ func (st *StackStatus) findStoppedNeed(v *state.View) string {
 	if at < 0 || !hasStoppedService(v) { // the search reads all sites
 		return ""
 	}
-	needs := sites.Needs{Groups: &sites.Groups{View: v}}
+	return newNeeds(v).FindStopped(&st.Sites[at])
+}
+
+func newNeeds(v *state.View) *sites.Needs {
+	needs := &sites.Needs{Groups: &sites.Groups{View: v}}
 	needs.DatabasesOf = func(stack string, client *manifest.Service) []string { return migration.DatabasesOf(v, stack, client) }
-	return needs.FindStopped(&st.Sites[at])
+	return needs
+}
+
+// NeededServices returns a function that lists the keys of the services that one calls, directly or through others.
+// Mounted files are read only for a failing site, and yield whole stacks.
+func NeededServices(v *state.View) func(key string) []string {
+	needs := newNeeds(v)
+	return func(key string) []string {
+		if v.Services.Ref(key) == nil {
+			return nil
+		}
+		stack, service, _ := strings.Cut(key, "/")
+		keys := needs.CalledBy(&state.Site{Stack: stack, Service: service})
+		for _, site := range needs.SitesOf(stack) {
+			for other := range strings.FieldsSeq(site.Needs) {
+				isCovered := slices.ContainsFunc(keys, func(key string) bool { return lookup.StackName(key) == other })
+				if site.Service != service || isCovered {
+					continue
+				}
+				for key := range v.Services.Below(other + "/") {
+					keys = append(keys, key)
+				}
+			}
+		}
+		return keys
+	}
 }
 
 func hasStoppedService(v *state.View) bool {

@@ -1,0 +1,198 @@
+package alerting
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// Alert is a concern that may be worth a message. Its own times are log times.
+type Alert struct {
+	api.Concern
+	Rule
+	// Suspects has the subjects of other outages that can explain this one, because it needs their services.
+	Suspects []string
+	Graces   []Grace
+	// IntendedUntil is when the command that explains the concern may have been forgotten.
+	IntendedUntil time.Time
+	// OutcomeUntil is set after a failed deployment. A concern that has begun by then is its result, and is sent at once.
+	OutcomeUntil time.Time
+	// CanBeBlip is set for a failure that is counted, if it ends before it is sent.
+	CanBeBlip bool
+	// Site is the one that fails, if the concern is about that.
+	Site string
+
+	needs     []string // keys of services
+	isOfStall bool
+}
+
+// Assessment is what is known about a cluster at one time.
+type Assessment struct {
+	Alerts   []Alert       // causes before effects
+	Verdicts []api.Verdict // in the order of the evidence
+
+	view     *state.View
+	now      reconcile.Now
+	nodes    []api.NodeInfo
+	stacks   map[string]stackState
+	concerns []api.Concern
+}
+
+type stackState struct {
+	reconcile.StackStatus
+	verdict api.Verdict
+}
+
+// Assess returns the alerts in some evidence. It leaves out previews, whose pull requests show their problems.
+func Assess(v *state.View, e api.Evidence, now reconcile.Now) *Assessment {
+	s := &Assessment{view: v, now: now, nodes: e.Nodes, stacks: map[string]stackState{}}
+	s.concerns, s.Verdicts = api.Assess(v, e)
+	for i := range e.Stacks {
+		s.stacks[e.Stacks[i].Name] = stackState{e.Stacks[i], s.Verdicts[i]}
+	}
+	all := api.Causes(s.concerns)
+	for _, c := range s.concerns {
+		if c.CausedBy != "" && c.Severity != api.SeverityInfo {
+			all = append(all, c)
+		}
+	}
+	findNeeds := reconcile.NeededServices(v)
+	for _, c := range all {
+		c = s.restate(c)
+		if rule := ruleOf(&c); !rule.isSilent && !api.IsPreviewSource(c.Source) {
+			s.Alerts = append(s.Alerts, s.newAlert(c, rule, findNeeds))
+		}
+	}
+	for i := range s.Alerts {
+		s.addSuspects(&s.Alerts[i])
+	}
+	return s
+}
+
+// restate adapts a concern for readers who see it alone.
+func (s *Assessment) restate(c api.Concern) api.Concern {
+	stack := s.stacks[c.Stack]
+	at := slices.IndexFunc(stack.Sites, func(site state.Site) bool {
+		return site.URL == stack.Outcome.Reason.Cause.Site && site.Grade == state.SiteFailing
+	})
+	isStall := c.Kind == api.ConcernDeployment && stack.verdict.Applied == api.EndStalled && c.Reason == stack.Outcome.Reason.ID
+	switch {
+	case isStall && at >= 0: // the outage that is about to be confirmed is the same incident
+		c.Kind = api.ConcernService
+		c.Severity = api.SeverityCritical
+		c.Subject = state.ServiceKey(c.Stack, stack.Sites[at].Service)
+		c.Title += ", and " + stack.Sites[at].URL + " fails"
+	case c.Reason == verdict.ReasonProxyStopped: // one message stands for all stacks
+		c.CausedBy = stack.StoppedProxy
+		c.Title = "the proxy " + stack.StoppedProxy + " is stopped"
+	case c.Reason == reconcile.ReasonPinned && c.Severity == api.SeverityInfo:
+		return withWaitingCommit(s.view, c)
+	}
+	return c
+}
+
+func (s *Assessment) newAlert(c api.Concern, rule Rule, findNeeds func(string) []string) Alert {
+	a := Alert{Concern: c, Rule: rule}
+	stack := s.stacks[c.Stack]
+	if c.Reason == stack.Down.ID && c.Subject == state.ServiceKey(c.Stack, stack.Down.Cause.Service) {
+		a.Site = stack.Down.Cause.Site
+	}
+	if c.Severity.AtLeast(api.SeverityError) && (c.Kind == api.ConcernService || c.Kind == api.ConcernDeployment) {
+		s.addOutcome(&a)
+	}
+	if len(rule.inhibitedBy) > 0 {
+		a.needs = slices.Concat(findNeeds(c.Subject), s.declaredNeeds(&c))
+	}
+	for _, inhibit := range rule.inhibitedBy {
+		inhibit(s, &a)
+	}
+	hasCrashed := slices.ContainsFunc(s.service(c.Subject).Tasks, func(t reconcile.TaskStatus) bool {
+		return t.ID == c.Task && t.Report.Ended.Is(state.ClassCrash)
+	})
+	isFailure := c.Kind == api.ConcernService && c.Severity.AtLeast(api.SeverityError) && (hasCrashed || !c.IsWaiting())
+	a.CanBeBlip = isFailure && !stack.isDeploying()
+	return a
+}
+
+// addOutcome sets [Alert.OutcomeUntil].
+func (s *Assessment) addOutcome(a *Alert) {
+	const lag = 3 * time.Second // between a decision and the pass that sees it
+	result := s.stacks[a.Stack].verdict
+	stored, _ := s.view.Stacks.Get(a.Stack)
+	a.isOfStall = result.Applied == api.EndStalled
+	switch {
+	case a.isOfStall:
+		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(MaxGap)
+	case result.Applied != "" && result.Failure != nil:
+		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(lag)
+	}
+}
+
+// declaredNeeds returns the dependencies of a concern's service and stack, and the proxies of its sites.
+func (s *Assessment) declaredNeeds(c *api.Concern) (keys []string) {
+	stack := s.stacks[c.Stack]
+	for _, name := range s.service(c.Subject).DependsOn {
+		keys = append(keys, state.ServiceKey(c.Stack, name))
+	}
+	for _, other := range stack.DependsOn {
+		for _, svc := range s.stacks[other].Services {
+			keys = append(keys, state.ServiceKey(other, svc.Name))
+		}
+	}
+	isOfSite := c.Kind == api.ConcernFeature || verdict.IsSiteOutage(*c)
+	for i := range stack.Sites {
+		if proxy := stack.Sites[i].Proxy; isOfSite && proxy != "" {
+			keys = append(keys, proxy)
+		}
+	}
+	return keys
+}
+
+// addSuspects sets [Alert.Suspects]. Of two outages that need each other, the first by name stands for both.
+func (s *Assessment) addSuspects(a *Alert) {
+	if a.isOfStall {
+		return
+	}
+	for i := range s.Alerts {
+		other := &s.Alerts[i]
+		isNeededOutage := other.Severity == api.SeverityCritical && slices.Contains(a.needs, other.Subject)
+		standsForBoth := slices.Contains(other.needs, a.Subject) && a.Subject <= other.Subject
+		root := cmp.Or(other.CausedBy, other.Subject)
+		if !isNeededOutage || standsForBoth || root == a.Subject {
+			continue
+		}
+		a.Suspects = append(a.Suspects, root)
+		if other.Source == a.Source && !slices.Contains(other.Affects, a.Subject) {
+			other.Affects = slices.Concat(other.Affects, []string{a.Subject})
+		}
+	}
+}
+
+// service returns the status of STACK/SERVICE, which is empty if there is none.
+func (s *Assessment) service(key string) reconcile.ServiceStatus {
+	stack, name, _ := strings.Cut(key, "/")
+	all := s.stacks[stack].Services
+	if at := slices.IndexFunc(all, func(svc reconcile.ServiceStatus) bool { return svc.Name == name }); at >= 0 {
+		return all[at]
+	}
+	return reconcile.ServiceStatus{}
+}
+
+// withWaitingCommit turns the note of a manual rollback into a warning, once the pin holds back a new release.
+func withWaitingCommit(v *state.View, c api.Concern) api.Concern {
+	stack, _ := v.Stacks.Get(c.Stack)
+	s := &stack.Value
+	isWanted := func(o state.Outcome) bool { return o.Release == s.Wanted.Release }
+	if s.Wanted.Decision == state.DecisionAccepted && !isWanted(s.Outcome) && !slices.ContainsFunc(s.History, isWanted) {
+		c.Severity = api.SeverityWarning
+		c.Title = c.Stack + " is pinned, so " + report.Commit(s.Wanted.Revision) + " is not deployed"
+	}
+	return c
+}

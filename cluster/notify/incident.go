@@ -1,0 +1,211 @@
+package notify
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/alerting"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// This file moves an incident from pending to firing, and through clearing to its end.
+
+const (
+	blipWindow = time.Hour
+	minBlips   = 3 // within blipWindow, for a warning
+	maxReasons = 8 // remembered for the recoveries of one incident
+)
+
+// incident is one problem, as one destination knows it. Its times are log times.
+type incident struct {
+	alerting.Origin
+	Began   time.Time `json:"began,omitzero"`   // zero while a sent alert or a command explains it
+	Pending time.Time `json:"pending,omitzero"` // since when there is something to send
+	Absent  time.Time `json:"absent,omitzero"`  // since when its concern is gone
+	Cleared time.Time `json:"cleared,omitzero"` // since when there is evidence of its end
+
+	Sent    *problem  `json:"sent,omitempty"` // set while it is firing or clearing
+	SentAt  time.Time `json:"sentAt,omitzero"`
+	Reasons []string  `json:"reasons,omitempty"` // of all that was sent
+	Level   int       `json:"level,omitempty"`   // see [alert.level]
+
+	IsEffect bool `json:"effect,omitempty"` // a cause or a command has inhibited it
+	IsBlip   bool `json:"blip,omitempty"`   // it counts as one, if it ends unsent
+}
+
+// advancePresent handles an incident whose concern exists.
+func (p *pass) advancePresent(in incident, a *alert) incident {
+	now := p.now.Log
+	if gap := now.Sub(in.Absent); !in.Absent.IsZero() && gap > alerting.MaxGap && !in.Pending.IsZero() {
+		in.Pending = in.Pending.Add(gap) // it was frozen
+	}
+	in.Absent = time.Time{}
+	in.Cleared = time.Time{}
+	if in.Sent != nil && !in.isChangedBy(a) {
+		if now.Sub(in.Pending) > p.to.delay()+alerting.MaxGap {
+			in.Pending = time.Time{}
+		}
+		return in
+	}
+	in.Began = cmp.Or(in.Began, now)
+	if in.Sent == nil {
+		in.Origin = a.origin
+		in.Level = max(in.Level, a.level)
+	}
+	if by := p.inhibitionOf(&in, a); by != notInhibited {
+		return in.inhibited(by)
+	}
+	in.Pending = cmp.Or(in.Pending, now)
+	graceEnd := a.graceEnd(in.Began)
+	in.IsBlip = in.IsBlip || a.CanBeBlip && !in.IsEffect && !now.Before(graceEnd)
+	if p.receives(a) && p.hasReached(p.dueTime(&in, a, graceEnd)) {
+		return p.fire(in, a)
+	}
+	return in
+}
+
+// isChangedBy reports whether an alert says more than what was sent. The reason of an outage changes with each restart.
+func (in incident) isChangedBy(a *alert) bool {
+	isMilder := a.level < in.Level && a.problem.Kind != kindBlocked
+	isOther := a.problem.Fingerprint != in.Sent.Fingerprint && a.problem.Kind != kindDegraded
+	return a.level > in.Level || isOther && !isMilder
+}
+
+func (in incident) inhibited(by inhibition) incident {
+	in.Pending = time.Time{}
+	in.IsEffect = true
+	in.IsBlip = false
+	if by == explained && in.Sent == nil {
+		in.Began = time.Time{}
+		in.Level = 0
+	}
+	return in
+}
+
+func (p *pass) dueTime(in *incident, a *alert, graceEnd time.Time) time.Time {
+	due := in.Pending
+	if isOutcome := !in.Pending.After(a.OutcomeUntil) && !in.IsEffect; !isOutcome {
+		if a.IsDelayed || in.IsEffect {
+			due = due.Add(p.to.delay())
+		}
+		due = later(due, graceEnd)
+	}
+	if isGrouped := in.Sent != nil && a.level <= in.Level && !a.IsPause; isGrouped {
+		due = later(due, in.SentAt.Add(p.to.window()))
+	}
+	return due
+}
+
+func (p *pass) fire(in incident, a *alert) incident {
+	sent := a.problem
+	sent.notification = sent.sanitized()
+	switch began := p.wallTime(in.Began); {
+	case in.Sent != nil:
+		sent.Time = in.Sent.Time
+		in.Level = a.level
+	case sent.Time.IsZero() || sent.Time.After(began):
+		sent.Time = began
+	}
+	if !slices.Contains(in.Reasons, sent.Reason) && len(in.Reasons) < maxReasons {
+		in.Reasons = slices.Concat(in.Reasons, []string{sent.Reason})
+	}
+	p.enqueue(a.key.subject, sent.notification)
+	return incident{Origin: a.origin, Began: in.Began, Sent: &sent, SentAt: p.now.Log, Reasons: in.Reasons, Level: in.Level}
+}
+
+// advanceAbsent handles an incident whose concern has gone.
+func (p *pass) advanceAbsent(key incidentKey, in incident) (next incident, hasEnded bool) {
+	in.Absent = cmp.Or(in.Absent, p.now.Log)
+	ending := p.EndingOf(in.Origin)
+	if ending == alerting.Removed || ending == alerting.Unknown {
+		in.Cleared = time.Time{}
+		return in, ending == alerting.Removed
+	}
+	in.Cleared = cmp.Or(in.Cleared, p.now.Log)
+	if !p.hasReached(in.Cleared.Add(p.clearFor(&in, ending))) {
+		return in, false
+	}
+	if in.Sent != nil {
+		p.sendRecovery(key.subject, &in)
+	} else if in.IsBlip {
+		p.countBlip(in.Subject)
+	}
+	return in, true
+}
+
+func (p *pass) clearFor(in *incident, ending alerting.Ending) time.Duration {
+	switch {
+	case in.Sent == nil:
+		return alerting.MaxGap
+	case ending == alerting.Doubtful:
+		return alerting.MaxGrace
+	}
+	return min(in.Rule().ClearFor, max(p.to.delay(), alerting.MinClearFor))
+}
+
+// sendRecovery bypasses the severity filter, which the problem has passed. A webhook gets one for each reason.
+func (p *pass) sendRecovery(subject string, in *incident) {
+	isProgram := p.to.Type == api.NotifyWebhook
+	if in.Sent.Recovery == "" || in.Rule().IsPause && !isProgram {
+		return
+	}
+	n := in.Sent.notification
+	n.Kind = kindRecovered
+	n.Severity = api.NotifySeverityInfo
+	n.Title = in.Sent.recoveryTitle(p.wallTime(in.Cleared))
+	n.Message = ""
+	n.Task = ""
+	if at, isRolledBack := p.rollbacks[n.Stack]; isRolledBack && in.Sent.Kind == kindDegraded {
+		if !n.Time.After(at.Add(alerting.ErrorMemory)) {
+			n.Message = "It runs the previous version."
+		}
+	}
+	p.enqueue(subject, n)
+	for _, reason := range in.Reasons {
+		if n.Reason = reason; isProgram && reason != in.Sent.Reason {
+			p.enqueue(subject, n)
+		}
+	}
+}
+
+// blipPrefix starts the subject of a service's blips.
+const blipPrefix = "blips/"
+
+func (p *pass) countBlip(service string) {
+	t := p.topics[blipPrefix+service]
+	t.Blips = slices.Concat(t.Blips[max(0, len(t.Blips)+1-minBlips):], []time.Time{p.now.Log})
+	p.topics[blipPrefix+service] = t
+}
+
+// advanceBlips warns of a service that keeps failing briefly. It has recovered after a whole window without a blip.
+func (p *pass) advanceBlips(subject string) {
+	t := p.topics[subject]
+	t.Blips = slices.DeleteFunc(slices.Clone(t.Blips), func(at time.Time) bool { return p.hasReached(at.Add(blipWindow)) })
+	service := strings.TrimPrefix(subject, blipPrefix)
+	stack, _, _ := strings.Cut(service, "/")
+	why := state.Reason{ID: alerting.ReasonFlapping, Message: "now: it works\nnext: see `gitopsctl logs " + service + "`"}
+	n := describe(kindNotice, api.NotifySeverityWarning, stack, service+" has failed three times within an hour", why)
+	ending := p.EndingOf(alerting.Origin{Kind: api.ConcernService, Subject: service, Stack: stack})
+	switch {
+	case ending == alerting.Removed:
+		t = topic{Pending: t.Pending}
+	case t.Open == nil && len(t.Blips) >= minBlips && p.to.accepts(n):
+		t.Open = &problem{notification: n}
+		t.enqueue(subject, n, p.now)
+	case t.Open != nil && len(t.Blips) == 0 && ending != alerting.Unknown:
+		t.Open = nil
+		why.Message = ""
+		t.enqueue(subject, describe(kindRecovered, api.NotifySeverityInfo, stack, service+" is stable again", why), p.now)
+	}
+	p.topics[subject] = t
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,75 @@
+package notify
+
+import (
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/alerting"
+)
+
+// This file keeps an effect from being sent to a destination that gets its cause.
+
+type inhibition int
+
+const (
+	notInhibited inhibition = iota
+	awaitsCause             // its cause is pending
+	explained               // by a sent alert, or by a command
+)
+
+// maxEffectLag is how much later than a needed service another may be seen to fail, and still count as its effect. It
+// covers two periodic requests of a site.
+const maxEffectLag = 10 * time.Minute
+
+func (p *pass) inhibitionOf(in *incident, a *alert) (by inhibition) {
+	if !p.hasReached(a.IntendedUntil) {
+		return explained
+	}
+	for _, cause := range p.causesOf(in, a) {
+		if p.incident(cause.key).Sent != nil || p.now.Log.Before(cause.IntendedUntil) {
+			return explained
+		}
+		if !p.hasReached(in.Began.Add(alerting.MaxGrace)) { // a cause that comes and goes may never fire
+			by = awaitsCause
+		}
+	}
+	return by
+}
+
+// causesOf returns the other alerts of the destination that account for one.
+func (p *pass) causesOf(in *incident, a *alert) (causes []*alert) {
+	if cause := p.representativeOf(a.CausedBy); cause != nil && cause != a {
+		causes = append(causes, cause)
+	}
+	for _, subject := range a.Suspects {
+		cause := p.representativeOf(subject)
+		if cause == nil || cause == a {
+			continue
+		}
+		began := p.incident(cause.key).Began
+		if in.IsEffect || began.IsZero() || in.Began.Sub(began) < maxEffectLag {
+			causes = append(causes, cause)
+		}
+	}
+	return causes
+}
+
+// representativeOf returns the alert through which the destination learns of a cause: the cause itself, or else one of
+// its effects. It returns nil if there is none.
+func (p *pass) representativeOf(subject string) (found *alert) {
+	for _, a := range p.byCause[subject] {
+		switch {
+		case !p.receives(a):
+		case a.CausedBy == "", p.incident(a.key).Sent != nil:
+			return a
+		case found == nil:
+			found = a
+		}
+	}
+	return found
+}
+
+// receives reports whether an alert passes the destination's filters. A stack's copy of its source's concern is only
+// for those that do not get the source's.
+func (p *pass) receives(a *alert) bool {
+	return p.to.accepts(a.problem.notification) && (!a.Inherited || len(p.to.Stacks) > 0)
+}
