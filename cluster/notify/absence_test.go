@@ -24,12 +24,14 @@ func TestLongStandstillIsReportedOnce(t *testing.T) {
 		standStill(4 * time.Minute)
 		standStill(4 * time.Minute)
 		c.expect(time.Hour)
+		standStill(8 * time.Minute) // an idle server may not have saved that much
+		c.expect(time.Hour)
 		standStill(125 * time.Minute)
 		c.expect(time.Minute, "notice  x1")
 		c.elect()
 		c.expect(time.Hour)
-		got := observe(c.View(), api.Evidence{})["standstill/"].occurrences
-		if len(got) != 1 || got[0].Title != "the cluster had no leader for 2h5m" {
+		got := observe(c.View(), api.Evidence{}, time.Now()).occurrences["standstill/"]
+		if len(got) != 1 || got[0].Title != "the cluster had no leader for at least 1h54m" {
 			t.Errorf("got %+v", got)
 		}
 	})

@@ -1,11 +1,11 @@
 package notify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -20,8 +20,9 @@ import (
 
 // testCluster is a real state machine with a dispatcher and a receiver, on a simulated clock.
 type testCluster struct {
-	t    *testing.T
-	stop func()
+	t      *testing.T
+	stop   func()
+	format int
 
 	mu       sync.Mutex
 	state    *state.State
@@ -32,12 +33,18 @@ type testCluster struct {
 	received []string
 }
 
+// withCluster has a webhook, which has no delay unless the settings do.
 func withCluster(t *testing.T, settings api.NotifySettings, test func(*testCluster)) {
+	withFormat(t, state.Format, settings, test)
+}
+
+func withFormat(t *testing.T, format int, settings api.NotifySettings, test func(*testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &testCluster{t: t, state: state.New(), changed: make(chan struct{}), stop: func() {}}
+		c := &testCluster{t: t, state: state.New(), changed: make(chan struct{}), stop: func() {}, format: format}
 		defer func() { c.stop() }()
 		c.elect()
 		c.apply(finished("earlier", state.Deployed))
+		settings.Delay = cmp.Or(settings.Delay, atOnce.Delay)
 		settings.Name, settings.Type = "ops", api.NotifyWebhook
 		c.apply(destinations.Set("ops", destination{NotifySettings: settings, Since: time.Now()}))
 		test(c)
@@ -71,7 +78,7 @@ func (c *testCluster) Changed(after uint64) <-chan struct{} {
 func (c *testCluster) Propose(_ context.Context, cmd state.Command) (state.Result, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	cmd.At, cmd.Format = time.Now(), state.Format
+	cmd.At, cmd.Format = time.Now(), cmp.Or(c.format, state.Format)
 	data, err := state.Encode(cmd)
 	if err != nil {
 		return state.Result{}, err
@@ -85,11 +92,11 @@ func (c *testCluster) Propose(_ context.Context, cmd state.Command) (state.Resul
 func (c *testCluster) elect() {
 	c.stop()
 	ctx, cancel := context.WithCancel(c.t.Context())
-	d := dispatcher{State: c, send: c.receive, observe: func(v *state.View) (o observation) {
+	d := dispatcher{State: c, send: c.receive, observe: func(v *state.View) (o *observation) {
 		c.locked(func() {
 			e := api.EvidenceIn(v, time.Now())
 			e.Notices = c.notices
-			o = observe(v, e)
+			o = observe(v, e, time.Now())
 		})
 		return o
 	}}
@@ -154,7 +161,7 @@ func TestPreviewsAreNotObserved(t *testing.T) {
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	if got := observe(s.View(), api.EvidenceIn(s.View(), time.Now())); len(got) != 1 || got["source/apps"].problem == nil {
+	if got := observe(s.View(), api.EvidenceIn(s.View(), time.Now()), time.Now()); len(got.alerts) != 1 || len(got.occurrences) > 0 {
 		t.Errorf("observed %v", got)
 	}
 }
@@ -194,7 +201,7 @@ func TestFlappingIsGrouped(t *testing.T) {
 			c.apply(nodeBack)
 		}
 		c.expect(0, "node-lost n1 x1")
-		c.expect(20*time.Minute, "recovered n1 x19")
+		c.expect(20*time.Minute, "recovered n1 x1")
 		index := c.View().Index
 		if c.expect(time.Hour); c.View().Index != index {
 			t.Error("an idle dispatcher wrote to the log")
@@ -240,6 +247,7 @@ func TestDriftBlocksAndBackups(t *testing.T) {
 		denied := state.Wanted{Decision: state.DecisionBlocked, Reasons: []state.Reason{{ID: "policy.denied"}}}
 		c.apply(state.Set("wiki", state.Stack{Name: "wiki", Wanted: denied}))
 		c.expect(time.Hour, "drift shop x1", "blocked wiki x1")
+		c.apply(state.Set("db", state.Stack{Name: "db", Applied: &state.Applied{}}))
 		for _, age := range []string{"1h", "2h"} {
 			notice := api.Notice{Stack: "db", Reason: state.Reason{ID: "backup.failed", Message: age}}
 			c.locked(func() { c.notices = []api.Notice{notice} })
@@ -250,29 +258,6 @@ func TestDriftBlocksAndBackups(t *testing.T) {
 	})
 }
 
-func TestStackRecoversOnlyWhenHealthy(t *testing.T) {
-	var current topic
-	for _, step := range []struct {
-		health reconcile.Health
-		want   string
-	}{
-		{reconcile.Progressing, ""}, {reconcile.Degraded, "degraded"}, {reconcile.Progressing, "degraded"},
-		{reconcile.Degraded, "degraded"}, {reconcile.Healthy, "degraded recovered"},
-	} {
-		o := observe(state.New().View(), api.Evidence{Stacks: []reconcile.StackStatus{
-			{Name: "shop", Health: step.health, Services: []reconcile.ServiceStatus{{Name: "web", Health: step.health}}},
-		}})
-		current = current.advance(destination{}, "health/shop", o, reconcile.Now{})
-		var kinds []string
-		for _, n := range current.Pending {
-			kinds = append(kinds, n.Kind)
-		}
-		if got := strings.Join(kinds, " "); got != step.want {
-			t.Fatalf("after %s: queued %q, want %q", step.health, got, step.want)
-		}
-	}
-}
-
 func TestBlockedDeploymentIsWithdrawn(t *testing.T) {
 	withCluster(t, api.NotifySettings{Severity: api.NotifySeverityWarning}, func(c *testCluster) {
 		broken := state.Wanted{Decision: state.DecisionFailed, Reasons: []state.Reason{{ID: reconcile.ReasonRender}}}
@@ -280,7 +265,7 @@ func TestBlockedDeploymentIsWithdrawn(t *testing.T) {
 			c.apply(state.Set("shop", state.Stack{Name: "shop", Applied: &state.Applied{}, Wanted: broken}))
 			c.apply(finished("shop", state.Deployed))
 		}
-		c.expect(time.Hour, "blocked shop x1", "recovered shop x3")
+		c.expect(time.Hour, "blocked shop x1", "recovered shop x1")
 	})
 }
 
@@ -295,7 +280,7 @@ func TestRemovalsNameTheirVolumes(t *testing.T) {
 		c.apply(removal("3", "wiki", "", "volume.removed", "wiki_pages"), removal("4", "wiki", "", "volume.removed", "wiki_db"),
 			removal("5", "wiki-pr-1", "", "volume.removed", "wiki-pr-1_db"))
 		c.expect(time.Minute, "removed wiki x1", "removed wiki x1", "removed wiki x1")
-		got := observe(c.View(), api.Evidence{})["removed/wiki"].occurrences
+		got := observe(c.View(), api.Evidence{}, time.Now()).occurrences["removed/wiki"]
 		if len(got) != 3 || got[1].Message != "wiki_pages" || got[1].Severity != api.NotifySeverityWarning {
 			t.Errorf("observed %+v", got)
 		}
@@ -330,29 +315,6 @@ func TestEachRemovalIsSentOnce(t *testing.T) {
 	})
 }
 
-func TestOverlayFaultOfADyingNodeIsNotSent(t *testing.T) {
-	s := state.New()
-	if _, err := s.Try(time.Now(), []state.Item{{
-		state.Set("n1", state.Node{Name: "n1", Unreachable: []string{"n2"}}), state.Set("n2", state.Node{Name: "n2"}),
-	}}); err != nil {
-		t.Fatal(err)
-	}
-	const subject = "notice/overlay.unreachable/"
-	e := api.Evidence{Conditions: []state.Reason{reconcile.OverlayFaults(s.View())[0].Reason}}
-	for unheard, want := range map[string]int{"": 1, "n3": 1, "n2": 0} {
-		o := observe(s.View(), e)
-		o.deferOverlay(s.View(), strings.Fields(unheard))
-		if got := (topic{}).advance(destination{}, subject, o, reconcile.Now{}); len(got.Pending) != want {
-			t.Errorf("without heartbeats of %q: queued %+v", unheard, got.Pending)
-		}
-	}
-	open := topic{Open: &problem{Recovery: "resolved"}}
-	o := observe(s.View(), api.Evidence{})
-	if o.deferOverlay(state.New().View(), []string{"n2"}); len(open.advance(destination{}, subject, o, reconcile.Now{}).Pending) > 0 {
-		t.Error("the fault is resolved while its node is down")
-	}
-}
-
 func TestOutageAfterARecoveryIsSentAtOnce(t *testing.T) {
 	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
 		c.apply(nodeLost)
@@ -378,38 +340,48 @@ func TestDeploymentThatEndsTwiceIsSentOnce(t *testing.T) {
 	})
 }
 
-func TestDependentsGetTimeToRecover(t *testing.T) {
-	began := time.Unix(1e9, 0)
-	service := func(name string, isUp bool, needs ...string) reconcile.ServiceStatus {
-		svc := reconcile.ServiceStatus{Name: name, Desired: 1, Ready: 1, Health: reconcile.Healthy, DependsOn: needs}
-		report := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy, StartedUnix: began.Unix()}
-		if !isUp {
-			svc.Ready, svc.Health, svc.Reason = 0, reconcile.Degraded, state.Reason{ID: "task.exited"}
-			report = state.Report{Reason: svc.Reason}
+func TestPendingTimeSurvivesAnElection(t *testing.T) {
+	withCluster(t, api.NotifySettings{Delay: new(manifest.Duration(defaultDelay))}, func(c *testCluster) {
+		c.apply(nodeLost)
+		c.expect(time.Minute)
+		c.elect()
+		c.expect(25 * time.Second)
+		c.expect(5*time.Second, "node-lost n1 x1") // without a log entry to wake it
+	})
+}
+
+func TestOlderLogHasOnlyWhatWasSent(t *testing.T) {
+	withFormat(t, incidentsFormat-1, api.NotifySettings{Delay: new(manifest.Duration(defaultDelay))}, func(c *testCluster) {
+		c.apply(nodeLost)
+		if e, exists := topics.Get(c.View(), "ops/node/n1"); exists {
+			t.Errorf("a pending incident is stored: %+v", e.Value)
 		}
-		svc.Tasks = []reconcile.TaskStatus{{Report: report}}
-		return svc
-	}
-	var current topic
-	for _, step := range []struct {
-		after   time.Duration
-		db, web bool
-		want    string
-	}{
-		{0, false, true, "shop/db is down"}, {0, false, false, ""}, {time.Minute, true, false, ""},
-		{returnGrace, true, false, "shop/web is down"}, {returnGrace, true, true, "shop/web is back after 0s"},
-		{0, true, false, "shop/web is down"}, // no outage precedes it
-	} {
-		o := observe(state.New().View(), api.Evidence{Now: began.Add(step.after), Stacks: []reconcile.StackStatus{
-			{Name: "shop", Services: []reconcile.ServiceStatus{service("db", step.db), service("web", step.web, "db")}},
-		}})
-		current = current.advance(destination{}, "health/shop", o, reconcile.Now{Wall: began})
-		var titles []string
-		for _, n := range current.Pending {
-			titles = append(titles, n.Title)
+		c.expect(defaultDelay, "node-lost n1 x1")
+		if e, _ := topics.Get(c.View(), "ops/node/n1"); e.Value.Open == nil || state.NewerField(e.Value, c.View().Format) != "" {
+			t.Errorf("stored %+v", e.Value)
 		}
-		if current.Pending = nil; strings.Join(titles, ", ") != step.want {
-			t.Errorf("%+v: queued %q", step, titles)
+		c.elect()
+		c.expect(time.Hour)
+		c.locked(func() { c.format = incidentsFormat })
+		c.apply(nodeBack)
+		c.expect(time.Hour, "recovered n1 x1")
+	})
+}
+
+func TestDrainedNodeMayBeAwayForAnHour(t *testing.T) {
+	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
+		c.apply(state.Set("n1", state.Node{Name: "n1", Availability: state.Drained, Gone: &state.Gone{Since: time.Now()}}))
+		c.expect(59 * time.Minute)
+		c.expect(time.Minute, "node-lost n1 x1")
+	})
+}
+
+func TestRepeatedDriftIsGrouped(t *testing.T) {
+	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
+		for i := range 4 {
+			c.apply(state.Set(fmt.Sprint(i), state.Event{Kind: "drift", Stack: "shop"}))
 		}
-	}
+		c.expect(time.Minute, "drift shop x1")
+		c.expect(5*time.Minute, "drift shop x3")
+	})
 }

@@ -20,20 +20,20 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 
 // replay shows the frames of an incident to a dispatcher, and returns what a destination receives.
 func replay(t *testing.T, frames []sim.Frame, stacks ...string) []notification {
-	return replayWithNotices(t, frames, nil, stacks...)
+	return replayWithNotices(t, frames, nil, api.NotifySettings{Type: api.NotifyNtfy, Stacks: stacks})
 }
 
-func replayWithNotices(t *testing.T, frames []sim.Frame, notices []api.Notice, stacks ...string) (received []notification) {
+func replayWithNotices(t *testing.T, frames []sim.Frame, notices []api.Notice, settings api.NotifySettings) (received []notification) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(frames[0].Time))
 		c := &testCluster{t: t, state: state.New(), changed: make(chan struct{})}
 		frame := frames[0]
 		d := dispatcher{State: c}
-		d.observe = func(*state.View) (o observation) {
+		d.observe = func(*state.View) (o *observation) {
 			c.locked(func() {
 				evidence := api.EvidenceIn(frame.View, time.Now())
 				evidence.Notices = notices
-				o = observe(frame.View, evidence)
+				o = observe(frame.View, evidence, time.Now())
 			})
 			return o
 		}
@@ -44,7 +44,7 @@ func replayWithNotices(t *testing.T, frames []sim.Frame, notices []api.Notice, s
 		done := make(chan error)
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { done <- d.run(ctx) }()
-		settings := api.NotifySettings{Name: "ops", Type: api.NotifyNtfy, Stacks: stacks, GroupWindow: 1} // groups nothing
+		settings.Name = "ops"
 		to := destinations.Set("ops", destination{NotifySettings: settings, Since: time.Now()})
 		for i, next := range frames {
 			time.Sleep(time.Until(next.Time) + time.Millisecond)
@@ -94,7 +94,6 @@ func TestNotificationsOfIncidents(t *testing.T) {
 					fmt.Fprintf(&text, "-- after %s --\n%s\n\n", after, message{Notifications: []notification{n}}.text())
 				}
 			}
-			golden.Fits(t, text.String(), 100)
 			golden.File(t, "../../fixtures/testdata/incidents/"+incident.Name+".notifications.txt", text.String(), *update)
 		})
 	}

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/alerting"
@@ -40,8 +41,16 @@ func (p *pass) causesOf(in *incident, a *alert) (causes []*alert) {
 	if cause := p.representativeOf(a.CausedBy); cause != nil && cause != a {
 		causes = append(causes, cause)
 	}
+	var related []*alert
 	for _, subject := range a.Suspects {
-		cause := p.representativeOf(subject)
+		related = append(related, p.representativeOf(subject))
+	}
+	for _, other := range p.alerts { // sites are requested in turn, so one that needs this one may have been sent first
+		if a.Site != "" && slices.Contains(other.Suspects, a.Subject) && p.incident(other.key).Sent != nil {
+			related = append(related, other)
+		}
+	}
+	for _, cause := range related {
 		if cause == nil || cause == a {
 			continue
 		}

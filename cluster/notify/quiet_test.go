@@ -47,7 +47,7 @@ func TestQuietDayRaisesNoAlert(t *testing.T) {
 		3 * time.Hour: func() { c.Reboot(40 * time.Second) },
 		4 * time.Hour: func() { push("2") },
 	}
-	r := receiver{}
+	r := receiver{to: atOnce}
 	var deployed []string
 	var index uint64
 	for at := time.Duration(0); at < 24*time.Hour; at += passInterval {
@@ -62,7 +62,7 @@ func TestQuietDayRaisesNoAlert(t *testing.T) {
 		}
 		index = c.Index()
 		frame := c.Frame()
-		for _, n := range r.receive(frame.View, api.EvidenceIn(frame.View, frame.Time)) {
+		for _, n := range r.step(frame.View, api.EvidenceIn(frame.View, frame.Time)) {
 			if n.Kind == kindDeployed && n.Severity == api.NotifySeverityInfo {
 				deployed = append(deployed, n.Stack)
 			} else {

@@ -1,38 +1,46 @@
 package notify
 
 import (
-	"slices"
+	"encoding/json"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/alerting"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// receiver is a destination that groups nothing, with its topics.
-type receiver map[string]topic
+// receiver is a destination with its topics.
+type receiver struct {
+	to       api.NotifySettings
+	progress Progress
+}
 
-func (r receiver) receive(v *state.View, e api.Evidence) (sent []notification) {
-	to := destination{NotifySettings: api.NotifySettings{GroupWindow: 1}}
-	now := reconcile.Now{Log: e.Now, Wall: e.Now}
-	o := observe(v, e)
-	subjects := slices.Concat(state.Keys(r), state.Keys(o))
-	for _, subject := range slices.Compact(slices.Sorted(slices.Values(subjects))) {
-		t := r[subject].advance(to, subject, o, now)
-		if !now.Log.Before(t.QuietUntil) {
-			sent = append(sent, t.Pending...)
-			t.acknowledge(to, slices.Clone(t.Pending), now)
-		}
-		r[subject] = t
+// atOnce is a webhook that neither delays nor groups.
+var atOnce = api.NotifySettings{Type: api.NotifyWebhook, GroupWindow: 1, Delay: new(manifest.Duration(0))}
+
+func (r *receiver) step(v *state.View, e api.Evidence) (sent []notification) {
+	var body []byte
+	r.progress, body, _ = Step(r.progress, r.to, v, e, e.Now)
+	if err := json.Unmarshal(body, &sent); err != nil {
+		panic(err)
 	}
 	return sent
 }
 
+// receive keeps the evidence for as long as a recovery takes without a delay.
+func (r *receiver) receive(v *state.View, e api.Evidence) []notification {
+	sent := r.step(v, e)
+	e.Now = e.Now.Add(alerting.MinClearFor)
+	return append(sent, r.step(v, e)...)
+}
+
 // shopWith returns the evidence of a deployed stack with some conditions, which are joined by "+".
 func shopWith(conditions string, now time.Time) api.Evidence {
+	e := api.Evidence{Now: now}
 	s := reconcile.StackStatus{Name: "shop", Health: reconcile.Healthy}
 	s.Outcome = state.Outcome{Kind: state.Deployed, Started: now.Add(-time.Hour), Ended: now.Add(-time.Hour)}
 	site := state.Site{URL: "shop.test", Service: "web", Proxy: "edge/proxy", Answer: "200", Grade: state.SiteWorking}
@@ -43,6 +51,37 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 		switch condition {
 		case "web", "db":
 			s.Services = append(s.Services, down)
+		case "partly":
+			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "web", Health: reconcile.Degraded, Desired: 2, Ready: 1})
+		case "exited", "oom", "restart", "starting":
+			down.Name = "web"
+			down.Reason.ID = "task." + condition
+			down.DependsOn = []string{"db"}
+			down.Tasks = []reconcile.TaskStatus{{Task: state.Task{Node: "n1"}}}
+			s.Services = append(s.Services, down)
+		case "lost":
+			down.Name = "web"
+			down.Reason.ID = reconcile.ReasonNodeGone
+			s.Services = append(s.Services, down)
+			e.Nodes = []api.NodeInfo{{ID: "n2", Node: state.Node{Name: "n2", Gone: &state.Gone{Since: now}}}}
+		case "stopped":
+			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "web", Reason: state.Reason{ID: api.ReasonStopped}})
+		case "paused":
+			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "web", Reason: state.Reason{ID: "rollout.promote"}})
+		case "erring":
+			s.LastErrors = now
+		case "hung":
+			site.IsProxyHung = true
+		case "mismatched":
+			site.Certificate = state.SiteCertificate{Status: state.CertificateMismatched, MismatchedSince: now}
+		case "dataless":
+			e.Notices = []api.Notice{{Stack: "shop", Service: "web", Reason: state.Reason{ID: "volume.data-missing"}}}
+		case "overlay":
+			e.Conditions = []state.Reason{{ID: reconcile.ReasonOverlayUnreachable}}
+		case "silent":
+			e.Nodes = []api.NodeInfo{{ID: "n1", Node: state.Node{Name: "n1"}, Silent: true}}
+		case "removed":
+			return e
 		case "rejected":
 			down.Name = "web"
 			down.Reason = failure
@@ -85,23 +124,28 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 		}
 	}
 	s.Sites = []state.Site{site}
-	return api.Evidence{Now: now, Stacks: []reconcile.StackStatus{s, edge}}
+	e.Stacks = []reconcile.StackStatus{s, edge}
+	return e
 }
 
 // Each word has the conditions of one minute. The result has what was sent in each.
 func TestEachCauseIsSentOnceAndEndsOnlyWithEvidence(t *testing.T) {
 	for minutes, want := range map[string]string{
 		"stalled stalled+errors stalled+errors":    "blocked degraded -",
-		"stalled+just+failing stalled+errors well": "- degraded recovered",
-		"stalled+just+failing stalled+failing":     "- blocked",
+		"stalled+just+failing stalled+errors well": "degraded - recovered",
+		"stalled+just+failing stalled+failing":     "degraded -",
 		"stalled deploying well":                   "blocked - recovered",
 		"stalled+errors stalled stalled+errors":    "degraded blocked -",
 		"errors deploying failing failing well":    "degraded - - - recovered",
-		"web+db db web+db well web":                "degraded - - recovered degraded",
+		"web+db db web+db well web":                "degraded+degraded - - recovered+recovered degraded",
 		"errors restarted errors well":             "degraded - - recovered",
 		"errors typo typo+errors":                  "degraded notice degraded",
 		"doubted unknown doubted":                  "notice - -",
-		"unproxied unproxied well":                 "- - -",
+		"web lost well":                            "degraded node-lost recovered",
+		"web stopped stopped well":                 "degraded - - recovered",
+		"partly web partly well":                   "degraded degraded - recovered",
+		"web erring well":                          "degraded - recovered",
+		"web+dataless starting well":               "degraded+notice - recovered+recovered",
 		"web rejected":                             "degraded -",
 		"web web+db":                               "degraded degraded",
 		"proxy proxy+errors":                       "degraded -",
@@ -109,7 +153,7 @@ func TestEachCauseIsSentOnceAndEndsOnlyWithEvidence(t *testing.T) {
 		"doubted doubted+deploying doubted":        "notice - -",
 		"doubted unserved doubted failing well":    "notice - - - recovered",
 	} {
-		r := receiver{}
+		r := receiver{to: atOnce}
 		var got []string
 		for i, conditions := range strings.Fields(minutes) {
 			var kinds []string
@@ -132,7 +176,8 @@ func TestEachCauseIsSentOnceAndEndsOnlyWithEvidence(t *testing.T) {
 
 func TestUpgradeDoesNotResolveTheNoteOfAnOutsideUpstream(t *testing.T) {
 	n := notification{Kind: kindNotice, Stack: "shop", Reason: api.ReasonSiteUnproven, Title: "a site is not known to work"}
-	r := receiver{"notice/site.unproven/shop": {Open: &problem{notification: n, Recovery: "Resolved: " + n.Title}}}
+	open := &problem{notification: n, Recovery: "Resolved: " + n.Title}
+	r := receiver{atOnce, Progress{map[string]topic{"notice/site.unproven/shop": {Open: open}}}}
 	if sent := r.receive(state.New().View(), shopWith("outside", time.Now())); len(sent) > 0 {
 		t.Errorf("sent %+v", sent)
 	}

@@ -12,7 +12,7 @@ import (
 
 func TestInvalidRuleIsDeployedWithAWarning(t *testing.T) {
 	c := sim.NewCluster(1, 1, t.TempDir())
-	r := receiver{}
+	r := receiver{to: atOnce}
 	for _, step := range []struct {
 		rule string
 		want []string

@@ -20,10 +20,9 @@ func TestSecurityEventsAreSentOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := observation{}
-	o.addEvents(s.View())
-	got := topic{}.advance(destination{}, "security/shop", o, now).advance(destination{}, "security/shop", o, now)
-	if len(got.Pending) != 1 || got.Pending[0].Title != "shop/web: an image has known vulnerabilities" || got.Pending[0].Count != 1 {
-		t.Errorf("got %+v", got.Pending)
+	r := receiver{}
+	got := r.receive(s.View(), api.Evidence{Now: now.Wall})
+	if len(got) != 1 || got[0].Title != "shop/web: an image has known vulnerabilities" || got[0].Count != 1 {
+		t.Errorf("got %+v", got)
 	}
 }

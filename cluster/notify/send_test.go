@@ -64,8 +64,15 @@ func TestHTTPFormats(t *testing.T) {
 		api.NotifySlack:   {"text:```", "''' &lt;!channel&gt;"},
 		api.NotifyDiscord: {"/topic?wait=true", "allowed_mentions:map[parse:[]]", "content:```"},
 		api.NotifyNtfy:    {"Bearer hidden", "Priority:[4]", "Title:[[gitopsd prod] shop: degraded]", "@everyone"},
+		api.NotifyGotify:  {"/topic/message", "X-Gotify-Key:[hidden]", "priority:8", "title:[gitopsd prod] shop: degraded"},
+		api.NotifyApprise: {"type:failure", "format:text", "tag:ops", "Authorization:[Basic"},
+		api.NotifyTelegram: {
+			"/topic/bothidden/sendMessage map", "chat_id:-1", "message_thread_id:7", "&lt;!channel&gt; @everyone</code>",
+			"disable_notification:false",
+		},
 	} {
-		if err := deliver(t.Context(), specFor(kind, server.URL+"/topic", server), sample); err != nil {
+		query := map[string]string{api.NotifyTelegram: "?chat_id=-1&message_thread_id=7", api.NotifyApprise: "?tag=ops"}[kind]
+		if err := deliver(t.Context(), specFor(kind, server.URL+"/topic"+query, server), sample); err != nil {
 			t.Fatalf("%s: %v", kind, err)
 		}
 		assertContains(t, <-requests, want...)
@@ -193,6 +200,22 @@ func TestInvalidDestinations(t *testing.T) {
 		err := api.NotifyAdd.With(api.Operation{ID: "1"}, spec).Check()
 		if got := fmt.Sprint(err); !strings.Contains(got, want) || strings.Contains(got, "hidden") {
 			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestUnknownReceiverIsAFailure(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			w.WriteHeader(http.StatusNoContent)
+			return
+		}
+		fmt.Fprint(w, "OK (not found)")
+	}))
+	defer server.Close()
+	for kind, isFailure := range map[string]bool{api.NotifyHeartbeat: true, api.NotifyApprise: true, api.NotifyWebhook: false} {
+		if err := deliver(t.Context(), specFor(kind, server.URL, nil), sample); (err != nil) != isFailure {
+			t.Errorf("%s: %v", kind, err)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func TestExpiryIsSentAfterItsWarning(t *testing.T) {
-	r, now := receiver{}, time.Unix(1e9, 0)
+	r, now := receiver{to: atOnce}, time.Unix(1e9, 0)
 	var got []api.NotifySeverity
 	for _, status := range []state.CertificateStatus{state.CertificateExpiring, state.CertificateExpired, state.CertificateExpired} {
 		now = now.Add(time.Minute)
@@ -27,7 +27,7 @@ func TestExpiryIsSentAfterItsWarning(t *testing.T) {
 }
 
 func TestHungProxyIsOneAlarm(t *testing.T) {
-	r, now := receiver{}, time.Unix(1e9, 0)
+	r, now := receiver{to: atOnce}, time.Unix(1e9, 0)
 	var got []string
 	for _, conditions := range []string{"errors", "errors", "well"} {
 		now = now.Add(time.Minute)
@@ -45,7 +45,7 @@ func TestHungProxyIsOneAlarm(t *testing.T) {
 }
 
 func TestEachExpiredCertificateIsSentOnce(t *testing.T) {
-	r, now := receiver{}, time.Unix(1e9, 0)
+	r, now := receiver{to: atOnce}, time.Unix(1e9, 0)
 	first := state.SiteCertificate{Status: state.CertificateExpired, Expires: now}
 	second := state.SiteCertificate{Status: state.CertificateExpired, Expires: now.Add(time.Hour)}
 	var got []string

@@ -15,7 +15,7 @@ func TestVerdicts(t *testing.T) {
 	}
 	for _, c := range cases {
 		t.Run(c.Name, func(t *testing.T) {
-			received := replayWithNotices(t, c.Frames, c.Notices(c.View()))
+			received := replayWithNotices(t, c.Frames, c.Notices(c.View()), atOnce)
 			if c.End == api.EndRolledBack { // the rollback rightly ends an outage
 				received = slices.DeleteFunc(received, func(n notification) bool { return n.Kind == kindRecovered })
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -85,7 +86,7 @@ func (s *Assessment) lacksEvidence(o Origin, stack *stackState) bool {
 	hasErrors := !stack.LastErrors.IsZero() && s.now.Wall.Sub(stack.LastErrors) < ErrorMemory
 	hasFailingSite := slices.ContainsFunc(stack.Sites, func(site state.Site) bool { return site.Grade == state.SiteFailing })
 	isStillDown := slices.ContainsFunc(s.concerns, func(c api.Concern) bool {
-		return c.Subject == o.Subject && c.Severity == api.SeverityCritical
+		return c.Subject == o.Subject && (c.Severity == api.SeverityCritical || c.IsCrash())
 	})
 	isUnproven := stack.isDeploying() || stack.isStarting() || isStopped(s.service(o.Subject))
 	switch {
@@ -97,6 +98,16 @@ func (s *Assessment) lacksEvidence(o Origin, stack *stackState) bool {
 		return isUnproven || stack.hasReturningSite()
 	}
 	return strings.HasPrefix(o.Reason, "site.") && (isUnproven || stack.hasUnaskedSite())
+}
+
+// mayHaveLeftCrashLoop reports whether a concern is about a crash loop whose tasks have all been serving for a while.
+// `status` keeps it for some more minutes, in which it neither fires nor recovers.
+func (s *Assessment) mayHaveLeftCrashLoop(c api.Concern) bool {
+	svc := s.service(c.Subject)
+	isLooping := func(t reconcile.TaskStatus) bool { return t.Report.Reason.ID == converge.ReasonCrashLoop }
+	isNew := func(t reconcile.TaskStatus) bool { return s.now.Wall.Sub(time.Unix(t.Report.StartedUnix, 0)) < MaxGap }
+	serves := c.Severity != api.SeverityCritical && svc.Ready >= svc.Desired && !slices.ContainsFunc(svc.Tasks, isNew)
+	return c.IsCrash() && serves && slices.ContainsFunc(svc.Tasks, isLooping)
 }
 
 func isStopped(svc reconcile.ServiceStatus) bool { return svc.Reason.ID == api.ReasonStopped }

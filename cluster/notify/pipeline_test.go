@@ -1,0 +1,173 @@
+package notify
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/fixtures/sim"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// play shows a story to a receiver, and returns what it gets and when. Each word is either CONDITIONS:DURATION, with the
+// conditions of [shopWith], or a change of the log.
+func (r *receiver) play(t *testing.T, story string) string {
+	const tick = 2 * time.Second
+	s, start := state.New(), time.Unix(1e9, 0)
+	now := start
+	var got []string
+	var dbStarted time.Time
+	for word := range strings.FieldsSeq(story) {
+		stop := state.Hold{Reason: state.Reason{ID: api.ReasonStopped}}
+		change, isChange := map[string]state.Change{
+			"boot":       state.Set("n1", state.Node{Name: "n1", Booted: now}),
+			"boot-other": state.Set("n3", state.Node{Name: "n3", Booted: now}),
+			"stop-db":    state.Holds.Set("shop/user", stop),
+			"stop-proxy": state.Holds.Set("edge/user", stop),
+			"start-db":   state.Holds.Set("shop/user", state.Hold{Targets: []state.HoldTarget{{Service: "other"}}}),
+			"finish":     state.Set("shop", state.Stack{Name: "shop", Outcome: state.Outcome{Ended: now}}),
+			"promote":    state.Set("shop/web", state.Service{Stage: 2}),
+		}[word]
+		if word == "start-db" {
+			dbStarted = now
+		}
+		if isChange {
+			if _, err := s.Try(now, []state.Item{{change}}); err != nil {
+				t.Fatal(err)
+			}
+			continue
+		}
+		conditions, length, _ := strings.Cut(word, ":")
+		d, err := time.ParseDuration(length)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for end := now.Add(d); now.Before(end); now = now.Add(tick) {
+			e := shopWith(conditions, now)
+			if !dbStarted.IsZero() {
+				task := reconcile.TaskStatus{Report: state.Report{StartedUnix: dbStarted.Unix()}}
+				e.Stacks[0].Services = append(e.Stacks[0].Services, reconcile.ServiceStatus{Name: "db", Tasks: []reconcile.TaskStatus{task}})
+			}
+			for _, n := range r.step(s.View(), e) {
+				got = append(got, fmt.Sprint(now.Sub(start), " ", n.Title))
+			}
+		}
+	}
+	return strings.Join(got, "; ")
+}
+
+func TestWhatAPhoneGetsByDefault(t *testing.T) {
+	const errors = "shop.test: shop/web answers with errors"
+	for name, c := range map[string]struct{ story, want string }{
+		"one crash":         {"exited:2s well:5m", ""},
+		"slow wake":         {"errors:76s well:5m", ""},
+		"outage":            {"errors:10m well:5m", "1m30s " + errors + "; 11m0s shop/web is back after 10m"},
+		"short gaps":        {strings.Repeat("exited:80s well:20s ", 5), "1m40s shop/web is down"},
+		"two blips":         {strings.Repeat("exited:2s well:40m ", 3), ""},
+		"three blips":       {strings.Repeat("exited:2s well:598s ", 4) + "well:1h", "21m2s shop/web has failed three times within an hour; 1h31m2s shop/web is stable again"},
+		"three restarts":    {strings.Repeat("restart:10s well:5m ", 3), ""},
+		"failed restart":    {"restart:10s exited:5m", "1m30s shop/web is down"},
+		"missing evidence":  {"exited:1m stopped:1h exited:1m", "1h1m30s shop/web is down"},
+		"removal":           {"exited:2m removed:1m exited:2m", "1m30s shop/web is down; 4m30s shop/web is down"},
+		"second recovery":   {"web:2m well:2m web:2m well:2m", "1m30s shop/web is down; 3m0s shop/web is back after 2m; 5m30s shop/web is down; 7m0s shop/web is back after 2m"},
+		"blip beside fault": {"partly:5m web:4s partly:5m web:2m", "1m30s shop/web is partly down; 11m34s shop/web is down"},
+		"beside a fault":    {"db:2m db+web:2m db:6m db+web:2m", "1m30s shop/db is down; 3m30s shop/web is down; 9m0s shop/web is back after 2m; 11m30s shop/web is down"},
+		"deployment ends":   {"exited+deploying:10s finish exited:2m", "10s shop/web is down"},
+		"site stalls":       {"finish stalled+failing:20s stalled+errors:5m", "0s shop has stalled, and shop.test fails"},
+		"slow boot":         {"boot starting:3m exited:1m well:5m", ""},
+		"failed boot":       {"boot exited:6m", "5m0s shop/web is down"},
+		"boot loop":         {strings.Repeat("boot exited:3m ", 3), "5m0s shop/web is down"},
+		"other boot":        {"boot-other exited:2m", "1m30s shop/web is down"},
+		"no symptom":        {"boot oom:2m", "1m30s shop/web is down"},
+		"missing disk":      {"boot dataless:1m well:2m", "0s shop/web: a node does not find the data that a volume had; 2m0s Resolved after 1m (was: shop/web: a node does not find the data that a volume had)"},
+		"starting proxy":    {"mismatched:1m well:2m", ""},
+		"quick reboot":      {"overlay+silent:100s boot overlay:6s well:2m", ""},
+		"hung proxy":        {"errors+hung:5m errors:1m well:2m", "1m30s edge/proxy does not answer; 6m0s edge/proxy is back after 5m"},
+		"effect outlasts":   {"errors+proxy:5m errors:2m", "1m30s edge/proxy is down; 6m0s edge/proxy is back after 5m; 6m30s " + errors},
+		"dependency":        {"db+exited:5m start-db exited:100s well:2m", "1m30s shop/db is down; 6m40s shop/db is back after 5m"},
+		"restart loop":      {strings.Repeat("start-db exited:1m ", 4), "2m0s shop/web is down"},
+		"stop and start":    {"stop-db exited:30m start-db exited:1m well:2m", ""},
+		"forgotten stop":    {"stop-proxy unproxied:2h", "1h1m30s the proxy edge/proxy is stopped"},
+		"lost node":         {"lost:5m", "1m30s node n2 is unreachable"},
+	} {
+		r := receiver{to: api.NotifySettings{Type: api.NotifyNtfy}}
+		if got := r.play(t, c.story); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestOverlayDoesNotRecoverWhileItsNodeIsSilent(t *testing.T) {
+	r := receiver{to: atOnce}
+	if got := r.play(t, "overlay+silent:1m well:2m overlay:1m silent:10m"); !strings.HasPrefix(got, "3m0s ") || strings.Contains(got, ";") {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestDestinationOfAStackGetsOneEffect(t *testing.T) {
+	r := receiver{to: api.NotifySettings{Stacks: []string{"shop"}}}
+	if got := r.play(t, "lost:5m starting:1m well:2m"); got != "1m30s shop/web is unreachable; 7m0s shop/web is back after 6m" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestEachPauseIsSent(t *testing.T) {
+	for kind, want := range map[string]int{api.NotifyNtfy: 2, api.NotifyWebhook: 3} {
+		r := receiver{to: api.NotifySettings{Type: kind}}
+		if got := r.play(t, "paused:10s promote paused:10s well:1m"); len(strings.Split(got, ";")) != want {
+			t.Errorf("%s: got %q", kind, got)
+		}
+	}
+}
+
+func TestUpgradeSendsNothingTwice(t *testing.T) {
+	for subject, story := range map[string]string{"health/shop": "web+db:10m", "effect/shop": "lost:10m"} {
+		n := notification{Kind: kindDegraded, Severity: api.NotifySeverityError, Stack: "shop", Message: "cause\n\nshop/db is down"}
+		stored := topic{Open: &problem{notification: n, Fingerprint: "a hash", Recovery: "shop/web is back"}}
+		r := receiver{api.NotifySettings{Stacks: []string{"shop"}}, Progress{map[string]topic{subject: stored}}}
+		if got := r.play(t, story+" well:5m"); got != "11m0s shop/web is back" {
+			t.Errorf("%s: got %q", subject, got)
+		}
+	}
+}
+
+func TestDeploymentsOfACommitShareAMessage(t *testing.T) {
+	for kind, want := range map[string]string{api.NotifyNtfy: "[2 1]", api.NotifyWebhook: "[1 1 1]"} {
+		files := map[string]string{}
+		for _, seconds := range []string{"5", "15", "90"} {
+			files["s"+seconds+"/compose.yaml"] = `services: {web: {image: "good:1", environment: {ROLE: store, PORT: "80"}, ` +
+				"deploy: {update_config: {monitor: " + seconds + "s}}}}"
+		}
+		c, r := sim.NewCluster(1, 1, t.TempDir()), receiver{to: api.NotifySettings{Type: kind}}
+		if err := c.Push(t.Context(), files, "", ""); err != nil {
+			t.Fatal(err)
+		}
+		var sizes []int
+		for range 150 {
+			c.Run(time.Second)
+			if sent := r.step(c.Frame().View, api.EvidenceIn(c.Frame().View, c.Now())); len(sent) > 0 {
+				sizes = append(sizes, len(sent))
+			}
+		}
+		if fmt.Sprint(sizes) != want {
+			t.Errorf("%s: messages with %v deployments, want %s", kind, sizes, want)
+		}
+	}
+}
+
+func TestRequestedRollbacksDoNotRing(t *testing.T) {
+	ended := time.Unix(1e9, 0)
+	for kind, s := range map[string]state.Stack{
+		kindRolledBack: {Outcome: state.Outcome{Kind: state.Aborted, Ended: ended, Reason: state.Reason{ID: "rollout.aborted"}}},
+		kindDeployed:   {Outcome: state.Outcome{Kind: state.Deployed, Ended: ended}, Pinned: &state.Reason{}},
+	} {
+		s.Applied = &state.Applied{}
+		n := outcomes(state.New().View(), s, api.Verdict{})[0].notification
+		if m := (message{Notifications: []notification{n}}); n.Kind != kind || m.urgency() > 0 || !strings.HasSuffix(n.Title, "as requested") {
+			t.Errorf("got %+v", n)
+		}
+	}
+}
