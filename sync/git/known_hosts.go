@@ -141,8 +141,8 @@ func (k *knownHosts) isAuthority(key knownhosts.KnownKey) bool {
 }
 
 // configure sets up host verification for addr. It offers only algorithms that known_hosts can verify: a server with
-// several keys might otherwise present one that is not listed.
-func (k *knownHosts) configure(config *ssh.ClientConfig, addr string) {
+// several keys might otherwise present one that is not listed. It also returns them in the order of the file.
+func (k *knownHosts) configure(config *ssh.ClientConfig, addr string) (fileOrder []string) {
 	listed := addr
 	host, _, _ := net.SplitHostPort(addr)
 	if len(k.entries(addr)) == 0 {
@@ -168,8 +168,11 @@ func (k *knownHosts) configure(config *ssh.ClientConfig, addr string) {
 			config.HostKeyAlgorithms = append(config.HostKeyAlgorithms, e.Key.Type())
 		}
 	}
+	fileOrder = config.HostKeyAlgorithms
+	config.HostKeyAlgorithms = preferLikeOpenSSH(fileOrder)
 	if hasAuthority { // last, so that a server without a certificate gets a precise error
 		config.HostKeyAlgorithms = append(config.HostKeyAlgorithms, ssh.SupportedAlgorithms().HostKeys...)
+		fileOrder = append(fileOrder, ssh.SupportedAlgorithms().HostKeys...)
 	}
 	config.HostKeyCallback = func(_ string, at net.Addr, key ssh.PublicKey) error {
 		err := k.check(listed, at, key)
@@ -184,6 +187,17 @@ func (k *knownHosts) configure(config *ssh.ClientConfig, addr string) {
 		return fail(HostKeyMismatch, "invalid host certificate of "+addr+": "+printable(err.Error(), 200),
 			"renew the certificate, or correct the @cert-authority line in known_hosts")
 	}
+	return fileOrder
+}
+
+// preferLikeOpenSSH orders host key algorithms: certificates, Ed25519, ECDSA, and then the rest.
+func preferLikeOpenSSH(algorithms []string) []string {
+	rank := func(name string) int {
+		return slices.IndexFunc([]string{"-cert-", "ed25519", "ecdsa", ""}, func(kind string) bool {
+			return strings.Contains(name, kind)
+		})
+	}
+	return slices.SortedStableFunc(slices.Values(algorithms), func(a, b string) int { return cmp.Compare(rank(a), rank(b)) })
 }
 
 func hostKeyError(err error, addr string, key ssh.PublicKey) error {

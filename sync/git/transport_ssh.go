@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -25,6 +26,8 @@ type sshSession struct {
 	loc    location
 	config *ssh.ClientConfig
 	limits Limits
+	// fileOrder has the host key algorithms in the order of known_hosts.
+	fileOrder []string
 
 	pool    *pool
 	release func() // frees its slot
@@ -55,10 +58,12 @@ func openSSH(spec Spec, l location, limits Limits) (*sshSession, error) {
 		Auth:          []ssh.AuthMethod{ssh.PublicKeys(signer)},
 		ClientVersion: "SSH-2.0-gitopsd",
 	}
-	hosts.configure(config, l.address())
+	fileOrder := hosts.configure(config, l.address())
 	spec.URL = l.user + "@" + l.address()
 	key := poolKey{l.address(), spec.pollKey(), limits.Stall}
-	return &sshSession{key: key, loc: l, limits: limits, config: config, stderr: headBuffer{limit: 4096}}, nil
+	return &sshSession{
+		key: key, loc: l, limits: limits, config: config, fileOrder: fileOrder, stderr: headBuffer{limit: 4096},
+	}, nil
 }
 
 func (l location) address() string {
@@ -110,6 +115,18 @@ func (r *sshSession) openSession(ctx context.Context) (*ssh.Session, error) {
 		r.pool.retire() // its other connections are likely to fail too
 		r.pool = poolFor(r.key)
 	}
+	session, err := r.dial(ctx)
+	if errors.Is(err, HostKeyMismatch) && !slices.Equal(r.config.HostKeyAlgorithms, r.fileOrder) {
+		// Releases up to 0.9.0 asked for the first listed key, which must keep working if a later one is stale.
+		r.stop()
+		r.config.HostKeyAlgorithms = r.fileOrder
+		return r.dial(ctx)
+	}
+	return session, err
+}
+
+// dial opens a channel on a new connection.
+func (r *sshSession) dial(ctx context.Context) (*ssh.Session, error) {
 	conn, err := dialWatched(ctx, r.loc.address(), r.limits.Stall)
 	if err != nil {
 		return nil, connectionError(err)

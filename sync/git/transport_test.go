@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/rsa"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -612,5 +613,41 @@ func TestBearerAuthentication(t *testing.T) {
 	wantError(t, err, AuthFailed, "status 401")
 	if strings.Contains(err.Error(), spec.Auth.Token) {
 		t.Errorf("the error has the token: %v", err)
+	}
+}
+
+func TestSSHServerWithAReplacedHostKey(t *testing.T) {
+	t.Parallel()
+	b := newRepo(t)
+	b.push(map[string]string{"a": "1"})
+	newRSA := func() ssh.Signer {
+		private, err := rsa.GenerateKey(rand.Reader, 2048)
+		if err != nil {
+			t.Fatal(err)
+		}
+		signer, err := ssh.NewSignerFromKey(private)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return signer
+	}
+	keys := map[string]ssh.Signer{"rsa": newRSA(), "former-rsa": newRSA(), "former-ed25519": newSSH(t, b).hostKey}
+	srv := newSSH(t, b, keys["rsa"])
+	keys["ed25519"] = srv.hostKey
+	for listed, want := range map[string]error{
+		"former-rsa ed25519":        nil,
+		"ed25519 former-rsa":        nil,
+		"rsa former-ed25519":        nil,
+		"former-ed25519 rsa":        HostKeyMismatch,
+		"former-rsa former-ed25519": HostKeyMismatch,
+	} {
+		spec := srv.spec(b)
+		spec.Auth.KnownHosts = ""
+		for name := range strings.FieldsSeq(listed) {
+			spec.Auth.KnownHosts += knownhosts.Line([]string{srv.addr}, keys[name].PublicKey()) + "\n"
+		}
+		if _, err := pull(t, newStore(t, Limits{}), spec); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", listed, err, want)
+		}
 	}
 }
