@@ -24,6 +24,9 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 	}
 	kept = l.failNewcomers(kept)
 	duplicates := l.findDuplicateNames(kept)
+	linked, linkNotices := l.checkLinks(plans, kept)
+	kept = append(kept, linked...)
+	problems = append(problems, linkNotices...)
 	slices.SortStableFunc(kept, func(a, b *Rendering) int {
 		return cmp.Or(strings.Compare(a.Found.Name, b.Found.Name), strings.Compare(a.Found.Dir, b.Found.Dir))
 	})

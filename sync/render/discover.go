@@ -3,6 +3,7 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 	"strings"
@@ -23,6 +24,7 @@ type walker struct {
 	entryByName map[string]int // index of each entry that only configures a discovered stack
 
 	dirCount, foreignDirCount int
+	linkedDirCount            int
 	previousDirs, dirs        map[string]*directory // of the previous load and of this one
 }
 
@@ -30,6 +32,7 @@ type walker struct {
 type directory struct {
 	hash    string
 	subdirs []string
+	links   []string // symbolic links, which may lead to directories
 	files   []string // the files of its stack
 	problem *manifest.Problem
 
@@ -75,6 +78,7 @@ func (w *walker) walk(dir string) error {
 	}
 	w.dirs[dir] = d
 	w.addCandidates(d, "")
+	w.addLinks(d)
 	w.deployables = append(w.deployables, d.deployables...)
 	for _, name := range d.foreignDirs {
 		w.walkForeign(name, name)
@@ -133,10 +137,15 @@ func (w *walker) readDirectory(dir string) (*directory, error) {
 		d.misnamed = findMisnamed(dir, entries, w.defaultReader.Format().MainFiles)
 	}
 	for _, e := range entries {
-		switch name := path.Join(dir, e.Name()); {
+		name := path.Join(dir, e.Name())
+		isForeign := strings.HasPrefix(e.Name(), ".") || foreignDirs[e.Name()]
+		if e.Type()&fs.ModeSymlink != 0 && !isForeign {
+			d.links = append(d.links, name)
+		}
+		switch {
 		case e.Name() == ".git":
 			d.isRepository = true
-		case e.IsDir() && (strings.HasPrefix(e.Name(), ".") || foreignDirs[e.Name()]):
+		case e.IsDir() && isForeign:
 			d.foreignDirs = append(d.foreignDirs, name)
 		case e.IsDir():
 			d.subdirs = append(d.subdirs, name)

@@ -55,6 +55,7 @@ type Loader struct {
 	hasBadSettings bool               // gitops.yaml has an error, so nothing renders
 	candidates     []Candidate        // the files of the default format that discovery saw
 	deployables    []deployable       // those of other formats
+	links          []link
 
 	sets     map[string][]manifest.VariableSet // stored variables by [manifest.VariableScope.Owner]
 	deployed func() []manifest.DeployedStack
