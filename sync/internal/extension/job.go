@@ -2,10 +2,18 @@ package extension
 
 import (
 	"maps"
+	"regexp"
 	"time"
 
 	"github.com/gitopsd/gitopsd/sync/cron"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+var (
+	// utcZone matches the values of TZ that select UTC.
+	utcZone = regexp.MustCompile(`^(?i::?(Etc/)?(UTC|GMT)0?)?$`)
+	// anyHour matches the schedules that name no hour or day, for which the time zone hardly matters.
+	anyHour = regexp.MustCompile(`^(@hourly|@every .*|\S+( +\*){4})$`)
 )
 
 // schedule runs a service as a cron job. Its short form is the cron expression alone.
@@ -72,5 +80,11 @@ func (c *Converter) ApplyJob(s *manifest.Service) {
 	if err := cron.Check(in.Cron, in.TimeZone); err != nil {
 		pos, _ := c.Locate("services", s.Name, Key, "schedule")
 		c.Add(manifest.Error, "schedule", pos, s.Name, "schedule: %v", err)
+	}
+	hasLocalZone := len(s.Containers) > 0 && !utcZone.MatchString(s.Main().Env["TZ"])
+	if hasLocalZone && in.TimeZone == "" && !anyHour.MatchString(in.Cron) {
+		pos, _ := c.Locate("services", s.Name, Key, "schedule")
+		c.Add(manifest.Notice, "schedule-zone", pos, s.Name,
+			"the schedule is in UTC, although the service sets TZ; write it as {cron: %q, timezone: ZONE}", in.Cron)
 	}
 }
