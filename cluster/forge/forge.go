@@ -1,7 +1,7 @@
 // Package forge is a client for the REST APIs of GitHub, GitLab, Gitea and Forgejo.
 //
 // A [Client] covers one repository. It follows pagination, revalidates responses with ETags, stops
-// sending requests while it is rate limited, and renews the tokens of a GitHub App.
+// sending requests while it is rate limited, spaces its writes to GitHub, and renews the tokens of a GitHub App.
 package forge
 
 import (
@@ -159,6 +159,10 @@ func New(src Source) (Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.renewal = renewalCommand(src.Name, spec)
+	if spec.Kind == "github" {
+		t.pacer = pacerFor(root)
+	}
 	hub := &github{transport: t, repo: "/repos/" + repository}
 	switch isApp := spec.AppID != "" || spec.AppKey != ""; {
 	case isApp && spec.Kind != "github":
@@ -174,6 +178,16 @@ func New(src Source) (Client, error) {
 		return &gitlab{transport: t, project: "/projects/" + url.PathEscape(repository)}, nil
 	}
 	return &gitea{hub}, nil
+}
+
+func renewalCommand(source string, spec api.ForgeSpec) string {
+	flag := "--token-file"
+	if spec.AppID != "" {
+		flag = "--github-app-key-file"
+	} else if spec.Token != "" {
+		flag = "--forge-token-file"
+	}
+	return fmt.Sprintf("gitopsctl source set %s %s FILE", cmp.Or(source, "NAME"), flag)
 }
 
 var apiPaths = map[string]string{"github": "/api/v3", "gitlab": "/api/v4", "gitea": "/api/v1", "forgejo": "/api/v1"}

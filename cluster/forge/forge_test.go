@@ -87,6 +87,7 @@ func TestFailuresAreExplainedAndRateLimitsPauseRequests(t *testing.T) {
 		{403, "Retry-After:600", "", "rate limiting", 1},
 		{403, "", `{"message": "secondary rate limit"}`, "rate limiting", 1},
 		{401, "", `{"message": "bad ` + testToken + `"}`, "bad ***; the credentials are invalid or expired", 2},
+		{401, "", "", "`gitopsctl source set NAME --token-file FILE`", 2},
 		{403, "X-Accepted-GitHub-Permissions:statuses=write", "", "needs statuses=write", 2},
 		{403, "", `{"error": "insufficient_scope", "scope": "api"}`, "needs api", 2},
 		{301, "Location:/moved", "", "update the source's URL", 2},
@@ -241,6 +242,22 @@ func TestValidationErrorsAreQuoted(t *testing.T) {
 		}).Propose(t.Context(), Proposal{})
 		if !strings.HasSuffix(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+func TestOnlyMissingRulesetsAreIgnored(t *testing.T) {
+	for status, want := range map[int]bool{403: true, 404: true, 429: false, 500: false} {
+		var isMerged atomic.Bool
+		err := serve(t, api.ForgeSpec{Kind: "github"}, func(w http.ResponseWriter, r *http.Request) {
+			if strings.Contains(r.URL.Path, "/rules/") {
+				w.WriteHeader(status)
+			}
+			isMerged.Store(r.Method == http.MethodPut)
+			fmt.Fprint(w, `{"mergeable_state": "unknown"}`)
+		}).(Merger).Merge(t.Context(), 1, "head")
+		if isMerged.Load() != want || (err == nil) != want {
+			t.Errorf("status %d: merged %t, error %v", status, isMerged.Load(), err)
 		}
 	}
 }

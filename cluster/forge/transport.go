@@ -60,8 +60,11 @@ type response struct {
 type transport struct {
 	root   string
 	token  string
-	app    *app // replaces token
+	app    *app   // replaces token
+	pacer  *pacer // nil if writes are not spaced
 	client *http.Client
+	// renewal is the command that replaces the credentials.
+	renewal string
 
 	mu      sync.Mutex
 	cache   map[string]response // by path
@@ -117,6 +120,9 @@ func (t *transport) write(ctx context.Context, method, path string, in fields) e
 }
 
 func (t *transport) call(ctx context.Context, method, path string, in fields, out any) (http.Header, error) {
+	if t.pacer != nil && method != http.MethodGet {
+		t.pacer.awaitTurn(ctx)
+	}
 	for renewed := false; ; renewed = true {
 		token, err := t.Token(ctx)
 		if err != nil {
@@ -175,7 +181,7 @@ func (t *transport) send(ctx context.Context, token, method, path string, in fie
 	case res.StatusCode == http.StatusNotModified:
 		current = previous
 	case res.StatusCode >= http.StatusMultipleChoices:
-		return nil, responseError(res, bytes.ReplaceAll(body, []byte(token), []byte("***")))
+		return nil, t.responseError(res, bytes.ReplaceAll(body, []byte(token), []byte("***")))
 	case method == http.MethodGet:
 		t.remember(method+path, current)
 	}
@@ -236,7 +242,7 @@ func (t *transport) checkRateLimit(res *http.Response, body []byte) error {
 	return rateLimitError(t.resume)
 }
 
-func responseError(res *http.Response, body []byte) error {
+func (t *transport) responseError(res *http.Response, body []byte) error {
 	var details struct {
 		Message     any
 		Description string `json:"error_description"`
@@ -256,7 +262,7 @@ func responseError(res *http.Response, body []byte) error {
 		res.Header.Get("X-Accepted-OAuth-Scopes"))
 	switch {
 	case res.StatusCode == http.StatusUnauthorized:
-		text += "; the credentials are invalid or expired, so replace them with `gitopsctl source add`"
+		text += "; the credentials are invalid or expired, so replace them with `" + t.renewal + "`"
 	case scope != "" && (res.StatusCode == http.StatusForbidden || res.StatusCode == http.StatusNotFound):
 		text += fmt.Sprintf("; the token needs %.200s", scope)
 	case res.StatusCode < http.StatusBadRequest:
