@@ -46,6 +46,35 @@ func TestOneRuleCoversAllImages(t *testing.T) {
 	}
 }
 
+func TestUncomparedTagsGetAPattern(t *testing.T) {
+	noticesOf := func(tag, rules string) string {
+		return fmt.Sprint(load(t, Options{Root: writeTree(t, map[string]string{
+			"gitops.yaml": "imageUpdates: [" + rules + "]", "shop/compose.yaml": "services: {web: {image: 'a:" + tag + "'}}",
+		})}).Problems)
+	}
+	for tag, pattern := range map[string]string{
+		"1.41.3.9314-a0bfb8370": `(\d+\.\d+\.\d+\.\d+)-[0-9a-f]+`,
+		"2026.6.2-e964708c0":    `(\d+\.\d+\.\d+)-[0-9a-f]+`,
+		"10.10.7ubu2404-ls70":   `(\d+\.\d+\.\d+)ubu\d+-ls\d+`,
+		"v1.2.3-pg15-r4":        `v(\d+\.\d+\.\d+)-pg15-r\d+`,
+	} {
+		advice := "{stack: shop, service: web, pattern: '" + pattern + "'}"
+		if got := noticesOf(tag, "{all: true}"); !strings.Contains(got, advice) {
+			t.Errorf("%s: got %s, want %s", tag, got, advice)
+		}
+		for _, rules := range []string{"{all: true}, " + advice, "{all: true, digest: true}", "{all: true, exclude: [shop]}"} {
+			if got := noticesOf(tag, rules); got != "[]" {
+				t.Errorf("%s with %s: got %s", tag, rules, got)
+			}
+		}
+	}
+	for tag := range strings.FieldsSeq("latest 16-alpine 1.2.3 1.2.3-rc1 1.2.3-pg15 1.2.3-alpine3.19 4.0.17.2952-ls312") {
+		if got := noticesOf(tag, "{all: true}"); strings.Contains(got, "update-uncompared") {
+			t.Errorf("%s: got %s", tag, got)
+		}
+	}
+}
+
 func TestUpdateImageInVariable(t *testing.T) {
 	digest := "@sha256:" + strings.Repeat("a", 64)
 	for _, c := range []struct{ image, env, next, wantImage, wantEnv string }{

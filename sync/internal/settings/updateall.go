@@ -103,6 +103,7 @@ func (a *assignment) coverAllImages() {
 				isCovered := !hasRule[[2]string{stack.Name, c.Name}] && e.covers(stack.Name, c)
 				if rule := e.ruleFor(template, stack.Name, c); isCovered && a.runsUpdate(index, rule) {
 					b.Automation.ImageUpdates = append(b.Automation.ImageUpdates, rule)
+					a.noteUncomparedTag(index, rule)
 				}
 			}
 		}
