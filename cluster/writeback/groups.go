@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/pullrequest"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/imagetag"
 )
 
 // This file handles the rules with `all`. The rule of each service only finds its update. Each group
@@ -42,6 +43,26 @@ func kindOf(from, to string) manifest.UpdateKinds {
 	return manifest.UpdateMinor
 }
 
+// alwaysNeedsReview reports whether a rule with `all` would change a tag with a build number. Such tags do not promise
+// that a patch is compatible.
+func alwaysNeedsReview(rule manifest.ImageUpdate, from, to string) bool {
+	parts, _ := imagetag.Split(from)
+	return rule.Group != "" && from != to && parts.Fourth+parts.Build != ""
+}
+
+// isAutomatic reports whether a rule's automerge covers an update.
+func isAutomatic(rule manifest.ImageUpdate, from, to string) bool {
+	return kindOf(from, to)&rule.Automerge != 0 && !alwaysNeedsReview(rule, from, to)
+}
+
+// isUnattended reports whether an update reaches the source's branch without a review.
+func isUnattended(rule manifest.ImageUpdate, from, to string) bool {
+	if rule.Mode == manifest.UpdateCommit {
+		return !alwaysNeedsReview(rule, from, to)
+	}
+	return rule.Mode != manifest.UpdateNotify && isAutomatic(rule, from, to)
+}
+
 // tagsByKind returns the permitted tags, best first. Those that need no review come first, so that an
 // open minor update does not hold back patches.
 func (c *controller) tagsByKind(ctx context.Context, rule manifest.ImageUpdate) (tags []string, err error) {
@@ -57,10 +78,19 @@ func (c *controller) tagsByKind(ctx context.Context, rule manifest.ImageUpdate) 
 	if rule.Digest {
 		tags = append(tags, current)
 	}
-	ofKinds := func(kinds manifest.UpdateKinds) []string {
-		return slices.DeleteFunc(slices.Clone(tags), func(tag string) bool { return kindOf(current, tag)&kinds == 0 })
+	var automatic, committed, reviewed []string
+	for _, tag := range tags {
+		switch {
+		case kindOf(current, tag)&rule.Kinds == 0:
+		case isAutomatic(rule, current, tag):
+			automatic = append(automatic, tag)
+		case isUnattended(rule, current, tag):
+			committed = append(committed, tag)
+		default:
+			reviewed = append(reviewed, tag)
+		}
 	}
-	return append(ofKinds(rule.Automerge), ofKinds(rule.Kinds&^rule.Automerge)...), nil
+	return slices.Concat(automatic, committed, reviewed), nil
 }
 
 // group is the rules whose updates share a commit. They come from one entry of gitops.yaml.
@@ -99,13 +129,13 @@ func (c *controller) collect(g group) (change Change, isComplete bool) {
 		}
 		_, from, _ := splitImage(rule.Image)
 		_, to, _ := splitImage(member.Available)
-		kind := kindOf(from, to)
-		if member.Available == "" || member.Current != rule.Image || (kind&rule.Automerge != 0) != g.isAutomatic {
+		staysNotice := rule.Mode == manifest.UpdateCommit && alwaysNeedsReview(rule, from, to)
+		if member.Available == "" || member.Current != rule.Image || staysNotice || isAutomatic(rule, from, to) != g.isAutomatic {
 			continue
 		}
 		name := map[manifest.UpdateKinds]string{
 			manifest.UpdateDigest: "digest", manifest.UpdatePatch: "patch", manifest.UpdateMinor: "minor",
-		}[kind]
+		}[kindOf(from, to)]
 		change.Images[key], change.Subject = member.Available, fmt.Sprintf("Update %s to %s", key, to)
 		lines = append(lines, fmt.Sprintf("| `%s` | `%s` | `%s` | %s |", key, from, to, cmp.Or(name, "major")))
 	}
@@ -140,14 +170,17 @@ func (c *controller) updateGroup(ctx context.Context, j *job, g group) {
 	case g.isAutomatic && isScheduled && !wasWaiting && c.isOtherMerging(j, g.src) && c.fastForwards(ctx, g.src):
 		return // that merge would overtake this proposal
 	case wasWaiting && c.isOvertaken(ctx, j, g.src):
+		if c.isOtherMerging(j, g.src) {
+			return
+		}
 		err = c.proposeAgain(ctx, j, g, change)
 	case isScheduled:
 		before := j.Automerge
 		if err = c.submitGroup(ctx, j, g, change); err == nil && wasWaiting && j.Automerge == before {
-			err = c.merge(ctx, j, g.src.Name)
+			err = c.merge(ctx, j, g.src)
 		}
 	case wasWaiting:
-		err = c.merge(ctx, j, g.src.Name)
+		err = c.merge(ctx, j, g.src)
 	}
 	if isScheduled && err == nil && rule.Schedule != "" {
 		j.Ran, j.members = now.Wall, manifest.Hash([]any{change.Images, g.src.Accepted.Commit, false})
@@ -180,15 +213,19 @@ func (c *controller) submitGroup(ctx context.Context, j *job, g group, change Ch
 	return err
 }
 
-// isOvertaken reports whether the forge merges only by fast-forward, and the branch has moved past the job's parent.
+// isOvertaken reports whether the forge merges only what is up to date, and the branch has moved past the job's parent.
 func (c *controller) isOvertaken(ctx context.Context, j *job, src state.Source) bool {
-	return j.Parent != "" && j.Parent != src.Accepted.Commit && c.fastForwards(ctx, src)
+	return j.Parent != "" && j.Parent != src.Accepted.Commit && (j.behind == j.Automerge || c.fastForwards(ctx, src))
 }
 
-// isOtherMerging reports whether another group of the source is about to move the accepted revision.
+// isOtherMerging reports whether another group of the source is about to move the accepted revision. Overtaken
+// proposals take their turns before new ones, and before those that have failed.
 func (c *controller) isOtherMerging(j *job, src state.Source) bool {
+	goesLast := j.Automerge == "" || j.Error != ""
 	for name, other := range c.jobs {
-		isMerging := other.Automerge != "" && other.Error == "" || other.mergedOnto == src.Accepted.Commit
+		isWaiting := other.Automerge != "" && other.Error == ""
+		isAhead := goesLast || other.Parent == src.Accepted.Commit
+		isMerging := isWaiting && isAhead || other.mergedOnto == src.Accepted.Commit
 		if other != j && isMerging && strings.HasPrefix(name, src.Name+"/") {
 			return true
 		}
@@ -218,17 +255,21 @@ func (c *controller) proposeAgain(ctx context.Context, j *job, g group, change C
 	}
 	if isUntouched := p.State == forge.Open && p.Head == j.Automerge; isUntouched {
 		j.Proposed = slices.DeleteFunc(j.Proposed, func(id string) bool { return strings.HasSuffix(p.Branch, id) })
-		if err := closeProposal(ctx, client, p, "This can no longer be fast-forwarded, so a new proposal replaces it."); err != nil {
+		if err := closeProposal(ctx, client, p, "This branch is behind, so a new proposal replaces it."); err != nil {
 			return err
 		}
 	}
+	overtaken := j.Automerge
 	j.Automerge = ""
-	return c.submitGroup(ctx, j, g, change)
+	if err = c.submitGroup(ctx, j, g, change); err != nil {
+		j.Automerge = overtaken // so that the retry does not wait for the schedule
+	}
+	return err
 }
 
 // merge merges a group's pull request, unless someone has closed it or pushed to it. It waits for the cluster's own check.
-func (c *controller) merge(ctx context.Context, j *job, source string) error {
-	client, err := c.repos.Forge(source)
+func (c *controller) merge(ctx context.Context, j *job, src state.Source) error {
+	client, err := c.repos.Forge(src.Name)
 	if err != nil {
 		return err
 	}
@@ -238,13 +279,13 @@ func (c *controller) merge(ctx context.Context, j *job, source string) error {
 		return err
 	}
 	if canMerge && p.State == forge.Open && p.Head == j.Automerge {
-		switch pullrequest.CheckOf(c.View(), source, p.Number, p.Head) {
+		switch pullrequest.CheckOf(c.View(), src.Name, p.Number, p.Head) {
 		case forge.Pending:
 			return nil
 		case forge.Failure:
 			return fmt.Errorf("%s is not merged, because its plan is denied; see its comment", p.URL)
 		}
-		if unknown := pullrequest.UnknownOf(c.View(), source, p.Number); unknown != "" {
+		if unknown := pullrequest.UnknownOf(c.View(), src.Name, p.Number); unknown != "" {
 			return fmt.Errorf("%s is left for you to merge, because it is not fully checked: %s", p.URL, unknown)
 		}
 		err = merger.Merge(ctx, p.Number, p.Head)
@@ -255,8 +296,15 @@ func (c *controller) merge(ctx context.Context, j *job, source string) error {
 			_ = deleter.DeleteBranch(ctx, p.Branch) // the forge may have deleted it, and a leftover does no harm
 		}
 	}
+	if errors.Is(err, forge.ErrBehind) {
+		j.behind = j.Automerge
+		if c.isOvertaken(ctx, j, src) {
+			j.due = c.Now().Log
+			return nil
+		}
+	}
 	if forge.HasStatus(err, http.StatusMethodNotAllowed) && c.Now().Wall.Sub(p.Updated) < mergePatience {
-		return nil // checks are pending
+		return nil // checks are pending, or the source has yet to fetch what overtook it
 	} else if err != nil {
 		return fmt.Errorf("merge %s: %w", p.URL, err)
 	}

@@ -78,6 +78,26 @@ func TestGroupCommitsPatchesOnSchedule(t *testing.T) {
 	}
 }
 
+func TestBuildNumbersAreNeverCommitted(t *testing.T) {
+	const kinds = manifest.UpdateDigest | manifest.UpdatePatch
+	for mode, automerge := range map[string]manifest.UpdateKinds{manifest.UpdatePullRequest: kinds, manifest.UpdateCommit: 0} {
+		w := &groupWorld{
+			images: map[string]string{"blog": "r/a:1.0.0-ls1@old", "shop": "r/a:2.0.0.1@c"},
+			world:  newWorld(t, manifest.ImageUpdate{Group: "all", Mode: mode, Digest: true, Kinds: kinds, Automerge: automerge}),
+		}
+		w.digests = map[string]string{"1.0.0-ls1": "a", "1.0.1-ls2": "b", "2.0.0.1": "c", "2.0.0.2": "d"}
+		c := controller{State: w, repos: w, registry: w, records: updates}
+		for range 5 {
+			if _, err := c.pass(t.Context(), w.View()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := fmt.Sprint(w.commits); got != "[map[blog/web:r/a:1.0.0-ls1@a]]" || len(notices(w.View())) != 2 {
+			t.Errorf("%s: committed %s, want only the digest; notices %+v", mode, got, notices(w.View()))
+		}
+	}
+}
+
 func TestKindOf(t *testing.T) {
 	for tags, want := range map[[2]string]manifest.UpdateKinds{
 		{"latest", "latest"}: manifest.UpdateDigest, {"v1.2.3-slim", "v1.2.4-slim"}: manifest.UpdatePatch,

@@ -79,8 +79,7 @@ func (c *controller) updateImage(ctx context.Context, j *job, src state.Source, 
 func (c *controller) checkSignature(ctx context.Context, rule manifest.ImageUpdate, image, digest string) *worker.Refusal {
 	_, from, _ := splitImage(rule.Image)
 	_, to, _ := splitImage(image)
-	isUnattended := rule.Mode == manifest.UpdateCommit || rule.Mode != manifest.UpdateNotify && kindOf(from, to)&rule.Automerge != 0
-	if !isUnattended || c.worker == nil {
+	if !isUnattended(rule, from, to) || c.worker == nil {
 		return nil
 	}
 	rules, _ := admission.NodeRules.Get(c.View(), "")

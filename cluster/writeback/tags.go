@@ -10,13 +10,12 @@ import (
 	"github.com/Masterminds/semver/v3"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/sync/manifest/imagetag"
 )
 
 var (
 	validTag = regexp.MustCompile(`^\w[\w.-]{0,127}$`)
 	digits   = regexp.MustCompile(`\d+`)
-	// semverTag splits a tag into its release, prerelease and variant.
-	semverTag = regexp.MustCompile(`^(v?\d+(?:\.\d+){0,2})(-(?i:alpha|beta|rc|pre|preview)(?:[.-]?\d+)*)?(-.+)?$`)
 )
 
 // splitImage splits a normalized image reference.
@@ -34,19 +33,27 @@ type version struct {
 	semver  *semver.Version // nil without a range
 	parts   int             // of the semantic version: 2 for 1.4
 	variant string          // what follows the semantic version, such as -alpine
-	key     string          // without a range
+	key     string          // with a range, of the numbers only
+	build   string          // the sort key of a suffix such as -ls45
 }
 
 // compare orders versions. Of two builds of one version, as in -ls45 and -ls46, the higher number is newer.
 func (v version) compare(other version) int {
 	order := strings.Compare(v.key, other.key)
-	if v.semver != nil {
+	if order == 0 && v.semver != nil {
 		order = v.semver.Compare(other.semver)
 	}
 	if order == 0 && digits.ReplaceAllString(v.tag, "0") == digits.ReplaceAllString(other.tag, "0") {
 		return strings.Compare(sortKey(v.tag), sortKey(other.tag))
 	}
 	return order
+}
+
+// isUpdateOf reports whether a version is newer and has the same form. A higher version with a lower build number is
+// from an earlier numbering scheme.
+func (v version) isUpdateOf(current version) bool {
+	hasSameForm := v.parts == current.parts && v.variant == current.variant && (v.build == "") == (current.build == "")
+	return hasSameForm && v.compare(current) > 0 && v.build >= current.build
 }
 
 // sortKey prefixes each number with its length, so that numbers sort by value.
@@ -66,12 +73,16 @@ func parseVersion(tag string, pattern *regexp.Regexp, isSemver bool) (v version,
 	if !isSemver {
 		return version{tag: tag, key: sortKey(text)}, true
 	}
-	part := semverTag.FindStringSubmatch(text)
-	if part == nil {
+	part, isVersion := imagetag.Split(text)
+	if !isVersion {
 		return v, false
 	}
-	parsed, err := semver.NewVersion(part[1] + part[2])
-	return version{tag: tag, semver: parsed, parts: strings.Count(part[1], ".") + 1, variant: part[3]}, err == nil
+	numbers := part.Release + part.Fourth
+	parsed, err := semver.NewVersion(part.Release + part.Prerelease)
+	return version{
+		tag: tag, semver: parsed, key: sortKey(numbers), parts: strings.Count(numbers, ".") + 1,
+		variant: part.Variant, build: sortKey(part.Build),
+	}, err == nil
 }
 
 // newerTags returns the tags that match a rule and are newer than the current one, newest first. A semantic version
@@ -96,7 +107,7 @@ func newerTags(rule manifest.ImageUpdate, currentTag string, tags []string) ([]s
 		if !ok || (v.semver != nil && !allowed.Check(v.semver)) {
 			continue
 		}
-		if v.compare(current) > 0 && v.parts == current.parts && v.variant == current.variant {
+		if v.isUpdateOf(current) {
 			newer = append(newer, v)
 		}
 	}

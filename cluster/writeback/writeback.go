@@ -158,6 +158,7 @@ type job struct {
 	refusal      *worker.Refusal      // of a newer image that the last check passed over
 	head         string               // of the pull request that was opened last
 	mergedOnto   string               // the parent of the pull request that it merged last
+	behind       string               // the head that the forge refused, because it is not up to date
 	members      string               // identifies the updates of a group, as last handled
 }
 
@@ -191,7 +192,11 @@ func (c *controller) pass(ctx context.Context, v *state.View) (hasRules bool, er
 			continue
 		}
 		current[source] = true
-		for name, advance := range c.steps(e.Value, rules) {
+		steps := c.steps(e.Value, rules)
+		for name := range steps { // a step reads the other jobs
+			c.loadJob(source + "/" + name)
+		}
+		for name, advance := range steps {
 			active[source+"/"+name] = true
 			err = cmp.Or(err, c.advance(ctx, source+"/"+name, advance))
 		}
@@ -225,17 +230,20 @@ func (c *controller) steps(src state.Source, rules manifest.Automation) map[stri
 	return steps
 }
 
-// advance runs one step of a rule and replicates its record if that changed.
-func (c *controller) advance(ctx context.Context, name string, advance step) error {
+// loadJob creates a rule's job from its record, unless it exists.
+func (c *controller) loadJob(name string) {
 	if c.jobs == nil {
 		c.jobs = map[string]*job{}
 	}
-	j := c.jobs[name]
-	if j == nil {
+	if c.jobs[name] == nil {
 		e, _ := c.records.Get(c.View(), name)
-		j = &job{record: e.Value}
-		c.jobs[name] = j
+		c.jobs[name] = &job{record: e.Value}
 	}
+}
+
+// advance runs one step of a rule and replicates its record if that changed.
+func (c *controller) advance(ctx context.Context, name string, advance step) error {
+	j := c.jobs[name]
 	limited, cancel := context.WithTimeout(ctx, ruleTimeout)
 	defer cancel()
 	if advance(limited, j); !j.isDirty || ctx.Err() != nil {

@@ -39,9 +39,26 @@ func TestNewerTags(t *testing.T) {
 	}
 }
 
+func TestBuildNumbersAreCompared(t *testing.T) {
+	for _, c := range [][3]string{
+		{"4.0.15.2941-ls290", "4.0.15.999-ls291 4.0.15.2941-ls1000 4.0.16.1-ls299 4.0.17 4.0.17.1", "4.0.16.1-ls299 4.0.15.2941-ls1000"},
+		{"1.8.1-ls82", "1.8.1-ls81 1.8.2-ls83 1.8.3 1.8.3-develop-ls90 14.3.9-ls7", "1.8.2-ls83"},
+		{"1.2.3.9", "1.2.3.8 1.2.3.10 1.2.4 1.2.4.0-ls1", "1.2.3.10"},
+		{"1.2.3.5-rc1", "1.2.3.4 1.2.3.5", "1.2.3.5"},
+		{"1.2.3", "1.2.3.1 1.2.4-ls1", ""},
+		{"1.2.3-pg15", "1.2.3-pg16 1.2.4-pg16 1.2.4-pg15", "1.2.4-pg15"},
+		{"1.2.3-alpine3.19-ls1", "1.2.3-alpine3.20-ls2 1.2.3-alpine3.19-ls2", "1.2.3-alpine3.19-ls2"},
+	} {
+		got, err := newerTags(manifest.ImageUpdate{Semver: "*"}, c[0], strings.Fields(c[1]))
+		if err != nil || strings.Join(got, " ") != c[2] {
+			t.Errorf("%s: got %v, %v, want %s", c[0], got, err, c[2])
+		}
+	}
+}
+
 func TestRulesThatCannotCompareAreReported(t *testing.T) {
 	for _, c := range [][4]string{
-		{"^4", "", "4.0.14.2939", "could be a downgrade"},
+		{"^4", "", "4.0.14.2939.1", "could be a downgrade"},
 		{"^4", "", "latest", "could be a downgrade"},
 		{"", `1\.\d+\.\d+`, "1.27-alpine", "could be a downgrade"},
 		{"", `v(\d+)`, "v1", "matches none of the 2 tags"},

@@ -41,9 +41,11 @@ type fakeForge struct {
 	sync.Mutex
 	isGitLab   bool
 	pulls      []*fakePull
-	statuses   map[string]string // by "COMMIT SOURCE"
-	deleted    []string          // branches
+	statuses   map[string]string   // by "COMMIT SOURCE"
+	deleted    []string            // branches
+	onDelete   func(branch string) // may be nil
 	cannotPush bool
+	protection fakeProtection
 }
 
 func forGitLab[T any](f *fakeForge, github, gitlab T) T {
@@ -147,7 +149,7 @@ func (f *fakeForge) servePulls(mux *http.ServeMux, tip func(branch string) strin
 		}
 		return out
 	})
-	f.route(mux, "GET /pulls/{n}", "GET /merge_requests/{n}", func(r fakeRequest) any { return f.encode(r.pull) })
+	f.route(mux, "GET /pulls/{n}", "GET /merge_requests/{n}", func(r fakeRequest) any { return f.encodeWithState(r.pull) })
 	f.route(mux, "POST /pulls", "POST /merge_requests", func(r fakeRequest) any {
 		branch := r.body[forGitLab(f, "head", "source_branch")]
 		return f.encode(f.open(userBot, branch, tip(branch)))
@@ -159,6 +161,9 @@ func (f *fakeForge) servePulls(mux *http.ServeMux, tip func(branch string) strin
 	f.route(mux, "POST /git/refs", "POST /repository/branches", func(fakeRequest) any { return http.StatusCreated })
 	f.route(mux, "DELETE /git/refs/heads/{b...}", "DELETE /repository/branches/{b}", func(r fakeRequest) any {
 		f.deleted = append(f.deleted, r.PathValue("b"))
+		if f.onDelete != nil {
+			f.onDelete(r.PathValue("b"))
+		}
 		return http.StatusNoContent
 	})
 	f.route(mux, "GET /issues/{n}/events", "GET /merge_requests/{n}/resource_label_events", func(r fakeRequest) any {

@@ -93,8 +93,17 @@ func (d openAPI) convertSchema(from any, isPartial bool) jsonObject {
 		out["items"] = d.convertSchema(in["items"], isPartial)
 	}
 	properties := jsonObject{}
-	for name, property := range d.lookup(in, "properties") {
-		properties[name] = d.convertSchema(property, isPartial)
+	parts := []any{in}
+	if all, _ := in["allOf"].([]any); len(all) > 1 && isPartial { // each part alone would reject the others' fields
+		parts = append(parts, all...)
+		in = maps.Clone(in)
+		delete(in, "allOf")
+		delete(out, "allOf")
+	}
+	for _, part := range parts {
+		for name, property := range d.lookup(part, "properties") {
+			properties[name] = d.convertSchema(property, isPartial)
+		}
 	}
 	out["properties"] = properties
 	out["additionalProperties"] = len(properties) == 0
@@ -223,8 +232,10 @@ func TestAcceptanceOpenAPIRejectsMistakes(t *testing.T) {
 
 // newFakeGitHub returns the fake with a merged pull request and two pages of open ones. It adds fixed answers for
 // the operations that no other test of this package uses.
-func newFakeGitHub() http.Handler {
+func newFakeGitHub(isRuleset bool) http.Handler {
 	f := &fakeForge{statuses: map[string]string{}}
+	passed := map[string]string{requiredCheck: "success"}
+	f.protection = fakeProtection{isRuleset: isRuleset, statuses: passed, runs: passed}
 	merged := f.open(userVisitor, "topic", "head")
 	merged.state = "merged"
 	merged.mergeID = "merge"
@@ -236,12 +247,11 @@ func newFakeGitHub() http.Handler {
 	mux := http.NewServeMux()
 	f.servePulls(mux, func(string) string { return "head" })
 	f.serveReviews(mux)
+	f.serveMerges(mux, func(*fakePull) string { return "merge" })
 	for pattern, answer := range map[string]string{
 		"GET /api/v3/app":                                `{"slug": "deploy"}`,
 		"GET /api/v3/repos/o/r/installation":             `{"id": 5}`,
 		"POST /api/v3/app/installations/5/access_tokens": `{"token": "token"}`,
-		"GET /api/v3/repos/o/r":                          `{"allow_squash_merge": false, "allow_merge_commit": true}`,
-		"PUT /api/v3/repos/o/r/pulls/2/merge":            `{"merged": true}`,
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			if r.Method == http.MethodPost {
@@ -264,7 +274,7 @@ func TestAcceptanceGitHubFollowsOpenAPI(t *testing.T) {
 	appKey := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
 	for _, spec := range []api.ForgeSpec{{Kind: "github", Token: "token"}, {Kind: "github", AppID: "7", AppKey: string(appKey)}} {
 		var source forge.Source
-		source.URL = d.serve(t, newFakeGitHub()) + "/o/r.git"
+		source.URL = d.serve(t, newFakeGitHub(spec.AppID != "")) + "/o/r.git"
 		source.Credentials.Forge = spec.Encode()
 		c, err := forge.New(source)
 		if err != nil {

@@ -52,6 +52,12 @@ func newForgeTest(t *testing.T, spec api.ForgeSpec, files repo.Files) *forgeTest
 	mux.Handle("/o/", http.StripPrefix("/o", f.repo.Handler("token")))
 	f.servePulls(mux, f.repo.Tip)
 	f.serveReviews(mux)
+	f.serveMerges(mux, func(p *fakePull) string {
+		f.repo.Set("refs/heads/main", p.head)
+		f.reviews.Trigger("apps")
+		return p.head
+	})
+	f.onDelete = func(branch string) { f.repo.DeleteRef("refs/heads/" + branch) }
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	f.startNode()
