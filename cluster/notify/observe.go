@@ -98,7 +98,7 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 	for i, o := range slices.Backward(api.DeploymentsOf(s)) {
 		var n notification
 		p := o.Progress
-		change := cmp.Or(p.Change, report.Commit(o.Revision))
+		title := s.Name + ": " + describeOutcome(o, i == 0 && s.IsRollback())
 		completesRollback := previous.Progress.End == api.EndRolledBack && previous.To == o.Revision &&
 			o.Release == deployed.WorkingRelease() && p.Change == ""
 		switch {
@@ -107,19 +107,12 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 				p.StillNew, p.Update, p.Now = result.StillNew, result.Update, result.Now
 				p.Versions = result.Versions
 			}
-			label := strings.ToLower(cmp.Or(p.Label, "rolled back"))
-			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, s.Name+": "+label+" "+change, o.Reason)
+			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, title, o.Reason)
 			n.Message = detailsOf(p.Explained())
 			n.Task = o.Reason.Task(s.Name)
-			if n.isRequested() {
-				n.Title = s.Name + ": aborted " + change + " as requested"
-			}
 		case p.End == api.EndDeployed && !completesRollback:
-			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, s.Name+": deployed "+change, o.Reason)
+			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, o.Reason)
 			n.Message = summarizeDeployment(v, deployed, o)
-			if i == 0 && s.IsRollback() && p.Change == "" {
-				n.Title = s.Name + ": rolled back to " + change + " as requested"
-			}
 			if i == 0 {
 				n.addShortcomings(result)
 			}
@@ -140,6 +133,20 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 		}
 	}
 	return list
+}
+
+func describeOutcome(o api.Deployment, isPinned bool) string {
+	p := o.Progress
+	change := cmp.Or(p.Change, report.Commit(o.Revision))
+	switch {
+	case p.End == api.EndDeployed && isPinned && p.Change == "":
+		return "rolled back to " + change + " as requested"
+	case p.End == api.EndDeployed:
+		return "deployed " + change
+	case p.End == api.EndAborted:
+		return "aborted " + change + " as requested"
+	}
+	return strings.ToLower(cmp.Or(p.Label, "rolled back")) + " " + change
 }
 
 // addShortcomings adds to the notification of a deployment what does not work, and what it has left out.

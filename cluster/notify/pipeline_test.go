@@ -125,8 +125,9 @@ func TestEachPauseIsSent(t *testing.T) {
 
 func TestUpgradeSendsNothingTwice(t *testing.T) {
 	for subject, story := range map[string]string{"health/shop": "web+db:10m", "effect/shop": "lost:10m"} {
-		n := notification{Kind: kindDegraded, Severity: api.NotifySeverityError, Stack: "shop", Message: "cause\n\nshop/db is down"}
+		n := notification{Kind: kindDegraded, Severity: api.NotifySeverityError, Stack: "shop"}
 		stored := topic{Open: &problem{notification: n, Fingerprint: "a hash", Recovery: "shop/web is back"}}
+		stored.Outages = []string{"open:" + shortHash("part shop/dberror")}
 		r := receiver{api.NotifySettings{Stacks: []string{"shop"}}, Progress{map[string]topic{subject: stored}}}
 		if got := r.play(t, story+" well:5m"); got != "11m0s shop/web is back" {
 			t.Errorf("%s: got %q", subject, got)

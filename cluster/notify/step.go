@@ -89,7 +89,7 @@ func (p *pass) finishTopic(subject string) {
 		return
 	}
 	t := p.topics[subject]
-	t.Open = t.openProblem()
+	t.Open, t.Outages = t.openProblem()
 	if _, exists := p.occurrences[subject]; !exists {
 		t.Sequence = 0
 		t.Last = ""

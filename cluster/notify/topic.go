@@ -95,6 +95,7 @@ type topic struct {
 	Sequence  uint64              `json:"sequence,omitempty"`             // of the last queued occurrence
 	Last      string              `json:"last,omitempty"`                 // its identity
 	Pending   []notification      `json:"pending,omitempty"`              // not delivered yet
+	Outages   []string            `json:"outages,omitempty"`              // hashes of the services that Open covers
 	// QuietUntil is the log time until which further drift is grouped.
 	QuietUntil time.Time `json:"quietUntil,omitzero"`
 	formerFields

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,31 +18,31 @@ const incidentsFormat = 13
 
 // formerFields are only written by those releases.
 type formerFields struct {
-	Outages    []string  `json:"outages,omitempty"`
 	Began      time.Time `json:"began,omitzero" since:"11"`
 	FlapsUntil time.Time `json:"flapsUntil,omitzero" since:"11"`
 }
 
-// openProblem merges the firing incidents of a topic, or returns nil.
-func (t topic) openProblem() (open *problem) {
+// openProblem returns [topic.Open] and [topic.Outages] for the firing incidents.
+func (t topic) openProblem() (open *problem, outages []string) {
 	for _, part := range state.Keys(t.Incidents) {
-		switch sent := t.Incidents[part].Sent; {
-		case sent == nil:
-		case open == nil:
-			open = new(*sent)
-		default:
-			open.Message += "\n\n" + part + " fails too"
-			open.Fingerprint = shortHash(open.Fingerprint + sent.Fingerprint)
+		sent := t.Incidents[part].Sent
+		open = cmp.Or(open, sent)
+		if sent != nil && part != "" {
+			outages = append(outages, partMark(sent), outageMark(part), outageMark(part+" "+sent.Reason))
 		}
 	}
-	return open
+	return open, outages
 }
 
-// adoptOpenProblem turns a problem that was stored without an incident into a firing one. The other services that its
-// message names are firing too, but it gets only one recovery.
+func outageMark(outage string) string { return "open:" + shortHash(outage) }
+
+func partMark(p *problem) string { return outageMark("part " + p.Fingerprint) }
+
+// adoptOpenProblem turns a problem that was stored without an incident into a firing one. The other services that it
+// covers are firing too, but it gets only one recovery.
 func (p *pass) adoptOpenProblem(subject string) {
 	t := p.topics[subject]
-	if t.Open == nil || t.openProblem() != nil || strings.HasPrefix(subject, blipPrefix) {
+	if firing, _ := t.openProblem(); t.Open == nil || firing != nil || strings.HasPrefix(subject, blipPrefix) {
 		return
 	}
 	open := *t.Open
@@ -55,7 +56,7 @@ func (p *pass) adoptOpenProblem(subject string) {
 	p.adopt(key, origin, open)
 	open.Recovery = ""
 	for _, a := range p.alerts {
-		if a.key.subject == key.subject && a.key != key && strings.Contains(open.Message, "\n\n"+a.Subject+" ") {
+		if a.key.subject == key.subject && a.key != key && slices.Contains(t.Outages, partMark(&a.problem)) {
 			p.adopt(a.key, a.origin, open)
 		}
 	}
@@ -65,7 +66,7 @@ func (p *pass) adopt(key incidentKey, origin alerting.Origin, open problem) {
 	in := incident{Origin: origin, Began: p.now.Log, Sent: &open, Reasons: []string{open.Reason}, Level: open.Severity.Rank()}
 	if a := p.byKey[key]; a != nil && a.problem.Severity == open.Severity {
 		in.Level = a.level
-		if a.CausedBy != "" {
+		if a.CausedBy != "" || open.Kind == kindDegraded {
 			open.Fingerprint = a.problem.Fingerprint
 		}
 	} else if open.Kind == kindDegraded && open.Severity == api.NotifySeverityError {
