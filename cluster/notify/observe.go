@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -98,7 +99,7 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 	for i, o := range slices.Backward(api.DeploymentsOf(s)) {
 		var n notification
 		p := o.Progress
-		title := s.Name + ": " + describeOutcome(o, i == 0 && s.IsRollback())
+		title := s.Name + ": " + describeOutcome(o, i == 0 && isPinnedByUser(&s))
 		completesRollback := previous.Progress.End == api.EndRolledBack && previous.To == o.Revision &&
 			o.Release == deployed.WorkingRelease() && p.Change == ""
 		switch {
@@ -135,6 +136,10 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 	return list
 }
 
+func isPinnedByUser(s *state.Stack) bool {
+	return s.IsRollback() && s.Pinned.ID == reconcile.ReasonPinned
+}
+
 func describeOutcome(o api.Deployment, isPinned bool) string {
 	p := o.Progress
 	change := cmp.Or(p.Change, report.Commit(o.Revision))
@@ -143,7 +148,7 @@ func describeOutcome(o api.Deployment, isPinned bool) string {
 		return "rolled back to " + change + " as requested"
 	case p.End == api.EndDeployed:
 		return "deployed " + change
-	case p.End == api.EndAborted:
+	case o.Reason.ID == rollout.ReasonAborted:
 		return "aborted " + change + " as requested"
 	}
 	return strings.ToLower(cmp.Or(p.Label, "rolled back")) + " " + change

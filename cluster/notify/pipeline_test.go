@@ -162,8 +162,8 @@ func TestDeploymentsOfACommitShareAMessage(t *testing.T) {
 func TestRequestedRollbacksDoNotRing(t *testing.T) {
 	ended := time.Unix(1e9, 0)
 	for kind, s := range map[string]state.Stack{
-		kindRolledBack: {Outcome: state.Outcome{Kind: state.Aborted, Ended: ended, Reason: state.Reason{ID: "rollout.aborted"}}},
-		kindDeployed:   {Outcome: state.Outcome{Kind: state.Deployed, Ended: ended}, Pinned: &state.Reason{}},
+		kindRolledBack: {Outcome: state.Outcome{Kind: state.RolledBack, Ended: ended, Reason: state.Reason{ID: "rollout.aborted"}}},
+		kindDeployed:   {Outcome: state.Outcome{Kind: state.Deployed, Ended: ended}, Pinned: &state.Reason{ID: reconcile.ReasonPinned}},
 	} {
 		s.Applied = &state.Applied{}
 		n := outcomes(state.New().View(), s, api.Verdict{})[0].notification

@@ -12,7 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -64,7 +64,7 @@ type notification struct {
 
 // isRequested reports whether a notification only confirms that a user has aborted a rollout.
 func (n notification) isRequested() bool {
-	return n.Kind == kindRolledBack && state.TraitsOf(n.Reason).Fault == state.NoFault
+	return n.Kind == kindRolledBack && n.Reason == rollout.ReasonAborted
 }
 
 func (n notification) sanitized() notification {
