@@ -114,7 +114,7 @@ func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	}
 	st.NoQuorum, st.Conditions = q.lost, clusterConditions(v, r.backend, q, r.caller)
 	others := slices.DeleteFunc(sourcesOf(v), func(s SourceStatus) bool { return r.caller.ownsSource(s.Name) })
-	notices := slices.Clip(noticesOf(v, r.backend))
+	notices := r.caller.selectActions(noticesOf(v, r.backend))
 	if isOneStack && len(st.Stacks) == 1 {
 		for _, why := range reconcile.CrowdedServices(v, st.Stacks[0].Name) {
 			notices = append(notices, Notice{Stack: st.Stacks[0].Name, Service: why.Cause.Service, Reason: why, Severity: SeverityInfo})
@@ -162,4 +162,15 @@ func noticesOf(v *state.View, backend Backend) []Notice {
 		return reporter.Notices(v)
 	}
 	return nil
+}
+
+// selectActions returns a copy of the notices with the next steps that the caller may read.
+func (c Caller) selectActions(notices []Notice) []Notice {
+	notices = slices.Clone(notices)
+	for i, n := range notices {
+		if n.AdminAction != "" && c.Role == RoleAdmin {
+			notices[i].Action = n.AdminAction
+		}
+	}
+	return notices
 }

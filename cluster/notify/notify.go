@@ -20,6 +20,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/cmdline"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -81,7 +82,7 @@ func NewWithDetails(host feature.Host, clusterName string, details Details) feat
 		},
 		Routes:  []api.Route{api.NotifyList.Handle(list)},
 		Metrics: n.metrics,
-		Notices: failureNotices,
+		Notices: n.notices,
 	}
 }
 
@@ -104,12 +105,28 @@ func (n notifier) beat(ctx context.Context, leader control.Leader) error {
 	return runHeartbeats(ctx, leader, func(ctx context.Context, to destination) error { return n.send(ctx, to, nil) })
 }
 
-func (n notifier) send(ctx context.Context, to destination, batch []notification) error {
+// open returns the settings of a destination and, unless it fails, the credentials.
+func (n notifier) open(to destination) (api.NotifySpec, error) {
 	spec := api.NotifySpec{NotifySettings: to.NotifySettings}
-	if err := n.host.Secrets.OpenJSON(secretPrefix+to.Name, &spec.NotifyCredentials); err != nil {
+	err := n.host.Secrets.OpenJSON(secretPrefix+to.Name, &spec.NotifyCredentials)
+	return spec, err
+}
+
+func (n notifier) send(ctx context.Context, to destination, batch []notification) error {
+	spec, err := n.open(to)
+	if err != nil {
 		return fmt.Errorf("read the credentials: %w", err)
 	}
 	return deliver(ctx, spec, message{Cluster: n.cluster, Notifications: batch})
+}
+
+// adviseRenewal returns a clause with the command that keeps all settings, or "" if this node cannot read them.
+func (n notifier) adviseRenewal(to destination) string {
+	spec, err := n.open(to)
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprintf("; to renew its credentials, run `%s` and enter its URL", cmdline.NotifyAdd(spec))
 }
 
 func (n notifier) add(ctx context.Context, r feature.Request, spec api.NotifySpec) (api.Result, error) {
@@ -139,8 +156,13 @@ func (n notifier) add(ctx context.Context, r feature.Request, spec api.NotifySpe
 	}
 	next.Severity = cmp.Or(next.Severity, api.NotifySeverityInfo)
 	next.GroupWindow = cmp.Or(next.GroupWindow, defaultGroupWindow)
-	return r.Commit(ctx, "saved notification destination "+spec.Name,
+	before, _ := n.open(old.Value) // unreadable credentials must stay replaceable
+	result, err := r.Commit(ctx, "saved notification destination "+spec.Name,
 		destinations.Put(spec.Name, old.Version, next), state.Set(sealed.Name, sealed))
+	if err != nil || !exists {
+		return result, err
+	}
+	return cmdline.WarnOfDropped(result, cmdline.NotifyAdd(before), cmdline.NotifyAdd(spec)), nil
 }
 
 // remove deletes a destination. The dispatcher deletes its queue, which may not fit one log entry.
@@ -168,7 +190,7 @@ func (n notifier) test(ctx context.Context, r feature.Request, p api.NotifyName)
 		Title: "Test notification", Message: "Requested by " + r.Actor + ".", Count: 1,
 	}})
 	if err != nil {
-		return api.Result{}, api.Conflictf("destination %s: %v", p.Name, err)
+		return api.Result{}, api.Conflictf("destination %s: %v%s", p.Name, err, n.adviseRenewal(e.Value))
 	}
 	return r.Commit(ctx, "sent a test notification to "+p.Name)
 }
@@ -207,13 +229,26 @@ func (n notifier) metrics(emit api.Emit) {
 	}
 }
 
-func failureNotices(v *state.View) (notices []api.Notice) {
+func (n notifier) notices(v *state.View) (notices []api.Notice) {
+	failures := failureNotices(v)
+	for _, name := range state.Keys(failures) {
+		to, _ := destinations.Get(v, name)
+		notice := failures[name]
+		notice.AdminAction = notice.Action + n.adviseRenewal(to.Value)
+		notices = append(notices, notice)
+	}
+	return notices
+}
+
+// failureNotices returns a notice for each failing destination, by name.
+func failureNotices(v *state.View) map[string]api.Notice {
+	notices := map[string]api.Notice{}
 	for name, e := range deliveries.All(v) {
 		if e.Value.Error != "" {
 			text := fmt.Sprintf("notifications to %s are failing: %s", name, e.Value.Error)
-			notices = append(notices, api.Notice{
+			notices[name] = api.Notice{
 				Reason: state.Reason{ID: ReasonFailed, Message: text}, Action: "run `gitopsctl notify test " + name + "`",
-			})
+			}
 		}
 	}
 	return notices

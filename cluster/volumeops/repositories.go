@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/cmdline"
 	"github.com/gitopsd/gitopsd/cluster/internal/restic"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
@@ -48,12 +49,56 @@ func (s *service) addRepository(ctx context.Context, r feature.Request, in api.R
 		return api.Result{}, err
 	}
 	message := "saved repository " + in.Name + "; keep its password outside the cluster"
-	if old, _ := workflow.Repositories.Get(s.View(), in.Name); old.Value.StateRecipient != "" && in.StateRecipient == "" {
-		message += "; warning: the cluster state is no longer backed up there; " +
-			"repeat the command with --state-to or --state-key-file"
+	old, exists := workflow.Repositories.Get(s.View(), in.Name)
+	if old.Value.StateRecipient != "" && in.StateRecipient == "" {
+		message += "; the cluster state is no longer backed up there"
 	}
-	return r.Commit(ctx, message,
+	before, _ := s.commandLine(old.Value) // unreadable credentials must stay replaceable
+	result, err := r.Commit(ctx, message,
 		append(changes, workflow.Repositories.Set(in.Name, in.Repository), state.Set(secretPrefix+in.Name, sealed))...)
+	if err != nil || !exists {
+		return result, err
+	}
+	return cmdline.WarnOfDropped(result, before, cmdline.RepositoryAdd(in)), nil
+}
+
+// commandLine returns the command that saves a repository. If this node cannot read the stored credentials, it lacks
+// their flags.
+func (s *service) commandLine(repo api.Repository) (command cmdline.Command, isComplete bool) {
+	var spec api.RepositorySpec
+	isComplete = s.Secrets != nil && s.Secrets.OpenJSON(secretPrefix+repo.Name, &spec) == nil
+	spec.Repository = repo
+	return cmdline.RepositoryAdd(spec), isComplete
+}
+
+func (s *service) notices(v *state.View) []api.Notice {
+	all := workflow.Notices(v, s.Now())
+	for i, n := range all {
+		if n.ID == workflow.ReasonBackup && n.Service != "" && n.Action == "" {
+			all[i].AdminAction = s.adviseOnRepository(v, n.Stack, n.Service)
+		}
+	}
+	return all
+}
+
+// adviseOnRepository returns how to correct the repository of a service without dropping a setting, or "".
+func (s *service) adviseOnRepository(v *state.View, stack, service string) string {
+	for _, part := range workflow.PartsOf(v, stack) {
+		e, exists := workflow.Repositories.Get(v, part.Policy.Repository)
+		if !exists || part.Service != service {
+			continue
+		}
+		repo := e.Value
+		step := "if the repository has new credentials, first run"
+		if !repo.Allows(stack) {
+			repo.Stacks = append(slices.Clone(repo.Stacks), stack)
+			step = "to allow the stack, run"
+		}
+		if command, isComplete := s.commandLine(repo); isComplete {
+			return fmt.Sprintf("%s `%s`", step, command)
+		}
+	}
+	return ""
 }
 
 // forgetSurveys deletes what the nodes have found at a repository's earlier location.

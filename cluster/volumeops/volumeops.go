@@ -93,7 +93,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 			api.NodeVolumeCopy.HandleStream(s.sendVolume),
 		},
 		Metrics: func(emit api.Emit) { workflow.Metrics(s.View(), emit) },
-		Notices: func(v *state.View) []api.Notice { return workflow.Notices(v, s.Now()) },
+		Notices: s.notices,
 	}
 }
 

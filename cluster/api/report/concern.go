@@ -34,12 +34,14 @@ func Hang(prefix, text, margin string, width int) string {
 	return strings.Join(append(lines, line), "\n")
 }
 
-// words splits text at spaces, but not within code of up to limit bytes.
+// words splits text at spaces, but not within code of up to limit bytes. It never splits a gitopsctl command, whose
+// first line could run without the remaining flags.
 func words(text string, limit int) (out []string) {
 	for fields := strings.Fields(text); len(fields) > 0; {
 		n := 1
+		isCommand := fields[0] == "`gitopsctl"
 		for code := fields[0]; strings.Count(code, "`")%2 == 1; n++ {
-			if n == len(fields) || len(code)+1+len(fields[n]) > limit {
+			if n == len(fields) || !isCommand && len(code)+1+len(fields[n]) > limit {
 				n = 1
 				break
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/feature/address"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/cluster/internal/cmdline"
 	"github.com/gitopsd/gitopsd/cluster/notify"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -70,7 +71,7 @@ func New(host feature.Host, command Command) feature.Feature {
 		Controllers: []control.Controller{control.OnLeader("hook", s.run)},
 		Operations:  []feature.Operation{feature.On(api.HookSet, s.set), feature.On(api.HookRemove, remove)},
 		Routes:      []api.Route{api.HookShow.Handle(s.show)},
-		Notices:     notices,
+		Notices:     s.notices,
 	}
 }
 
@@ -125,8 +126,21 @@ func (s service) set(ctx context.Context, r feature.Request, spec api.HookSpec) 
 		return api.Result{}, err
 	}
 	u, _ := url.Parse(string(spec.URL)) // validated by the API
-	return r.Commit(ctx, "saved the hook; `gitopsctl hook show` reports its deliveries",
+	old, exists := definitions.Get(v, singleton)
+	before, _ := s.commandLine(old.Value) // unreadable credentials must stay replaceable
+	result, err := r.Commit(ctx, "saved the hook; `gitopsctl hook show` reports its deliveries",
 		definitions.Set(singleton, definition{spec.HookSettings, u.Host}), state.Set(secretName, sealed))
+	if err != nil || !exists {
+		return result, err
+	}
+	return cmdline.WarnOfDropped(result, before, cmdline.HookSet(spec)), nil
+}
+
+// commandLine returns the command that sets the hook as it is. After an error, it lacks the flags of the credentials.
+func (s service) commandLine(hook definition) (cmdline.Command, error) {
+	var stored api.NotifyCredentials
+	err := s.Secrets.OpenJSON(secretName, &stored)
+	return cmdline.HookSet(api.HookSpec{HookSettings: hook.HookSettings, Secret: stored.Secret, CA: stored.CA}), err
 }
 
 func remove(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
@@ -249,17 +263,21 @@ func (s service) call(ctx context.Context, hook definition, m api.HookMessage) e
 	return notify.PostSigned(ctx, credentials, manifest.Canonical(m))
 }
 
-func notices(v *state.View) (all []api.Notice) {
+func (s service) notices(v *state.View) (all []api.Notice) {
 	hook, isSet := definitions.Get(v, singleton)
 	last, _ := deliveries.Get(v, singleton)
 	if !isSet || last.Value.Definition != hook.Version {
 		return nil
 	}
 	if last.Value.Error != "" {
-		all = append(all, api.Notice{
+		failure := api.Notice{
 			Severity: api.SeverityError, Action: "run `gitopsctl hook show`",
 			Reason: state.Reason{ID: ReasonFailed, Message: "the hook is failing: " + last.Value.Error},
-		})
+		}
+		if command, err := s.commandLine(hook.Value); err == nil && !hook.Value.Command {
+			failure.AdminAction = fmt.Sprintf("%s; to renew its credentials, run `%s` and enter its URL", failure.Action, command)
+		}
+		all = append(all, failure)
 	}
 	if c := last.Value.Message.Capacity; c != nil && len(c.Unplaced) > 0 && c.Nodes >= hook.Value.MaxNodes {
 		message := fmt.Sprintf("a task of %s fits nowhere, and the hook may not ask for more than %d nodes",

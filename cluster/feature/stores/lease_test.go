@@ -226,7 +226,7 @@ func TestLeaseOutlivesItsLastUser(t *testing.T) {
 	w.rotate()
 	report("shop/web.1.3", state.Report{Phase: state.PhaseRunning, Credentials: w.View().Index})
 	w.expectRevoked("while a task with a rewritten template runs", "lease1")
-	if all := notices(w.View(), time.Now().Add(50*time.Minute)); len(all) > 0 {
+	if all := w.service.notices(w.View(), time.Now().Add(50*time.Minute)); len(all) > 0 {
 		t.Errorf("notices: %v", all)
 	}
 	report("shop/web.1.3", state.Report{Phase: state.PhaseGone})
@@ -346,7 +346,7 @@ func TestFailingStoreIsRetriedWithBackoff(t *testing.T) {
 	if got := fmt.Sprint(fail(true, 9)); got != "[30s 1m0s 2m0s 4m0s 8m0s 16m0s 32m0s 1h0m0s 1h0m0s]" {
 		t.Errorf("delays: %s", got)
 	}
-	for _, n := range notices(w.View(), time.Now()) {
+	for _, n := range w.service.notices(w.View(), time.Now()) {
 		if n.Reason.ID == ReasonRead && !strings.HasPrefix(n.Reason.Message, "stack "+n.Stack+": ") {
 			t.Errorf("the notice does not name its stack: %s", n.Reason.Message)
 		}

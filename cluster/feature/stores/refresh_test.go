@@ -104,7 +104,7 @@ func (w *world) refresh(body, want string, drop ...string) error {
 }
 
 func (w *world) hasNotice(id string) bool {
-	return slices.ContainsFunc(notices(w.View(), time.Now()), func(n api.Notice) bool { return n.Reason.ID == id })
+	return slices.ContainsFunc(w.service.notices(w.View(), time.Now()), func(n api.Notice) bool { return n.Reason.ID == id })
 }
 
 func TestRefreshWaitsForTheReads(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/cmdline"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -55,6 +56,10 @@ type definition struct {
 type credentials struct {
 	Token api.Word `json:"token,omitempty"`
 	CA    string   `json:"ca,omitempty"`
+}
+
+func (d definition) commandLine(c credentials) cmdline.Command {
+	return cmdline.StoreSet(api.StoreSpec{StoreSettings: d.StoreSettings, Token: c.Token, CA: c.CA})
 }
 
 // reference is a path that a stack reads.
@@ -107,7 +112,7 @@ func New(host feature.Host, command Command) feature.Feature {
 			feature.On(api.StoreSet, s.set), feature.On(api.StoreRemove, remove), feature.On(api.StoreRefresh, s.refresh),
 		},
 		Routes:  []api.Route{api.ListStores.Handle(s.list)},
-		Notices: func(v *state.View) []api.Notice { return notices(v, time.Now()) },
+		Notices: func(v *state.View) []api.Notice { return s.notices(v, time.Now()) },
 	}
 }
 
@@ -138,8 +143,12 @@ func (s *service) set(ctx context.Context, r feature.Request, spec api.StoreSpec
 	if err != nil {
 		return api.Result{}, err
 	}
-	return r.Commit(ctx, "saved store "+spec.Name+"; `gitopsctl store ls` reports whether it can be read",
+	result, err := r.Commit(ctx, "saved store "+spec.Name+"; `gitopsctl store ls` reports whether it can be read",
 		definitions.Put(spec.Name, old.Version, next), state.Set(sealed.Name, sealed))
+	if err != nil || !exists {
+		return result, err
+	}
+	return cmdline.WarnOfDropped(result, old.Value.commandLine(before), cmdline.StoreSet(spec)), nil
 }
 
 func find(v *state.View, name string) (state.Entry[definition], error) {
@@ -219,7 +228,17 @@ func (s *service) list(context.Context, api.Reader, struct{}) ([]api.StoreInfo, 
 	return out, nil
 }
 
-func notices(v *state.View, now time.Time) (all []api.Notice) {
+// adviseRenewal returns the next step for an admin, or "" if the store has no token that this node can read.
+func (s *service) adviseRenewal(v *state.View, store string) string {
+	d, _ := definitions.Get(v, store)
+	p, err := s.provider(d.Value)
+	if err != nil || p.Token == "" {
+		return ""
+	}
+	return fmt.Sprintf("run `gitopsctl store ls`; to renew the token, run `%s`", d.Value.commandLine(p.credentials))
+}
+
+func (s *service) notices(v *state.View, now time.Time) (all []api.Notice) {
 	add := func(id, stack string, severity api.Severity, format string, args ...any) {
 		if stack != "" { // a store fails for many stacks at once
 			format, args = "stack %s: "+format, append([]any{stack}, args...)
@@ -231,6 +250,7 @@ func notices(v *state.View, now time.Time) (all []api.Notice) {
 	}
 	for name, e := range tokenErrors.All(v) {
 		add(ReasonToken, "", api.SeverityWarning, "store %s: %s", name, e.Value)
+		all[len(all)-1].AdminAction = s.adviseRenewal(v, name)
 	}
 	for key, e := range references.All(v) {
 		if n, isPending := pendingNotice(v, key, e.Value); isPending {
@@ -239,6 +259,9 @@ func notices(v *state.View, now time.Time) (all []api.Notice) {
 		if r := e.Value; r.Error != "" && !r.Changed.IsZero() { // without values, the stack itself has the error
 			add(ReasonRead, r.Stack, api.SeverityWarning, "cannot read %s, so tasks keep the last values: %s",
 				r.Origin(), r.Error)
+			if d, _ := definitions.Get(v, r.Store); d.Value.Kind == api.StoreHTTP { // Vault's token has its own notice
+				all[len(all)-1].AdminAction = s.adviseRenewal(v, r.Store)
+			}
 		}
 	}
 	for key, e := range leases.All(v) {

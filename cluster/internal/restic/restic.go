@@ -221,7 +221,7 @@ func explain(ctx context.Context, err error, output string) error {
 	case ctx.Err() != nil:
 		return fmt.Errorf("restic did not finish: %w: %s", ctx.Err(), output)
 	case code == exitPassword:
-		return errors.New("wrong password; set the right one with `gitopsctl volume repository add`")
+		return errors.New("wrong password; add the repository again with the right one and its other flags")
 	case code == exitNoRepository:
 		return errNoRepository
 	case code == exitLocked:

@@ -145,6 +145,8 @@ type Notice struct {
 	Since    time.Time // wall time; optional
 	// Users has the keys of the services that depend on expired credentials, separated by spaces.
 	Users string
+	// AdminAction replaces Action in the status that an admin reads. It may quote settings that others must not see.
+	AdminAction string
 }
 
 func (n Notice) concern() Concern {
