@@ -4,7 +4,6 @@ package adoption
 
 import (
 	"context"
-	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -37,22 +36,10 @@ func New(host feature.Host, images worker.Images) feature.Feature {
 	h := handlers{host, images}
 	return feature.Feature{
 		Operations: []feature.Operation{feature.On(api.Adopt, adopt), feature.On(api.ReleaseSubnets, releaseSubnets)},
-		Routes:     []api.Route{api.GetLayout.Handle(h.layout), api.ImportImages.Handle(h.importImages)},
+		Routes: []api.Route{
+			api.GetLayout.Handle(h.layout), api.ImportImages.Handle(h.importImages), api.ImportDigest.Handle(h.importDigest),
+		},
 	}
-}
-
-func (h handlers) importImages(ctx context.Context, _ api.Reader, _ struct{}) (api.Transfer, error) {
-	if api.CallerOf(ctx).Node != "" {
-		return nil, api.Deniedf("", "a node may not import images on another node")
-	}
-	return func(ctx context.Context, in io.Reader, _ io.Writer) error {
-		refs, err := h.images.Import(ctx, in)
-		if err == nil {
-			h.Logger.Info("imported images", "images", refs, "actor", api.CallerOf(ctx).Name)
-			_, err = io.Copy(io.Discard, in)
-		}
-		return err
-	}, nil
 }
 
 func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (api.Layout, error) {
@@ -85,6 +72,7 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 			container.Process = processLayout(&stack.Services[i], c)
 			if len(c.Builds) == 0 {
 				container.Image = c.Image
+				container.Platform = c.Platform
 			}
 			out.Containers[c.Name] = container
 		}

@@ -12,6 +12,10 @@ var (
 		"Show where this node keeps the data of a stack")
 	// ImportImages loads an archive of docker save on the answering node.
 	ImportImages = newSession[struct{}]("POST /v1/images", RoleAdmin, clusterScope, "Import images on this node")
+	// ImportDigest pulls an image that Docker cannot export, and stores it as if it were imported. Its output is an
+	// [ImageDefaults] in JSON.
+	ImportDigest = newSession[DigestImport]("POST /v1/images/pull", RoleAdmin, clusterScope,
+		"Import an image on this node from its registry, by digest")
 	// Adopt records that Operation.Node has data for the stopped Operation.Stack, and starts the stack.
 	Adopt = newAction("adopt", RoleAdmin, clusterScope, func(op Operation, _ AdoptedData) error {
 		return op.require(op.Stack != "" && op.Node != "", "a stack and a node")
@@ -21,6 +25,23 @@ var (
 		return op.require(op.Stack != "" && op.Node != "", "a stack and a node")
 	})
 )
+
+// DigestImport is the request of [ImportDigest].
+type DigestImport struct {
+	Stack    string `json:"stack"` // whose registry login is used
+	Image    string `json:"image"` // the repository to pull from, with the tag to store the image under
+	Digest   string `json:"digest"`
+	Platform string `json:"platform,omitempty"`
+}
+
+// ImageDefaults is what a container inherits from its image.
+type ImageDefaults struct {
+	User       string   `json:"user,omitempty"`
+	WorkingDir string   `json:"workingDir,omitempty"`
+	Entrypoint []string `json:"entrypoint,omitempty"`
+	Cmd        []string `json:"cmd,omitempty"`
+	Env        []string `json:"env,omitempty"`
+}
 
 // AdoptedData is the payload of [Adopt].
 type AdoptedData struct {
@@ -81,6 +102,8 @@ type ContainerLayout struct {
 	Service string                 `json:"service"`
 	Image   string                 `json:"image,omitempty"`  // empty if it is built
 	Mounts  map[string]MountLayout `json:"mounts,omitempty"` // by target, without anonymous volumes
+	// Platform is that of the image, if the service names one.
+	Platform string `json:"platform,omitempty"`
 	// EnvHashes has the hash of each environment value that is neither sealed nor a template.
 	EnvHashes map[string]string `json:"envHashes,omitempty"`
 	Process   *ProcessLayout    `json:"process,omitempty"`

@@ -45,7 +45,12 @@ func (p *plan) matches(pattern, text string) bool {
 }
 
 func (p *plan) compareProcess(c container, want *api.ProcessLayout) {
-	image := p.project.images[c.Image]
+	image := p.project.images[c.Image].Config
+	if p.project.images[c.Image].lacksConfig {
+		p.differ("Docker cannot describe the image of service %s; check that the commit has its command, user and variables",
+			c.service())
+		image = c.Config // leaves the settings that the commit declares
+	}
 	if want.Entrypoint != nil {
 		image.Cmd = nil
 	}

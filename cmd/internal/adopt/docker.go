@@ -134,7 +134,7 @@ type host struct {
 	containers []container // newest first
 	volumes    map[string]dockerVolume
 	networks   map[string]network
-	images     map[string]config // by ID
+	images     map[string]dockerImage // by ID
 }
 
 // project is a Compose project as Docker runs it.
@@ -144,7 +144,7 @@ type project struct {
 	containers []container // dependencies first
 	others     []container // running, and not part of the adoption
 	volumes    map[string]dockerVolume
-	images     map[string]config
+	images     map[string]dockerImage
 	values     []manifest.VariableSet
 }
 
@@ -168,14 +168,14 @@ func (d docker) snapshot(ctx context.Context) (*host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &host{volumes: map[string]dockerVolume{}, networks: map[string]network{}, images: map[string]config{}}
+	h := &host{volumes: map[string]dockerVolume{}, networks: map[string]network{}, images: map[string]dockerImage{}}
 	for _, c := range containers {
 		if c.Config.Labels["gitops/task"] != "" { // the endpoint is gitopsd's own Docker API
 			return &host{}, nil
 		}
 		h.containers = append(h.containers, c)
 		if c.label("project") != "" {
-			h.images[c.Image] = config{}
+			h.images[c.Image] = dockerImage{}
 		}
 	}
 	volumes, volumeErr := inspectAll[dockerVolume](ctx, d, "volume")
@@ -187,10 +187,7 @@ func (d docker) snapshot(ctx context.Context) (*host, error) {
 		h.networks[n.Name] = n
 	}
 	for id := range h.images {
-		// The image of a container can be gone. Its settings then show as differences.
-		if found, err := inspect[struct{ Config config }](ctx, d, "image", id); err == nil && len(found) == 1 {
-			h.images[id] = found[0].Config
-		}
+		h.images[id] = d.inspectImage(ctx, id, containers)
 	}
 	return h, cmp.Or(volumeErr, networkErr)
 }

@@ -34,14 +34,14 @@ type plan struct {
 	copies      []transfer
 	volumes     []state.Volume
 	hostnames   []api.AdoptedHostname
-	images      map[string]string // reference to the ID that Docker runs
-	secrets     map[string]string // name to file
-	checkouts   map[string]string // the path in Docker of each writable repository mount
-	differences []string          // each needs --force
+	images      map[string]container // reference to a container that runs it
+	secrets     map[string]string    // name to file
+	checkouts   map[string]string    // the path in Docker of each writable repository mount
+	differences []string             // each needs --force
 }
 
 func newPlan(stack string, from *project, layout api.Layout) (*plan, error) {
-	p := &plan{stack: stack, project: from, layout: layout, images: map[string]string{}, secrets: map[string]string{}}
+	p := &plan{stack: stack, project: from, layout: layout, images: map[string]container{}, secrets: map[string]string{}}
 	p.checkouts = map[string]string{}
 	for _, w := range layout.Written {
 		p.differ("the stack has written to %s before, and would get those files instead of Docker's; move %s away",
@@ -111,7 +111,7 @@ func (p *plan) addImage(c container, wanted string) {
 	case running != normalizeImage(wanted):
 		p.differ("service %s runs %s, but the commit has %s", c.service(), c.Config.Image, wanted)
 	case !strings.Contains(running, "@"): // docker save does not keep a registry's digest
-		p.images[running] = c.Image
+		p.images[running] = c
 	}
 }
 

@@ -100,7 +100,7 @@ func TestCompareProcess(t *testing.T) {
 			t.Fatal(err)
 		}
 		image := config{Env: []string{"PATH=/bin"}, Entrypoint: c.Config.Entrypoint, Cmd: c.Config.Cmd}
-		p := plan{project: &project{values: values, images: map[string]config{"": image}}}
+		p := plan{project: &project{values: values, images: map[string]dockerImage{"": {Config: image}}}}
 		l := &api.ProcessLayout{
 			Env: map[string]string{"KEY": known}, Networks: []manifest.Attachment{{Network: "lan"}},
 			Ports: []manifest.Port{{HostIP: "127.0.0.1", Published: 80, Target: 80}},

@@ -5,11 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -43,6 +40,9 @@ func (a *Adoption) prepare(ctx context.Context) (j *journal, err error) {
 		return nil, err
 	}
 	for _, m := range a.moves {
+		if err := a.completeImages(ctx, m); err != nil {
+			return nil, err
+		}
 		if m.plan, err = newPlan(m.stack, m.project, m.layout); err != nil {
 			return nil, fmt.Errorf("project %s: %w", m.name, err)
 		}
@@ -212,9 +212,8 @@ func (a *Adoption) checkDifferences(ctx context.Context) (err error) {
 	for _, m := range a.moves {
 		p := m.plan
 		for _, ref := range state.Keys(p.images) {
-			found, err := inspect[struct{ ID string }](ctx, a.docker, "image", ref)
-			if err != nil || len(found) == 0 || found[0].ID != p.images[ref] {
-				p.differ("the tag %s no longer names the running image; run `docker tag %s %[1]s`", ref, p.images[ref])
+			if id := p.images[ref].Image; !a.canImport(ctx, ref, id) {
+				p.differ("the tag %s no longer names the running image; run `docker tag %s %[1]s`", ref, id)
 				delete(p.images, ref)
 			}
 		}
@@ -249,22 +248,4 @@ func (a *Adoption) importSecret(ctx context.Context, name, file string) error {
 	}
 	a.Logf("storing secret %s", name)
 	return a.operate(ctx, api.Operation{Kind: api.OpSecretSet, Secret: &api.SecretValue{Name: name, Value: value}})
-}
-
-func (a *Adoption) importImages(ctx context.Context) error {
-	images := map[string]string{}
-	for _, m := range a.moves {
-		maps.Copy(images, m.plan.images)
-	}
-	if len(images) == 0 {
-		return nil
-	}
-	refs := state.Keys(images)
-	a.Logf("importing %s", strings.Join(refs, ", "))
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
-	r, w := io.Pipe()
-	defer r.Close()
-	go func() { w.CloseWithError(a.docker.run(ctx, changeTimeout, w, append([]string{"save"}, refs...)...)) }()
-	return api.ImportImages.Run(ctx, a.Client, struct{}{}, r, io.Discard)
 }
