@@ -38,7 +38,7 @@ var (
 		api.OpSecretSet, api.OpSecretRevert, api.OpRestoreApprove, api.RetryBuilds.Kind, api.RollBackWithData.Kind,
 		api.SetVariables.Kind, api.RemoveVariables.Kind, api.RevertVariables.Kind, api.SetGenerated.Kind,
 		api.ResetGenerated.Kind, api.CreateSOPSKey.Kind, api.ImportSOPSKeys.Kind, api.RemoveSOPSKey.Kind,
-		api.StoreSet.Kind, api.StoreRemove.Kind, api.StoreRefresh.Kind,
+		api.StoreSet.Kind, api.StoreRemove.Kind, api.StoreRefresh.Kind, api.SetSource.Kind,
 	}
 	// keepDeployed may replace tasks, but only to keep what is deployed running.
 	keepDeployed = []api.OperationKind{

@@ -34,6 +34,7 @@ type loopHandler func(*leader, context.Context, api.Operation) (api.Result, erro
 var handlers = map[api.OperationKind]handler{
 	api.OpSync:         (*Node).syncSources,
 	api.OpSourceAdd:    (*Node).addSource,
+	api.SetSource.Kind: (*Node).setSource,
 	api.OpSourceRemove: inLoop((*leader).removeSource),
 	api.OpApprove:      inLoop((*leader).approveRevision),
 

@@ -16,7 +16,7 @@ const restoreWait = 15 * time.Second
 // the others could be overwritten by the state of a surviving node.
 var allowedWhilePaused = []api.OperationKind{
 	api.OpRestoreApprove, api.OpSync, api.OpApprove, api.OpSourceAdd, api.OpNodeConfirmGone, api.OpNodeRemove,
-	api.OpAccessCreate, api.OpAccessRemove,
+	api.OpAccessCreate, api.OpAccessRemove, api.SetSource.Kind,
 }
 
 // awaitRestore fails if the cluster stays paused after a restore and the operation cannot run yet.

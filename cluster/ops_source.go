@@ -146,7 +146,7 @@ func (l *leader) approveRevision(ctx context.Context, op api.Operation) (api.Res
 	case e.Value.Waiting[0].ID == reconcile.ReasonUnsigned:
 		return api.Result{}, api.Deniedf(reconcile.ReasonUnsigned,
 			"a commit with a missing or unknown signature cannot be approved; sign it, "+
-				"or allow its signer with `gitopsctl source add --signers-file`")
+				"or allow its signer with `gitopsctl source set NAME --signers-file FILE`")
 	case op.Revision != "" && !strings.HasPrefix(e.Value.Seen.Commit, op.Revision):
 		return api.Result{}, api.Conflictf(
 			"the pending revision is %s, not %s; review its plan and approve that revision", e.Value.Seen, op.Revision)
@@ -227,20 +227,31 @@ func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, err
 	if err := n.cfg.Sources.Check(src); err != nil {
 		return api.Result{}, api.Invalidf("%v", err)
 	}
-	message := fmt.Sprintf("source %s added%s", src.Name, n.describeForgeLoss(src))
-	err := n.runInLeaderLoop(ctx, func(l *leader) error { return l.putSource(ctx, src, op) })
+	omitted, warning, err := n.findOmitted(ctx, *op.SourceSpec)
+	if err != nil {
+		return api.Result{}, err
+	}
+	src.Omitted = omitted
+	message := "source " + src.Name + " added" + warning + n.describeForgeLoss(src)
+	err = n.runInLeaderLoop(ctx, func(l *leader) error { return l.putSource(ctx, src, op) })
 	if err != nil {
 		return api.Result{}, err
 	}
 	if pacer, isPaced := n.cfg.Sources.(admission.Pacer); isPaced {
 		pacer.Expect(src.Name)
 	}
+	message += n.describeMergeRisk(ctx, src)
+	return api.Result{Index: n.View().Index, Source: src.Name, Message: message}, nil
+}
+
+// describeMergeRisk returns the warning of a [mergeAdvisor] as a message suffix.
+func (n *Node) describeMergeRisk(ctx context.Context, src Source) string {
 	if advisor, ok := n.cfg.Sources.(mergeAdvisor); ok {
 		if warning := advisor.MergeWarning(ctx, src); warning != "" {
-			message += "; warning: " + warning
+			return "; warning: " + warning
 		}
 	}
-	return api.Result{Index: n.View().Index, Source: src.Name, Message: message}, nil
+	return ""
 }
 
 // mergeAdvisor is a [Sources] that can tell whether a source would refuse the commits that its forge creates.
@@ -266,36 +277,12 @@ func (n *Node) describeForgeLoss(next Source) string {
 	return "; warning: " + strings.Join(lost, "; ")
 }
 
-// putSource stores a source and its credentials atomically, so that credentials are never sent to
-// the wrong URL.
+// putSource adds a source, or replaces all its settings.
 func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) error {
-	next := src.Source
-	if err := l.checkSourceFormat(next); err != nil {
-		return err
-	}
-	var sealed state.Secret
-	if src.Credentials != (Credentials{}) {
-		next.Auth = secrets.SourcePrefix + src.Name
-		var err error
-		if sealed, err = l.secrets.SealJSON(next.Auth, src.Credentials); err != nil {
-			return err
-		}
-	}
 	for range control.MaxAttempts {
 		e, ok := l.View().Sources.Get(src.Name)
-		if ok { // keep the sync progress
-			next.Seen, next.Accepted, next.Approved = e.Value.Seen, e.Value.Accepted, e.Value.Approved
-			next.Yes = next.Yes || e.Value.Yes
-			next.PolicyHash, next.PruneVolumes = e.Value.PolicyHash, e.Value.PruneVolumes
-		}
-		if err := l.checkSourceKind(next, e.Value, ok); err != nil {
+		if err := l.checkSourceKind(src.Source, e.Value, ok); err != nil {
 			return err
-		}
-		item := state.Item{state.Put(src.Name, e.Version, next)}
-		if next.Auth != "" {
-			item = append(item, state.Set(next.Auth, sealed))
-		} else if old, ok := l.View().Secrets.Get(e.Value.Auth); ok {
-			item = append(item, state.Delete[state.Secret](e.Value.Auth, old.Version))
 		}
 		op := api.Operation{
 			Kind:   api.OpSourceAdd,
@@ -304,13 +291,39 @@ func (l *leader) putSource(ctx context.Context, src Source, op api.Operation) er
 			From:   op.From,
 			ID:     fmt.Sprintf("source/%s/%d", src.Name, l.View().Index),
 		}
-		_, err := l.commit(ctx, op, "source "+src.Name+" follows "+manifest.MaskText(src.URL), item)
+		_, err := l.commitSource(ctx, op, "source "+src.Name+" follows "+manifest.MaskText(src.URL), e, src)
 		if !errors.Is(err, control.ErrConflict) {
-			l.admission.Reload(next, src.Credentials)
 			return err
 		}
 	}
 	return control.ErrConflict
+}
+
+// commitSource stores a source and its credentials atomically, so that credentials are never sent to
+// the wrong URL.
+func (l *leader) commitSource(
+	ctx context.Context, op api.Operation, message string, old state.Entry[state.Source], src Source,
+) (api.Result, error) {
+	if err := l.checkSourceFormat(src.Source); err != nil {
+		return api.Result{}, err
+	}
+	next := keepProgress(src.Source, old.Value)
+	var item state.Item
+	if src.Credentials != (Credentials{}) {
+		next.Auth = secrets.SourcePrefix + src.Name
+		sealed, err := l.secrets.SealJSON(next.Auth, src.Credentials)
+		if err != nil {
+			return api.Result{}, err
+		}
+		item = append(item, state.Set(next.Auth, sealed))
+	} else if unused, ok := l.View().Secrets.Get(old.Value.Auth); ok {
+		item = append(item, state.Delete[state.Secret](old.Value.Auth, unused.Version))
+	}
+	res, err := l.commit(ctx, op, message, append(item, state.Put(src.Name, old.Version, next)))
+	if !errors.Is(err, control.ErrConflict) {
+		l.admission.Reload(next, src.Credentials)
+	}
+	return res, err
 }
 
 // checkSourceFormat refuses a source that would lose a setting in the log format that all nodes read.

@@ -135,7 +135,7 @@ func (r *reviewer) wait(ctx context.Context, polled *state.View, follow bool) (i
 		if r.baseKey(v) != polledKey {
 			return true
 		}
-		if follow && control.TablesChanged(v, seen, "sources", "stacks", "services") {
+		if follow && r.repos.IsReady(r.source) && control.TablesChanged(v, seen, "sources", "stacks", "services") {
 			follow = r.reviewAll(ctx, v) == nil // the next poll retries and reports the error
 		}
 		seen = v.Index

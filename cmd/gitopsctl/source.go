@@ -85,20 +85,23 @@ func readCredential(ctx context.Context, in io.Reader, path string) ([]byte, err
 }
 
 func (c *cli) sourceCmd() *cobra.Command {
-	return parent("source", "Manage Git sources", `Add, list, test and remove Git sources.`,
-		c.sourceAddCmd(), c.sourceListCmd(), c.sourceTestCmd(), c.sourceRemoveCmd())
+	return parent("source", "Manage Git sources", `Add, change, list, test and remove Git sources.`,
+		c.sourceAddCmd(), c.sourceSetCmd(), c.sourceListCmd(), c.sourceTestCmd(), c.sourceRemoveCmd())
 }
 
 func (c *cli) sourceAddCmd() *cobra.Command {
 	var o sourceOptions
 	cmd := &cobra.Command{
 		Use:   "add NAME URL",
-		Short: "Add or update a Git source",
+		Short: "Add or replace a Git source",
 		Long: `Add a Git repository as a source, or replace all settings of the source with that name.
-Repeat its flags: without --forge and --previews, its previews are deleted with their volumes.
 URL is https://, ssh://, user@host:path, or a directory on the daemon's machine.
 A server without TLS needs --plain-http.
 The first revision waits for "gitopsctl approve" unless you pass --yes.
+
+For a new token or another single setting, use "gitopsctl source set". A replaced source that loses
+its branch, tag, path or signature check waits for approval, unless you pass --yes. Without --forge
+and --previews, its previews are deleted with their volumes.
 
 With --forge, each pull request gets a comment with its plan and a commit status.
 
@@ -134,7 +137,7 @@ Exit codes: 0 success, 1 --test failed and nothing was added, 2 error.`,
 		},
 	}
 	o.flags(cmd.Flags())
-	cmd.Flags().BoolVar(&o.spec.Yes, "yes", false, "deploy the first revision without approval")
+	cmd.Flags().BoolVar(&o.spec.Yes, "yes", false, "approve the first revision, or the loss of settings")
 	cmd.Flags().BoolVar(&o.spec.Policy, "policy", false, "use the source for policy instead of stacks")
 	cmd.Flags().BoolVar(&o.test, "test", false, "test the source first, and add it only if the test passes")
 	return cmd

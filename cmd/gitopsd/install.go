@@ -60,6 +60,7 @@ With --source, also test that repository. With --ui, print a link that signs in 
 The flags of run are saved in /etc/default/gitopsd; an empty value removes a saved setting. Run the
 command again to change settings, or from a newer archive to upgrade. Containers keep running.
 The cluster stores the source and its token, so their flags and files are needed only once.
+Change them later with gitopsctl source set.
 If gitopsd was installed from a deb or rpm package, the package's files are used.`,
 		Example: "  sudo gitopsd install --source https://git.example.org/me/homelab.git --ui 127.0.0.1:7480\n" +
 			"  sudo gitopsd install --join 192.0.2.10 --token TOKEN",
@@ -161,6 +162,7 @@ func (in installOptions) install(ctx context.Context, o *options, settings map[s
 	if in.noStart {
 		return nil
 	}
+	restarted := time.Now()
 	if err := svc.Restart(ctx); err != nil {
 		return err
 	}
@@ -174,7 +176,9 @@ func (in installOptions) install(ctx context.Context, o *options, settings map[s
 	}
 	fmt.Fprintln(out, "gitopsd is running. Next: gitopsctl status")
 	usedUp := map[string]string{variableName("token"): ""}
-	if in.hasSource && reportSource(ctx, client, cmp.Or(o.source.Name, sourceName(o.source.URL)), out) {
+	name := cmp.Or(o.source.Name, sourceName(o.source.URL))
+	if in.hasSource && reportSource(ctx, client, name, out) {
+		reportIgnoredFlags(ctx, client, name, restarted, settings, out)
 		for _, flag := range sourceFlags {
 			usedUp[variableName(flag)] = ""
 		}

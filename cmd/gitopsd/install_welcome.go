@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -8,10 +9,13 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 const (
@@ -43,12 +47,52 @@ func reportSource(ctx context.Context, client *api.Client, name string, out io.W
 			name, err)
 	case failed >= 0:
 		fmt.Fprintf(out, "WARNING: source %s cannot be read\n  Cause: %s\n"+
-			"  Next: to correct its URL or credentials, run sudo gitopsctl source add %[1]s URL --token-file FILE\n",
+			"  Next: sudo gitopsctl source set %[1]s --token-file FILE, or --url URL\n",
 			name, report.Steps[failed].Detail)
 	default:
 		fmt.Fprintf(out, "Source %s follows %s.\n", name, source.URL)
 	}
 	return true
+}
+
+// reportIgnoredFlags warns if the cluster had a source before the agent was restarted with flags for it.
+func reportIgnoredFlags(
+	ctx context.Context, client *api.Client, name string, restarted time.Time, settings map[string]string, out io.Writer,
+) {
+	ctx, cancel := context.WithTimeout(ctx, sourceAddTimeout)
+	defer cancel()
+	events, err := client.Events(ctx, api.EventQuery{Since: restarted, Tail: -1})
+	isNew := slices.ContainsFunc(events, func(e api.EventInfo) bool {
+		return e.Kind == string(api.OpSourceAdd) && e.Source == name && !e.Time.Before(restarted)
+	})
+	if err != nil || isNew {
+		return
+	}
+	source, err := awaitSource(ctx, client, name)
+	if flags := differingSourceFlags(source, settings); err == nil && flags != "" {
+		fmt.Fprintf(out, "WARNING: source %s already exists, so install changed neither its settings nor its credentials\n"+
+			"  Next: sudo gitopsctl source set %[1]s %s\n", name, flags)
+	}
+}
+
+// differingSourceFlags returns the flags of `gitopsctl source set` for the settings that a source may not have.
+func differingSourceFlags(source api.SourceStatus, settings map[string]string) string {
+	current := map[string]string{
+		"source": source.URL, "branch": source.Branch, "tag": source.Tag, "path": source.Path,
+		"verify": cmp.Or(source.Verify, "none"), "interval": source.Interval.Std().String(),
+	}
+	var words []string
+	for _, flag := range sourceFlags {
+		value := settings[variableName(flag)]
+		switch {
+		case value == "", value == current[flag], flag == "source-name", flag == "yes":
+		case flag == "source":
+			words = append(words, "--url", state.ShellWord(manifest.MaskText(value)))
+		default:
+			words = append(words, "--"+flag, state.ShellWord(value))
+		}
+	}
+	return strings.Join(words, " ")
 }
 
 func awaitSource(ctx context.Context, client *api.Client, name string) (api.SourceStatus, error) {

@@ -39,6 +39,8 @@ type Source struct {
 	PlainHTTP bool `json:"plainHTTP,omitzero" since:"7"`
 	// LostNames was written up to 0.6.0.
 	LostNames []LostName `json:"lostNames,omitempty" since:"9"`
+	// Omitted has the settings whose loss nobody has approved yet.
+	Omitted OmittedSettings `json:"omitted,omitzero" since:"13"`
 }
 
 // Decision is the result of reviewing a stack in a revision.

@@ -64,6 +64,7 @@ var reasonTraits = map[string]Traits{
 	// Sources and approvals.
 	"source.fetch":          {FaultOutside, ByItself, 0, "run `gitopsctl source test SUBJECT`"},
 	"source.first":          {NoFault, ByApproval, ClassPublic, ""},
+	"source.omitted":        {NoFault, ByApproval, 0, ""},
 	"source.rewind":         {NoFault, ByApproval, 0, ""},
 	"source.unsigned":       {FaultChange, ByCommit, 0, ""},
 	"prune.budget":          {NoFault, ByApproval, ClassPublic, ""},

@@ -246,6 +246,8 @@ func serverError(message string) *Error {
 	case mentions("not found", "does not exist", "does not appear to be a git repository", "no such repository",
 		"could not be found", "not a git repository"):
 		return fail(RepositoryNotFound, text, hintNotFound)
+	case mentions("unauthenticated downloads"): // a temporary limit of GitHub
+		return fail(Unreachable, text, hintAnonymous)
 	case mentions("cannot find key"): // Gitea
 		return fail(AuthFailed, "the server no longer knows the key", "add the public key as a deploy key again")
 	case mentions("permission", "denied", "unauthorized", "authentication", "not authorized"):

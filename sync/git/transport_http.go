@@ -110,6 +110,8 @@ func (r *httpTransport) checkRedirect(req *http.Request, via []*http.Request) er
 	return nil
 }
 
+const hintAnonymous = "add a token with `gitopsctl source set NAME --token-file FILE`, even for a public repository"
+
 // send adds the credentials to a request, and returns a response with status 200 or an error.
 func (r *httpTransport) send(req *http.Request) (*http.Response, error) {
 	if err := heldBy(r.spec.pollKey()); err != nil {
@@ -136,6 +138,10 @@ func (r *httpTransport) send(req *http.Request) (*http.Response, error) {
 		return r.send(req)
 	}
 	failure := r.statusError(res.StatusCode)
+	isAnonymousDownload := !r.hasCredentials() && strings.HasSuffix(req.URL.Path, "/git-upload-pack")
+	if isAnonymousDownload && res.StatusCode == http.StatusUnauthorized { // the same session has listed the refs
+		failure = fail(Unreachable, "the server refuses anonymous downloads for now (status 401)", hintAnonymous)
+	}
 	if wait := retryAfter(res.Header); wait > 0 {
 		until := time.Now().Add(wait)
 		failure = fail(Unreachable, fmt.Sprintf("the server is rate limiting requests or unavailable until %s (status %d)",

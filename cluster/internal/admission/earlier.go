@@ -36,7 +36,7 @@ func (rv *Reviewer) RenderEarlier(ctx context.Context, stack *state.Stack, prefi
 	ctx, cancel := context.WithTimeout(ctx, earlierTimeout)
 	defer cancel()
 	source, _ := rv.View().Sources.Get(stack.Source)
-	src, err := rv.OpenSource(source.Value)
+	src, err := rv.OpenSource(source.Value.Omitted.Restore(source.Value))
 	if err != nil {
 		return nil, err
 	}

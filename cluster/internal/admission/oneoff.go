@@ -93,7 +93,7 @@ func (rv *Reviewer) loadWithService(
 	ctx context.Context, stack *state.Stack, rev manifest.Revision, service string,
 ) (*Loaded, error) {
 	source, _ := rv.View().Sources.Get(stack.Source)
-	src, err := rv.OpenSource(source.Value)
+	src, err := rv.OpenSource(source.Value.Omitted.Restore(source.Value))
 	if err != nil {
 		return nil, err
 	}

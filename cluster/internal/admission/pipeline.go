@@ -112,7 +112,8 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 		isForward := relation == reconcile.RelationFirst || relation == reconcile.RelationSame ||
 			relation == reconcile.RelationForward
 		otherIsWaiting := s.Seen != s.Accepted && s.Seen != rev
-		if !isForward || otherIsWaiting {
+		isOtherRef := s.Accepted.Commit != "" && rev.Ref != s.Accepted.Ref // it may have been polled with former settings
+		if !isForward || otherIsWaiting || isOtherRef {
 			// Distinguish a rewind from a late notification.
 			if newest, err := p.ResolveTip(ctx, s); err != nil {
 				return err
@@ -232,6 +233,9 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 		view := p.View()
 		plan := reconcile.Accept(view, input)
 		if plan.Empty() {
+			if e, _ := view.Sources.Get(source); e.Value.Omitted.Flags(bundle.Revision.Ref) != "" {
+				return nil // the commit may be the accepted one, but not as it is read now
+			}
 			p.accepted[source] = newAcceptance(view, in, input)
 			p.compared[source] = p.compared[source] || p.accepted[source] != nil
 			if err := p.publishExposedPorts(ctx, bundle); err != nil {

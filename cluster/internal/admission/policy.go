@@ -141,7 +141,7 @@ func (p *Pipeline) reloadPolicy(ctx context.Context) error {
 	src, err := p.OpenSource(s)
 	if err == nil && s.Accepted.Commit != "" {
 		var in *revision
-		if in, err = p.prepare(ctx, s, s.Accepted); err == nil && in.engine != nil {
+		if in, err = p.prepare(ctx, s.Omitted.Restore(s), s.Accepted); err == nil && in.engine != nil {
 			return p.Do(ctx, func() error { return p.activateIfAccepted(ctx, s.Name, in) })
 		}
 		p.cfg.Logger.Warn("failed to reload the accepted policy; fetching its source", "source", s.Name, "revision",

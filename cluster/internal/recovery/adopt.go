@@ -129,7 +129,8 @@ func (a *adoption) adoptAccess() {
 func (a *adoption) editedSources() map[string]bool {
 	edited := map[string]bool{}
 	for _, e := range a.local.Events.All() {
-		if e.Value.Kind == string(api.OpSourceAdd) && e.At.After(a.backupAt) {
+		isEdit := e.Value.Kind == string(api.OpSourceAdd) || e.Value.Kind == string(api.SetSource.Kind)
+		if isEdit && e.At.After(a.backupAt) {
 			edited[e.Value.Source] = true
 		}
 	}

@@ -59,8 +59,16 @@ func (r *Reviews) latestOf(source string) loadedSource {
 	return r.latest[source]
 }
 
-// IsReady implements [pullrequest.Repositories].
-func (r *Reviews) IsReady(source string) bool { return r.latestOf(source).commit != "" }
+// IsReady reports whether a source has been loaded with its current settings, and these need no approval.
+// It implements [pullrequest.Repositories].
+func (r *Reviews) IsReady(source string) bool {
+	latest := r.latestOf(source)
+	e, _ := r.view().Sources.Get(source)
+	// Another branch would close the pull requests, and so delete their previews.
+	isHeld := e.Value.Omitted.Flags(e.Value.Seen.Ref) != ""
+	hasSameContent := latest.Branch == e.Value.Branch && latest.Path == e.Value.Path && latest.Verify == e.Value.Verify
+	return latest.commit != "" && hasSameContent && !isHeld
+}
 
 func (r *Reviews) storesDir() string { return filepath.Join(r.config.Dir, "reviews") }
 
@@ -189,7 +197,7 @@ func (r *Reviews) Load(ctx context.Context, src cluster.Source, rev manifest.Rev
 		return r.loadPreview(ctx, src)
 	}
 	loaded, err := r.Sources.Load(ctx, src, rev)
-	if err != nil || rev.Commit == "" {
+	if err != nil || rev.Commit == "" || src.EnabledService != "" {
 		return loaded, err
 	}
 	if !r.IsReady(src.Name) {

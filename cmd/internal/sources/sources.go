@@ -132,7 +132,7 @@ func (s *Sources) delivered(ctx context.Context, e git.Event) error {
 	if at, ok := s.expected.LoadAndDelete(e.Spec.Name); ok && e.Err == nil && time.Since(at.(time.Time)) < time.Minute {
 		s.watcher.Expect(named(e.Spec.Name))
 	}
-	return tip(ctx, cluster.Tip{Source: e.Spec.Name, Revision: revision(e.Tip), Err: e.Err})
+	return tip(ctx, cluster.Tip{Source: e.Spec.Name, Revision: revision(e.Tip), Err: adviseRenewal(e.Spec, e.Err)})
 }
 
 func revision(t git.Tip) manifest.Revision { return manifest.Revision{Ref: t.Ref, Commit: t.Commit} }
@@ -212,7 +212,7 @@ func (s *Sources) Newest(ctx context.Context, src cluster.Source) (manifest.Revi
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tips[src.Name] = tip
-	return revision(tip), err
+	return revision(tip), adviseRenewal(spec(src), err)
 }
 
 // Tidy implements cluster.Sources. It removes the work trees of sources that are no longer followed, and the checkouts

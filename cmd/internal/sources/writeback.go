@@ -24,6 +24,9 @@ const defaultAuthor = "gitopsd <gitopsd@localhost>"
 // Rules implements [writeback.Repositories].
 func (r *Reviews) Rules(source string) (string, manifest.Automation) {
 	latest := r.latestOf(source)
+	if !r.IsReady(source) {
+		return "", latest.rules
+	}
 	return latest.commit, latest.rules
 }
 

@@ -78,6 +78,7 @@ type Intake struct {
 // Reasons that acceptance gives.
 const (
 	ReasonFirst     = "source.first"
+	ReasonOmitted   = "source.omitted"
 	ReasonRewind    = "source.rewind"
 	ReasonUnsigned  = "source.unsigned"
 	ReasonBudget    = "prune.budget"
@@ -217,6 +218,9 @@ func (a *acceptance) reportError(why state.Reason) {
 func (a *acceptance) markAccepted(src *state.Source) {
 	src.Accepted = a.in.Bundle.Revision
 	src.PruneVolumes = a.in.Bundle.Settings.PruneVolumes
+	if src.Omitted.Flags(src.Accepted.Ref) != "" { // a late poll of the former branch ends no hold
+		src.Omitted = state.OmittedSettings{}
+	}
 	if src.Approved != src.Accepted.Commit { // an approval does not cover a later return to that commit
 		src.Approved = ""
 	}

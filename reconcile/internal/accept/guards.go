@@ -63,6 +63,10 @@ func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 	}
 	const afterReview = "review `gitopsctl plan`, then run `%s`"
 	approve := deployment.ApproveCommand(a.in.Source, a.in.Bundle.Revision)
+	if flags := a.src.Omitted.Flags(a.in.Bundle.Revision.Ref); flags != "" {
+		why := plan.Reasonf(ReasonOmitted, "it was added again without %s", flags)
+		reasons = append(reasons, why.Advise("run `gitopsctl source set %s %s`; "+ifIntended, a.in.Source, flags, approve))
+	}
 	if a.src.Accepted.Commit == "" && !a.src.Yes {
 		why := plan.Reasonf(ReasonFirst, "the first revision of a new source needs approval: "+afterReview, approve)
 		reasons = append(reasons, why)
