@@ -12,10 +12,10 @@ import (
 	"slices"
 
 	"github.com/containerd/containerd/v2/core/images"
+	"github.com/containerd/containerd/v2/core/remotes/docker"
+	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
-
-	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
 // This file lets other programs examine images.
@@ -24,9 +24,30 @@ import (
 // whether it is used without TLS. A password without a user is an identity token.
 func (r *Runtime) RegistryAccess(ctx context.Context, host string) (user, password, certDir string, plain bool, err error) {
 	if certDir, err = r.o.Registries.hostDir(host); err == nil {
-		user, password, err = (&registrySession{runtime: r, user: worker.Puller(ctx)}).credentials(host)
+		user, password, err = r.resolver(ctx).credentials(host)
 	}
 	return user, password, certDir, slices.Contains(r.o.PlainHTTP, host), err
+}
+
+// ImageLogin is like [Runtime.RegistryAccess], but passes over the logins that the registry rejects for an image.
+func (r *Runtime) ImageLogin(ctx context.Context, ref string) (user, password string, err error) {
+	n, err := named(ref)
+	if err != nil {
+		return "", "", err
+	}
+	host, _ := docker.DefaultHost(reference.Domain(n)) // it never fails
+	return r.sessionFor(ctx, n, n.String()).credentials(host)
+}
+
+// sessionFor returns a session that has chosen its login for an image. It sends no request unless there is a choice.
+func (r *Runtime) sessionFor(ctx context.Context, n reference.Named, ref string) *registrySession {
+	s := r.resolver(ctx)
+	// Errors return when the session is used.
+	first, _ := s.nextLogin(reference.Domain(n), nil)
+	if second, _ := s.nextLogin(reference.Domain(n), []login{first}); second.password != "" {
+		_, _, _ = s.Resolve(ctx, ref)
+	}
+	return s
 }
 
 // ExportLayout writes one platform of an image on this node to dir, as an OCI image layout. Layers that the node has
@@ -89,7 +110,7 @@ func (r *Runtime) fetchBlob(
 		return err
 	}
 	tried := fmt.Sprintf("fetch layer %.19s of image %s", part.Digest, ref)
-	fetcher, err := r.resolver(ctx).Fetcher(ctx, pinned(n, image))
+	fetcher, err := r.sessionFor(ctx, n, pinned(n, image)).Fetcher(ctx, pinned(n, image))
 	if err != nil {
 		return r.registryError(ctx, err, tried, n)
 	}

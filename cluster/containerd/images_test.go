@@ -356,7 +356,7 @@ func TestLogins(t *testing.T) {
 	}
 	for _, test := range tests {
 		c := &credentials{files: []string{writeFile(t, test.file)}}
-		user, secret, err := c.get(test.host)
+		user, secret, err := (&Runtime{creds: c}).resolver(t.Context()).credentials(test.host)
 		if user != test.user || secret != test.password || test.fails == "" && err != nil {
 			t.Errorf("%s: %q %q %v", test.name, user, secret, err)
 		}
@@ -381,11 +381,11 @@ func TestLoginsOfTheCluster(t *testing.T) {
 		return nil, nil
 	}}
 	for host, want := range map[string]string{"own.example": "own o", "r.example": "all " + password, "registry-1.docker.io": " t", "other.example": " "} {
-		if user, secret, err := c.get(host); err != nil || user+" "+secret != want {
+		if user, secret, err := (&Runtime{creds: c}).resolver(t.Context()).credentials(host); err != nil || user+" "+secret != want {
 			t.Errorf("%s: %q %q %v", host, user, secret, err)
 		}
 	}
-	if _, _, err := c.get("broken.example"); err == nil || !strings.Contains(err.Error(), "broken.example") {
+	if _, _, err := (&Runtime{creds: c}).resolver(t.Context()).credentials("broken.example"); err == nil || !strings.Contains(err.Error(), "broken.example") {
 		t.Errorf("a login that can't be read: %v", err)
 	}
 	if got := c.redact("said " + password); strings.Contains(got, password) {

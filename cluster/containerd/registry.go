@@ -9,12 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -56,54 +54,8 @@ type configFile struct {
 	CredsStore  string            `json:"credsStore"`
 }
 
-// get returns the user and password for a registry. A password without a user is an identity token. Both are empty if
-// there is no login.
-func (c *credentials) get(host string) (string, string, error) {
-	for _, file := range c.files {
-		raw, err := os.ReadFile(file)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			return "", "", fmt.Errorf("read registry credentials: %w", err)
-		}
-		user, password, err := lookupLogin(raw, host)
-		if errors.Is(err, errDefaultHelper) { // it may need a desktop session, and the image may need no login
-			cmp.Or(c.log, slog.Default()).Warn("skipping a credential helper", "file", file, "err", err)
-			continue
-		}
-		if err != nil {
-			return "", "", fmt.Errorf("read registry credentials from %s: %w", file, err)
-		}
-		if password != "" {
-			c.hide(password)
-			return user, password, nil
-		}
-	}
-	c.mu.Lock()
-	logins := c.logins
-	c.mu.Unlock()
-	if logins == nil {
-		return "", "", nil
-	}
-	for _, key := range registryKeys(host) {
-		raw, err := logins(key)
-		if err != nil {
-			return "", "", fmt.Errorf("read the cluster's login for %s: %w", key, err)
-		}
-		if raw == nil {
-			continue
-		}
-		user, password, err := lookupLogin(raw, host)
-		clear(raw)
-		c.hide(password)
-		return user, password, err
-	}
-	return "", "", nil
-}
-
 // UseLogins sets the source of cluster-wide logins. It returns a registry's login in the format of Docker's
-// config.json, or nil. The node's own files take precedence.
+// config.json, or nil. The node's own files are tried first.
 func (r *Runtime) UseLogins(logins func(registry string) ([]byte, error)) {
 	r.creds.mu.Lock()
 	defer r.creds.mu.Unlock()
@@ -116,28 +68,6 @@ func (r *Runtime) UseScopedLogins(logins func(registry string, user team.Scope) 
 	r.creds.mu.Lock()
 	defer r.creds.mu.Unlock()
 	r.creds.scoped = logins
-}
-
-// credentials is like [credentials.get], but prefers the login of the session's user.
-func (s *registrySession) credentials(host string) (user, password string, err error) {
-	c := s.runtime.creds
-	c.mu.Lock()
-	scoped := c.scoped
-	c.mu.Unlock()
-	if scoped == nil || s.user.Source == "" {
-		return c.get(host)
-	}
-	raw, err := scoped(host, s.user)
-	if err != nil {
-		return "", "", fmt.Errorf("read the login of %s for %s: %w", s.user, host, err)
-	}
-	if raw == nil {
-		return c.get(host)
-	}
-	defer clear(raw)
-	user, password, err = lookupLogin(raw, host)
-	c.hide(password)
-	return user, password, err
 }
 
 // hide records a password for redaction from errors.
@@ -301,8 +231,7 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 			host, untrusted.Err, dir)
 	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, &notTLS):
 		return unavailable("registry %s does not use TLS; enable TLS there, or start gitopsd with --plain-http %[1]s", host)
-	case code == http.StatusUnauthorized, code == http.StatusForbidden, errors.Is(err, docker.ErrInvalidAuthorization),
-		strings.Contains(err.Error(), "authorization failed"):
+	case isDenial(err):
 		return withKind(worker.ErrImageDenied, "%s: registry %s denied access: %s", tried, host, r.explainDenial(ctx, err, n))
 	case errdefs.IsNotFound(err) || code == http.StatusNotFound:
 		return withKind(worker.ErrImageMissing, "image %s was not found: its registry has no such image or tag",
@@ -322,15 +251,24 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 
 var urlQuery = regexp.MustCompile(`(https?://[^\s"?]+)\?[^\s"]*`)
 
+// isDenial reports whether a registry or its token server has refused access.
+func isDenial(err error) bool {
+	status, _ := errors.AsType[remoteerrors.ErrUnexpectedStatus](err)
+	return isDenialStatus(status.StatusCode) || errors.Is(err, docker.ErrInvalidAuthorization) ||
+		strings.Contains(err.Error(), "authorization failed")
+}
+
 // explainDenial returns the likely cause of a refused request, and its remedy.
 func (r *Runtime) explainDenial(ctx context.Context, err error, n reference.Named) string {
 	if server := findRefusingCDN(err, n); server != "" {
 		return "the download was redirected to " + server + ", which refused it; check that this node may use that server"
 	}
 	host := reference.Domain(n)
+	if text := explainRejection(err, host); text != "" {
+		return text
+	}
 	logIn := fmt.Sprintf("run `gitopsctl registry login %s` for all nodes, or `docker login %[1]s` on this one", host)
-	session := &registrySession{runtime: r, user: worker.Puller(ctx)}
-	if _, password, _ := session.credentials(host); password != "" {
+	if _, password, _ := r.resolver(ctx).credentials(host); password != "" {
 		return "it rejected the stored login, or the image does not exist; " + logIn
 	}
 	return "the image does not exist or needs a login; " + logIn

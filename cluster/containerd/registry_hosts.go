@@ -88,23 +88,31 @@ func (o RegistryOptions) hostDir(host string) (string, error) {
 // registrySession is a resolver for one lookup or pull. Changed credentials and files apply to the next session.
 type registrySession struct {
 	remotes.Resolver
-	runtime *Runtime
-	user    team.Scope            // whose logins come first
-	lastErr atomic.Pointer[error] // the result of the latest request
+	runtime    *Runtime
+	user       team.Scope            // whose logins come first
+	lastErr    atomic.Pointer[error] // the result of the latest request
+	lastStatus atomic.Int32          // its status, or 0
 
-	mu    sync.Mutex
-	hosts map[string][]docker.RegistryHost // cached so that the requests of a session share their tokens
+	mu       sync.Mutex
+	hosts    map[string][]docker.RegistryHost // cached so that the requests of a session share their tokens
+	sent     map[string]login                 // by host
+	rejected []login                          // those that have a successor
 }
 
-func (r *Runtime) resolver(ctx context.Context) remotes.Resolver {
-	s := &registrySession{runtime: r, user: worker.Puller(ctx), hosts: map[string][]docker.RegistryHost{}}
+func (r *Runtime) resolver(ctx context.Context) *registrySession {
+	s := &registrySession{
+		runtime: r, user: worker.Puller(ctx), hosts: map[string][]docker.RegistryHost{}, sent: map[string]login{},
+	}
 	s.Resolver = docker.NewResolver(docker.ResolverOptions{Hosts: s.endpoints})
 	return s
 }
 
 // Resolve reports a registry that could not be queried as such, even if its mirror answered "not found".
-func (s *registrySession) Resolve(ctx context.Context, ref string) (string, ocispec.Descriptor, error) {
-	name, desc, err := s.Resolver.Resolve(ctx, ref)
+func (s *registrySession) Resolve(ctx context.Context, ref string) (name string, desc ocispec.Descriptor, err error) {
+	err = s.tryLogins(func() (err error) {
+		name, desc, err = s.Resolver.Resolve(ctx, ref)
+		return err
+	})
 	if last := s.lastErr.Load(); errdefs.IsNotFound(err) && last != nil {
 		err = cmp.Or(*last, err)
 	}

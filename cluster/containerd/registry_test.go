@@ -90,7 +90,7 @@ func TestRegistryMirrorSyntax(t *testing.T) {
 		}
 	}
 	r := registryClient(RegistryOptions{Mirrors: []string{"https://m.example/v2/hub"}})
-	hosts, err := r.resolver(t.Context()).(*registrySession).endpoints("docker.io")
+	hosts, err := r.resolver(t.Context()).endpoints("docker.io")
 	if err != nil || len(hosts) != 2 || hosts[0].Host+hosts[0].Path != "m.example/v2/hub" {
 		t.Errorf("endpoints of Docker Hub: %+v, %v", hosts, err)
 	}
@@ -134,7 +134,7 @@ func TestRegistryDenialNamesItsCause(t *testing.T) {
 	wantDenied(err, "needs a login")
 	r.creds.files = []string{writeFile(t, fmt.Sprintf(`{"auths":{%q:{"username":"u","password":%q}}}`, host, password))}
 	_, err = r.Resolve(t.Context(), host+"/private:1", "")
-	wantDenied(err, "stored login")
+	wantDenied(err, "rejected the login in "+r.creds.files[0])
 	_, err = r.Platforms(t.Context(), host+"/hostile/image:1")
 	wantDenied(err, "redirected to "+refusing)
 }

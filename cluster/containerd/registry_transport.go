@@ -87,6 +87,7 @@ type registryTransport struct {
 
 func (t *registryTransport) RoundTrip(req *http.Request) (resp *http.Response, err error) {
 	defer func() { t.session.lastErr.Store(&err) }()
+	t.session.lastStatus.Store(0)
 	host, holds := req.URL.Host, &t.session.runtime.transfers.holds
 	for attempt := 0; ; attempt++ {
 		if err := t.waitForHold(req.Context(), host); err != nil {
@@ -98,6 +99,7 @@ func (t *registryTransport) RoundTrip(req *http.Request) (resp *http.Response, e
 		wait, given := retryafter.Parse(resp.Header, time.Now())
 		isPaused := resp.StatusCode == http.StatusServiceUnavailable && given
 		if resp.StatusCode != http.StatusTooManyRequests && !isPaused {
+			t.session.lastStatus.Store(int32(resp.StatusCode))
 			return resp, nil
 		}
 		resp.Body.Close()
@@ -140,13 +142,14 @@ func (t *registryTransport) waitForHold(ctx context.Context, host string) error 
 	}
 }
 
-// login identifies the account used for host. It omits the secret, which credential helpers rotate.
-func (t *registryTransport) login(host string) string {
-	user, secret, err := t.session.credentials(host)
-	if err != nil || secret == "" {
-		return ""
+// login identifies the accounts that may be used for host. It omits the secrets, which credential helpers rotate.
+func (t *registryTransport) login(host string) (accounts string) {
+	for l, err := range t.session.runtime.creds.candidates(host, t.session.user) {
+		if err == nil {
+			accounts += "user " + l.user + "\n"
+		}
 	}
-	return "user " + user
+	return accounts
 }
 
 // send makes one request, which fails with a stallError if the header or any part of the body is overdue.

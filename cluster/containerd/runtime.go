@@ -55,7 +55,7 @@ type Options struct {
 	// Guest means that another process is the agent of this namespace. Apparent leftovers may be its work in progress,
 	// and are not removed.
 	Guest bool
-	// CredentialFiles are files in the form of docker's config.json, first match wins. They are read at each use.
+	// CredentialFiles are files in the form of docker's config.json, tried in order. They are read at each use.
 	CredentialFiles []string
 	// CDIDirs hold the specs of CDI devices. The default is /etc/cdi and /var/run/cdi.
 	CDIDirs []string

@@ -12,8 +12,6 @@ import (
 	"github.com/containerd/containerd/v2/core/remotes/docker"
 	remoteerrors "github.com/containerd/containerd/v2/core/remotes/errors"
 	"github.com/distribution/reference"
-
-	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
 const (
@@ -36,12 +34,15 @@ func (r *Runtime) Tags(ctx context.Context, ref string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	session := &registrySession{runtime: r, user: worker.Puller(ctx), hosts: map[string][]docker.RegistryHost{}}
-	hosts, err := session.endpoints(reference.Domain(n))
-	if err != nil {
-		return nil, err
-	}
-	tags, err := listTags(ctx, hosts[len(hosts)-1], reference.Path(n))
+	session := r.resolver(ctx)
+	var tags []string
+	err = session.tryLogins(func() error {
+		hosts, err := session.endpoints(reference.Domain(n))
+		if err == nil {
+			tags, err = listTags(ctx, hosts[len(hosts)-1], reference.Path(n))
+		}
+		return err
+	})
 	if err != nil {
 		return nil, r.registryError(ctx, err, "list the tags of "+reference.FamiliarName(n), n)
 	}

@@ -115,7 +115,7 @@ func (g *gate) verify(ctx context.Context, registry, ref string, s policy.Signer
 		return err
 	}
 	defer os.RemoveAll(dir)
-	args, env, err := g.prepareCosign(ctx, dir, registry, s)
+	args, env, err := g.prepareCosign(ctx, dir, registry, ref, s)
 	if err != nil {
 		return err
 	}
@@ -141,9 +141,19 @@ func runCosign(ctx context.Context, dir string, env, args []string, ref string) 
 	return interpretCosign(out.data, err, ref)
 }
 
+// loginChooser is a [Runtime] that may have several logins for a registry.
+type loginChooser interface {
+	ImageLogin(ctx context.Context, ref string) (user, password string, err error)
+}
+
 // prepareCosign writes the files that cosign needs to dir, and returns its arguments and variables.
-func (g *gate) prepareCosign(ctx context.Context, dir, registry string, s policy.Signer) (args, env []string, _ error) {
+func (g *gate) prepareCosign(
+	ctx context.Context, dir, registry, ref string, s policy.Signer,
+) (args, env []string, _ error) {
 	user, password, certDir, plain, err := g.cfg.Runtime.RegistryAccess(ctx, registry)
+	if chooser, ok := g.cfg.Runtime.(loginChooser); ok && err == nil {
+		user, password, err = chooser.ImageLogin(ctx, ref)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
