@@ -33,6 +33,7 @@ func (l *leader) leaderControllers() []control.Controller {
 		control.OnLeader("file-retention", l.admission.RunFileRetention),
 		control.OnLeader("pod-rules", l.restore.After(l.admission.RunPodRules)),
 		control.OnLeader("late-images", l.restore.After(l.admission.RetryLateImages(l.Operate))),
+		control.OnLeader("job-images", l.restore.After(l.admission.RunJobImageChecks)),
 		control.OnLeader("one-off-tasks", l.restore.After(runOneOffCleanup)),
 		control.OnLeader("measurement", l.restore.After(l.meter.RunLeader)),
 		control.OnLeader("restore", l.restore.Run),

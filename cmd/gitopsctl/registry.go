@@ -13,7 +13,7 @@ import (
 func (c *cli) registryCmd() *cobra.Command {
 	return parent("registry", "Manage registry logins for all nodes", `Add, list and remove registry logins.
 Logins are stored encrypted and cannot be read back. A login that "docker login" wrote on a node
-takes precedence on that node.`, c.registryLoginCmd(), c.registryListCmd(), c.registryLogoutCmd())
+is tried first on that node.`, c.registryLoginCmd(), c.registryListCmd(), c.registryLogoutCmd())
 }
 
 func (c *cli) registryLoginCmd() *cobra.Command {
@@ -24,7 +24,8 @@ func (c *cli) registryLoginCmd() *cobra.Command {
 		Long: `Log all nodes in to a registry. The password or token is read from standard input, or prompted for
 on a terminal. It is not verified until the next pull. For Docker Hub, use docker.io.
 
-A login with --source or --stack is used only for their images, and before any other login.
+A login with --source or --stack is used only for their images, and no other login is tried.
+An update that this registry has denied is retried once.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  printf %s \"$TOKEN\" | gitopsctl registry login registry.example.com --username robot",

@@ -75,10 +75,10 @@ func (rv *Reviewer) Describe() (api.PolicyInfo, error) {
 	return api.PolicyInfo{Overview: engine.Overview(), Source: source.Name, Revision: source.Accepted}, nil
 }
 
-// Notices announces the exemptions that end soon. It reports rollbacks to denied versions, and a policy directory that
-// is not the one in force.
+// Notices announces the exemptions that end soon. It reports rollbacks to denied versions, missing images of scheduled
+// jobs, and a policy directory that is not the one in force.
 func (rv *Reviewer) Notices(v *state.View) []api.Notice {
-	notices := rollbackNotices(v)
+	notices := append(rollbackNotices(v), jobImageNotices(v)...)
 	now := rv.cfg.Now()
 	for name, e := range v.Stacks.All() {
 		until := e.Value.Wanted.Verdict.Until

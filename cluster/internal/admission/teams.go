@@ -226,11 +226,11 @@ func (in *revision) pullAs(ctx context.Context, stack string) context.Context {
 func (in *revision) privateImageProblems(v *state.View, st *manifest.Stack) (out []manifest.Problem) {
 	source := in.loaded.Bundle.Source
 	for _, image := range privateImages(v, source, st) {
-		why := "it was not checked yet; run `gitopsctl sync`"
+		why := "image " + image.ref + " was not checked yet; run `gitopsctl sync`"
 		if err, asked := in.access[image]; asked && err == nil {
 			continue
-		} else if errors.Is(err, worker.ErrImageDenied) { // its text advises a login that all sources could use
-			why = "the registry denied access: the image does not exist or needs a login"
+		} else if errors.Is(err, worker.ErrImageDenied) {
+			why = describeDenial(v, team.Scope{Source: source, Stack: st.Name}, image.ref)
 		} else if asked {
 			why = err.Error()
 		}
@@ -238,9 +238,19 @@ func (in *revision) privateImageProblems(v *state.View, st *manifest.Stack) (out
 		out = append(out, manifest.Problem{
 			Severity: manifest.Error, Rule: team.RuleImage, Stack: st.Name, Service: image.container,
 			File: pos.File, Line: pos.Line,
-			Message: fmt.Sprintf("source %s needs its own access to image %s, as from `gitopsctl registry login "+
-				"--source %[1]s`, because another login may have pulled it: %[3]s", team.Of(source), image.ref, why),
+			Message: why + " (a copy on a node is not used, because another login may have pulled it)",
 		})
 	}
 	return out
+}
+
+// describeDenial replaces the runtime's text, which names accounts and may advise a login that all sources could use.
+func describeDenial(v *state.View, user team.Scope, image string) string {
+	registry := secrets.RegistryOf(image)
+	if _, scope, ok := secrets.FindLogin(v, registry, user); ok {
+		return fmt.Sprintf("image %s does not exist, or its registry rejected the login for %s; renew that with "+
+			"`gitopsctl registry login %s`, or add one with --source %s", image, scope, registry, team.Of(user.Source))
+	}
+	return fmt.Sprintf("image %s does not exist or needs a login, as from `gitopsctl registry login %s --source %s`",
+		image, registry, team.Of(user.Source))
 }
