@@ -686,7 +686,8 @@ func TestLoopWhileARepositoryIsSilent(t *testing.T) {
 
 func TestEveryOperationHasAHandler(t *testing.T) {
 	t.Parallel()
-	if got, want := slices.Sorted(maps.Keys(handlers)), slices.Sorted(slices.Values(api.OperationKinds())); !slices.Equal(got, want) {
+	kinds := append(api.OperationKinds(), api.SetSource.Kind) // features handle the other actions
+	if got, want := slices.Sorted(maps.Keys(handlers)), slices.Sorted(slices.Values(kinds)); !slices.Equal(got, want) {
 		t.Errorf("handlers exist for %v, want %v", got, want)
 	}
 }

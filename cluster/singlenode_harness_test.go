@@ -234,6 +234,9 @@ func (s shelf) Describe(_ context.Context, ref, _ string) (worker.Image, error) 
 }
 
 func (s shelf) Platforms(_ context.Context, ref string) ([]string, error) {
+	if s.far == nil {
+		return nil, errors.New("registry of " + ref + " does not answer")
+	}
 	s.far.mu.Lock()
 	defer s.far.mu.Unlock()
 	s.far.asked = append(s.far.asked, ref)

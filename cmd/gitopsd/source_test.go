@@ -13,8 +13,9 @@ func TestPolicyStaysWhileItsPathIsOmitted(t *testing.T) {
 	dir := t.TempDir()
 	rules := repo.New(t, filepath.Join(dir, "rules.git"))
 	rules.Commit("two policies", repo.Files{
-		"strict/exemptions.yaml": "exemptions: []",
-		"exemptions.yaml":        "exemptions: [{rule: baseline/privileged, stack: shop, reason: x, until: 2090-01-31}]",
+		"strict/names.rego": "# METADATA\n# title: No test services\n# custom:\n#   way_out: Rename it.\npackage custom.names\n\n" +
+			`deny contains {"service": s.name, "message": "It is a test."} if { some s in input.stack.services; s.name == "test" }`,
+		"exemptions.yaml": "exemptions: [{rule: baseline/privileged, stack: shop, reason: x, until: 2090-01-31}]",
 	})
 	node, stop := agent(t, filepath.Join(dir, "agent"))
 	synced := func() state.Source {
