@@ -11,8 +11,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file keeps the slots that the autoscaler wants, but that find no room, out of a rollout. They take no turn, fail
-// no update, and do not count toward the disruption budget.
+// This file keeps the slots that the autoscaler wants, but that find no room, out of a rollout. They take no turn and
+// fail no update. The disruption budget counts only those that have had a task.
 
 // splitRoomless returns the slots of the rollout, and the numbers of the others. It does not modify slots.
 func (s *serviceRun) splitRoomless(
@@ -23,8 +23,7 @@ func (s *serviceRun) splitRoomless(
 	}
 	wanted := deployment.WantedReplicas(s.v, svc, target)
 	isAdded := func(slot rollout.Slot) bool {
-		isEmpty := len(slot.Tasks) == 0 && !slot.Lost && !slot.Away
-		return isEmpty && slot.Number > max(target.Autoscale.Min, 1) && slot.Number <= wanted
+		return isEmptySlot(slot) && slot.Number > max(target.Autoscale.Min, 1) && slot.Number <= wanted
 	}
 	if !slices.ContainsFunc(slots, isAdded) || s.lackOfRoom(svc, target).ID == "" {
 		return slots, nil
@@ -41,11 +40,13 @@ func (s *serviceRun) splitRoomless(
 
 // lackOfRoom returns why no further task of the target fits, or the zero reason.
 func (s *serviceRun) lackOfRoom(svc *state.Service, target *manifest.Service) state.Reason {
-	place := s.board().Place(schedule.Ask{Service: s.key, Spec: target, Platforms: s.ix.platforms(svc.Target)})
+	place := s.board().Place(schedule.Ask{
+		Service: s.key, Spec: target, Platforms: s.ix.platforms(svc.Target), Handovers: s.otherHandovers(0),
+	})
 	if place.Node != "" {
 		return state.Reason{}
 	}
-	return state.Reason{ID: ReasonNoPlace, Message: place.Refusal}
+	return s.refusalReason(place)
 }
 
 // excuseRoomless keeps the slots without room from failing the rollout, after its moves may have used the last room. The
@@ -69,3 +70,24 @@ func (s *serviceRun) excuseRoomless(svc *state.Service, target *manifest.Service
 		delete(s.unplacedSlots, slot)
 	}
 }
+
+// placedFormat is the first log format with [state.Service.Placed].
+const placedFormat = 13
+
+// recordPlaced remembers which slots have had a task, because one that a drain has emptied looks like one that never
+// found room. Slots are filled in order, so one number is enough.
+func (s *serviceDraft) recordPlaced() {
+	isNeeded := s.target.Autoscale != nil && s.target.Disruption != manifest.Disruption{} && s.v.Format >= placedFormat
+	placed := 0
+	for _, slot := range s.withSuccessors {
+		if !isNeeded || slot.Extra {
+			break
+		}
+		if slot.Number <= max(s.svc.Placed, s.target.Autoscale.Min) || !isEmptySlot(slot) {
+			placed = slot.Number
+		}
+	}
+	s.svc.Placed = placed
+}
+
+func isEmptySlot(slot rollout.Slot) bool { return len(slot.Tasks) == 0 && !slot.Lost && !slot.Away }

@@ -102,3 +102,19 @@ func TestCanaryOutlastsALackOfRoom(t *testing.T) {
 	r.expect("")
 	r.expectImages("web:2 web:2 web:2 web:2")
 }
+
+// The three slots that never had a task do not hold up the first drain. The slot that it empties holds up the second.
+func TestDrainsOfAFullClusterKeepTheBudget(t *testing.T) {
+	for _, budget := range []string{"max-unavailable=1", "min-available=2"} {
+		for _, nodes := range []string{"n1 n2 n3", "n3 n2 n1"} {
+			t.Run(budget+" "+nodes, func(t *testing.T) {
+				r, _ := newFullCluster(t, budget)
+				for node := range strings.FieldsSeq(nodes) {
+					r.do("available "+node+" drain", "")
+					r.leastServing()
+					r.expectImages("web:1 web:1")
+				}
+			})
+		}
+	}
+}

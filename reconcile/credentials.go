@@ -50,7 +50,7 @@ func (s *serviceRun) rotateCredentials(
 	}
 	r := rollout.Rotation{
 		Service: svc, Slots: slots, Rules: s.rotationRules, Rollout: moves, Changed: changedSlots(s.key, slots, item),
-		Spare: rollout.Spare(target, slots, svc.Aside), Now: s.now.Log,
+		Spare: rollout.SpareOfPlaced(svc, target, slots), Now: s.now.Log,
 	}
 	if len(r.Changed) > 0 { // the next plan sees the remaining budget
 		r.Spare = min(r.Spare, 0)

@@ -68,7 +68,7 @@ func (s *serviceRun) evacuate(
 			moved[m.Slot] = true
 		}
 	}
-	spare := rollout.Spare(target, slots, svc.Aside)
+	spare := rollout.SpareOfPlaced(svc, target, slots)
 	busy, before := 0, len(s.plan.Steps)
 	for _, slot := range slots {
 		if moved[slot.Number] || s.isBeingReplaced(slot, target) {

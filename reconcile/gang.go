@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
@@ -18,7 +17,7 @@ import (
 // gangPlan is where the missing tasks of a gang go in this decision.
 type gangPlan struct {
 	reserved []gangSlot // on the board until their tasks are created
-	refusal  string
+	refusal  state.Reason
 }
 
 type gangSlot struct {
@@ -62,7 +61,8 @@ func (s *stackRun) gangSlots(gang string) (out []gangSlot) {
 func (s *stackRun) planGang(gang string) *gangPlan {
 	missing := slices.DeleteFunc(s.gangSlots(gang), func(at gangSlot) bool { return at.task != nil })
 	slices.SortStableFunc(missing, func(a, b gangSlot) int { return compareDemand(b.spec, a.spec) })
-	plan, lacking := &gangPlan{}, ""
+	plan := &gangPlan{}
+	var lacking state.Reason
 	for _, at := range missing {
 		member, hash := s.newServiceRun(at.service), s.release.Services[at.service]
 		member.declarations = &s.release.Stack
@@ -76,18 +76,18 @@ func (s *stackRun) planGang(gang string) *gangPlan {
 		if at.node = place.Node; at.node != "" {
 			s.board().Take(at.node, member.key, at.spec)
 			plan.reserved = append(plan.reserved, at)
-		} else if lacking == "" {
-			lacking = fmt.Sprintf("task %d of %s: %s", at.slot, at.service, place.Refusal)
+		} else if lacking.ID == "" {
+			lacking = s.refusalReason(place).Restate("task %d of %s: %s", at.slot, at.service, place.Refusal)
 		}
 	}
-	if lacking == "" {
+	if lacking.ID == "" {
 		return plan
 	}
 	for _, at := range plan.reserved {
 		s.board().Release(at.node, state.ServiceKey(s.name, at.service), at.spec)
 	}
-	return &gangPlan{refusal: fmt.Sprintf("gang %s waits: there is room for %d of %s; %s",
-		gang, len(plan.reserved), state.Count(len(missing), "task"), lacking)}
+	return &gangPlan{refusal: lacking.Restate("gang %s waits: there is room for %d of %s; %s",
+		gang, len(plan.reserved), state.Count(len(missing), "task"), lacking.Message)}
 }
 
 // compareDemand orders specs by their constraints, then by their reservations.
@@ -104,7 +104,7 @@ func compareDemand(a, b *manifest.Service) int {
 }
 
 // placeInGang binds a request to the node that is reserved for its slot, or returns why the gang waits.
-func (s *serviceRun) placeInGang(ask *schedule.Ask, slot int) (refusal string) {
+func (s *serviceRun) placeInGang(ask *schedule.Ask, slot int) (refusal state.Reason) {
 	gang := ask.Spec.JobLimit.Gang
 	if s.gangs[gang] == nil {
 		if s.gangs == nil {

@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
@@ -47,6 +49,32 @@ func (s *stackRun) slotOccupants(key string, slot int) []schedule.Held {
 	return out
 }
 
+// otherHandovers returns [schedule.Ask.Handovers] for a slot. If the quota counted both tasks of a handover, it could
+// refuse the very task that the disruption budget awaits before the old one may stop.
+func (s *serviceRun) otherHandovers(slot int) (pairs [][2]*manifest.Service) {
+	if s.release.Stack.Quota == (manifest.Quota{}) {
+		return nil
+	}
+	running := map[int]*manifest.Service{}
+	prepared := map[int]*manifest.Service{}
+	maps.Copy(prepared, s.preparedSpecs)
+	for _, e := range s.v.TasksOf(s.key) {
+		switch t := &e.Value; {
+		case !t.Ended.IsZero() || s.released[t.ID] || s.node(t.Node) == nil: // it is not on the board
+		case t.Desired == state.DesiredRun:
+			running[t.Slot] = s.ix.spec(t.Spec)
+		case t.Desired == state.DesiredReady && prepared[t.Slot] == nil:
+			prepared[t.Slot] = s.ix.spec(t.Spec)
+		}
+	}
+	for _, other := range slices.Sorted(maps.Keys(prepared)) {
+		if other != slot && running[other] != nil && prepared[other] != nil {
+			pairs = append(pairs, [2]*manifest.Service{running[other], prepared[other]})
+		}
+	}
+	return pairs
+}
+
 func heldBy(t *state.Task, spec *manifest.Service) schedule.Held {
 	return schedule.Held{Node: t.Node, Spec: spec, Leaving: t.Desired == state.DesiredStop}
 }
@@ -62,6 +90,15 @@ func (s *stackRun) stackOf(service, spec string) *manifest.Stack {
 // isPausedForPlacement reports whether a rollout is paused only because a task cannot be created.
 func isPausedForPlacement(svc *state.Service) bool {
 	return svc.Step == state.StepPaused && plan.IsUnschedulable(svc.Reason) && len(svc.Failed) == 0
+}
+
+// refusalReason explains a placement that has found no node.
+func (d *decision) refusalReason(place schedule.Placement) state.Reason {
+	why := state.Reason{ID: ReasonNoPlace, Message: place.Refusal}
+	if place.OverQuota && d.v.Format >= state.CausesFormat {
+		why.Cause.Code = state.CauseQuota
+	}
+	return why
 }
 
 // recordUnplaced records why a slot has no node. It emits one event per change, and keeps the first

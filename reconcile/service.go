@@ -28,14 +28,15 @@ type serviceRun struct {
 	key     string // "stack/service"
 	isKept  bool   // it has left Git; see keepService
 
-	declarations  *manifest.Stack   // volumes and other declarations of the target's release
-	constraints   *schedule.Terms   // placement constraints, built on first use
-	slotNodes     map[int]string    // node of each slot of a global service
-	displaced     map[string]string // why a task must leave its node, by task ID
-	unplacedSlots map[int]bool      // slots that this plan could not place
-	cannotPreempt bool              // no task can be preempted for this service
-	portConflict  bool              // another service holds a port that an in-place update needs
-	isGated       bool              // a dependency would keep a task of the unfinished update from starting
+	declarations  *manifest.Stack           // volumes and other declarations of the target's release
+	constraints   *schedule.Terms           // placement constraints, built on first use
+	slotNodes     map[int]string            // node of each slot of a global service
+	displaced     map[string]string         // why a task must leave its node, by task ID
+	preparedSpecs map[int]*manifest.Service // by slot, of the tasks that this plan has created to start later
+	unplacedSlots map[int]bool              // slots that this plan could not place
+	cannotPreempt bool                      // no task can be preempted for this service
+	portConflict  bool                      // another service holds a port that an in-place update needs
+	isGated       bool                      // a dependency would keep a task of the unfinished update from starting
 	exclusion     rollout.Exclusion
 	digests       map[string]string // image pins that this plan changes, by key
 	loss          nodeLoss

@@ -61,6 +61,7 @@ func (s *serviceDraft) checkGate() {
 // loadSlots groups the tasks by slot. It starts a rollout for the slots that the last one has skipped.
 func (s *serviceDraft) loadSlots() {
 	s.withSuccessors, s.inPlace = s.gatherSlots(*s.svc, s.target)
+	s.recordPlaced()
 	s.slots, s.roomless = s.splitRoomless(s.svc, s.target, rollout.HideSuccessors(s.withSuccessors))
 	if s.svc.Step == state.StepDone && hasSkippedSlot(s.slots) {
 		transition.Begin(s.svc, s.now.Log)

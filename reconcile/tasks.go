@@ -164,8 +164,8 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 	urgent := m.Ready && ask.Home == "" && s.isScaledBackUp(target, m.Slot)
 	m.Ready = m.Ready && !urgent
 	if target.JobLimit.Gang != "" {
-		if why := s.placeInGang(&ask, m.Slot); why != "" {
-			s.recordUnplaced(svc, m.Slot, state.Reason{ID: ReasonNoPlace, Message: why})
+		if why := s.placeInGang(&ask, m.Slot); why.ID != "" {
+			s.recordUnplaced(svc, m.Slot, why)
 			return nil
 		}
 		m.Ready = true
@@ -183,8 +183,7 @@ func (s *serviceRun) createTask(svc *state.Service, target *manifest.Service, m 
 		m.Ready = true
 	}
 	if place.Node == "" {
-		refusal := state.Reason{ID: ReasonNoPlace, Message: place.Refusal}
-		s.recordUnplaced(svc, m.Slot, cmp.Or(s.inactiveHome(ask, m.Slot), refusal))
+		s.recordUnplaced(svc, m.Slot, cmp.Or(s.inactiveHome(ask, m.Slot), s.refusalReason(place)))
 		return nil
 	}
 	if why := s.dataInUse(place.Node, svc, target); why.ID != "" {
@@ -232,6 +231,10 @@ func (s *serviceRun) placeInSlot(
 		}
 	}
 	place := s.placePreferringCurrent(*ask, m.Slot)
+	if place.OverQuota {
+		ask.Handovers = s.otherHandovers(m.Slot)
+		place = s.placePreferringCurrent(*ask, m.Slot)
+	}
 	if place.Node == "" && urgent {
 		ask.Instead, m.Ready = held, true
 		place = s.board().Place(*ask)
@@ -256,6 +259,12 @@ func (s *serviceRun) assignTask(
 	addrs, why := s.addresses(node, target, m)
 	if why.ID != "" {
 		return nil, why
+	}
+	if m.Ready {
+		if s.preparedSpecs == nil {
+			s.preparedSpecs = map[int]*manifest.Service{}
+		}
+		s.preparedSpecs[m.Slot] = target
 	}
 	if isPausedForPlacement(svc) { // there is room again
 		transition.Resume(svc, svc.Reason, s.now.Log)

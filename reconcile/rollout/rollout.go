@@ -185,7 +185,7 @@ func Next(in Input) Output {
 		in:     in,
 		out:    Output{Service: in.Service},
 		policy: in.Target.Update,
-		spare:  Spare(&in.Target, in.Slots, in.Service.Aside),
+		spare:  SpareOfPlaced(&in.Service, &in.Target, in.Slots),
 	}
 	if in.Service.Step == state.StepRollback {
 		m.policy = in.Target.Rollback
@@ -247,6 +247,20 @@ func Spare(target *manifest.Service, slots []Slot, aside []string) int {
 	return serve - min(target.Disruption.Least(total), total)
 }
 
+// SpareOfPlaced is [Spare] for the slots that have had a task, including any that are missing from slots.
+func SpareOfPlaced(svc *state.Service, target *manifest.Service, slots []Slot) int {
+	if svc.Placed == 0 {
+		return Spare(target, slots, svc.Aside)
+	}
+	placed := make([]Slot, svc.Placed)
+	for _, slot := range slots {
+		if slot.Number >= 1 && slot.Number <= svc.Placed {
+			placed[slot.Number-1] = slot
+		}
+	}
+	return Spare(target, placed, svc.Aside)
+}
+
 // anyServing reports whether any of the tasks is running and ready.
 func anyServing(tasks []Task) bool { return findTask(tasks, isServing) != nil }
 
@@ -281,7 +295,7 @@ func resumeIfUnblocked(in Input) state.Service {
 		waits = waits || in.Gate.ID != ""
 	}
 	if svc.Reason.ID == ReasonDisruption {
-		waits = Spare(&in.Target, in.Slots, svc.Aside) <= 0 || unreadyMember(&in) != nil
+		waits = SpareOfPlaced(&in.Service, &in.Target, in.Slots) <= 0 || unreadyMember(&in) != nil
 	}
 	if svc.Reason.ID == ReasonLeaving {
 		waits = slices.ContainsFunc(in.Slots, func(slot Slot) bool {

@@ -3,6 +3,7 @@ package schedule
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -155,10 +156,11 @@ var filters = [...]filter{
 // The filters before homeFilter are static: their results do not change when tasks are placed,
 // and are the same for all services with the same constraints, platforms and allowed nodes.
 const (
-	platformFilter = 2
-	homeFilter     = 4
-	memoryFilter   = 8
-	staticFilters  = homeFilter
+	constraintFilter = 1
+	platformFilter   = 2
+	homeFilter       = 4
+	memoryFilter     = 8
+	staticFilters    = homeFilter
 )
 
 // platformMismatch describes the required platform if it differs from the node's, or returns "".
@@ -262,15 +264,42 @@ type tally struct {
 	example [len(filters)]string
 	// memory and mostFree describe the refusals for lack of memory.
 	memory, mostFree manifest.Bytes
+	// distance is that of the node in the example for constraints.
+	distance int
 }
 
 func (t *tally) add(f int, d *demand, n *node) {
 	if f == memoryFilter {
 		t.memory, t.mostFree = d.memory, max(t.mostFree, n.freeMemory)
 	}
-	if t.n[f]++; t.n[f] == 1 {
+	t.n[f]++
+	isExample := t.n[f] == 1
+	if f == constraintFilter {
+		if distance := d.distanceTo(n); isExample || distance < t.distance {
+			t.distance = distance
+			isExample = true
+		}
+	}
+	if isExample {
 		t.example[f] = filters[f].why(d, n)
 	}
+}
+
+// distanceTo measures how far a node is from meeting the constraints. Labels count least, because one command sets them.
+func (d *demand) distanceTo(n *node) (distance int) {
+	if !d.spec.MayRunOn(n.name()) {
+		return math.MaxInt
+	}
+	for i, c := range d.constraints {
+		switch {
+		case c.Match(&n.Facts):
+		case strings.Contains(d.spec.Placement.Constraints[i], ".labels."):
+			distance++
+		default:
+			distance += len(d.constraints)
+		}
+	}
+	return distance
 }
 
 // String lists the filters with their counts and an example of each.

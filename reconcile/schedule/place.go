@@ -3,17 +3,22 @@ package schedule
 import (
 	"fmt"
 	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Place finds the best node for a task. It reserves nothing; the caller does that with Take.
 func (b *Board) Place(a Ask) Placement {
 	b.adjustTasks(a.Service, a.Instead, -1)
+	b.adjustHandovers(&a, -1)
 	q := b.openQuery(&a)
 	out := b.place(q, &a)
 	if out.Refusal != "" {
 		hint := b.surgeHint(q, &a)
 		out.Refusal, out.Crowded = out.Refusal+hint, hint != ""
 	}
+	b.adjustHandovers(&a, 1)
 	b.adjustTasks(a.Service, a.Instead, 1)
 	return out
 }
@@ -21,7 +26,7 @@ func (b *Board) Place(a Ask) Placement {
 func (b *Board) place(q *query, a *Ask) Placement {
 	switch why := b.overQuota(q); {
 	case why != "":
-		return Placement{Refusal: why}
+		return Placement{Refusal: why, OverQuota: true}
 	case len(b.nodes) == 0:
 		return Placement{Refusal: "the cluster has no nodes"}
 	case a.Node != "":
@@ -66,6 +71,19 @@ func (b *Board) adjustTasks(service string, all []Held, by int32) {
 	}
 }
 
+// adjustHandovers takes what the quota counts twice out of it for the duration of a request (by is -1), or restores it.
+func (b *Board) adjustHandovers(a *Ask, by int) {
+	for _, pair := range a.Handovers {
+		if u := b.quotas[lookup.StackName(a.Service)]; u != nil {
+			oldCPU, oldMemory, _ := reservations(pair[0])
+			newCPU, newMemory, _ := reservations(pair[1])
+			u.tasks += by
+			u.cpu += min(oldCPU, newCPU) * manifest.CPU(by)
+			u.memory += min(oldMemory, newMemory) * manifest.Bytes(by)
+		}
+	}
+}
+
 // overQuota returns why the task exceeds its stack's quota, or "".
 func (b *Board) overQuota(q *query) string {
 	u := b.quotas[q.stack]
@@ -95,13 +113,31 @@ func (b *Board) surgeHint(q *query, a *Ask) string {
 	b.adjustTasks(a.Service, a.Beside, -1)
 	without := b.place(q, a)
 	b.adjustTasks(a.Service, a.Beside, 1)
-	switch {
-	case without.Node == "":
+	if without.Node == "" {
 		return ""
-	case a.Spec.BlueGreen != nil:
-		return "; the new task must run alongside the old one (blueGreen): " + room + ", or remove blueGreen"
 	}
-	return "; the new task must run alongside the old one (order: start-first): " + room + ", or set order: stop-first"
+	const problem = "; the new task must run alongside the old one"
+	if setting, remedy := overlapSetting(a.Spec); setting != "" {
+		return fmt.Sprintf("%s (%s): %s, or %s", problem, setting, room, remedy)
+	}
+	return problem + ": " + room
+}
+
+// overlapSetting names the setting that makes tasks overlap, and how to turn it off, in the words of the service's
+// format. An ECS task definition has none.
+func overlapSetting(spec *manifest.Service) (setting, remedy string) {
+	_, isConverted := spec.Workload()
+	switch {
+	case isConverted && spec.Main().IsNomadTask():
+		return "canary", "set canary = 0 in its update block"
+	case spec.BlueGreen != nil:
+		return "blueGreen", "remove blueGreen"
+	case spec.IsPod():
+		return "maxSurge", "set maxSurge: 0"
+	case isConverted:
+		return "", ""
+	}
+	return "order: start-first", "set order: stop-first"
 }
 
 // placeOn checks a single node.

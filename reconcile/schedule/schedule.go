@@ -87,6 +87,9 @@ type Ask struct {
 	Claimed map[string][]string
 	// Donors lists the services whose host ports count as free.
 	Donors []string
+	// Handovers has the old and the new spec of each other slot whose new task starts only after the old one has stopped.
+	// Such a pair counts once toward the quota.
+	Handovers [][2]*manifest.Service
 }
 
 // Held is an existing task on a node.
@@ -102,6 +105,8 @@ type Placement struct {
 	Refusal string // a sentence; empty when Node is set
 	// Crowded is set if the task would fit without the tasks in Beside. Refusal then includes a hint.
 	Crowded bool
+	// OverQuota is set if the quota of the stack refuses the task, so that no further node would help.
+	OverQuota bool
 }
 
 // PortKey names a host port: protocol, address where one is given, number.

@@ -38,6 +38,7 @@ const (
 	CauseBackoff        CauseCode = "backoff"         // a container of a pod has exited, and waits for its restart
 	CauseStackRollback  CauseCode = "stack-rollback"  // the whole stack rolls back because of one service
 	CauseNeverPassed    CauseCode = "never-passed"    // a health check has used up its retries without ever passing
+	CauseQuota          CauseCode = "quota"           // the quota of its stack keeps a task from being placed
 	CauseNotReplicating CauseCode = "not-replicating" // the node is alive, but the log does not reach it
 	CauseRuntime        CauseCode = "runtime"         // its container runtime does not answer
 	CauseStorage        CauseCode = "storage"         // it cannot write or apply the log

@@ -174,6 +174,16 @@ type Event struct {
 	Actor    string            `json:"actor,omitempty"`
 	From     string            `json:"from,omitempty"` // the actor's node name or address
 	Reason   Reason            `json:"reason"`
+	// Process is set in the events of runtime rules.
+	Process *EventProcess `json:"process,omitempty" since:"13"`
+}
+
+// EventProcess describes a program that a runtime rule does not list.
+type EventProcess struct {
+	User     uint32 `json:"user"`    // its user ID
+	Command  string `json:"command"` // shortened, and with secrets masked
+	Image    string `json:"image"`
+	Severity string `json:"severity"` // warning, or error if the rule stops the container
 }
 
 // Token is a join token, keyed by ID. Its secret part is not stored.

@@ -108,6 +108,9 @@ type Service struct {
 	// FormerStable is the stable spec with its earlier secrets, until its tasks work with the new ones. Only a change of
 	// secrets during the steps of an update sets it.
 	FormerStable string `json:"formerStable,omitempty" since:"13"`
+	// Placed is the highest of its current slots that has had a task. Only an autoscaled service with a disruption
+	// budget records it.
+	Placed int `json:"placed,omitempty" since:"13"`
 }
 
 // Probation follows the crashes of a service during an update, and for some minutes after it. No rollout waits for it.
@@ -146,7 +149,7 @@ func (s *Service) Equal(o *Service) bool {
 		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former &&
 		slices.Equal(s.Withheld, o.Withheld) && s.AwaitsCaller == o.AwaitsCaller && s.Probation.equal(o.Probation) &&
 		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate &&
-		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable
+		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable && s.Placed == o.Placed
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

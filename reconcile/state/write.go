@@ -83,6 +83,7 @@ func (w writer) service(s *Service) writer {
 	w = w.valueIfSet("mayMigrate", s.MayMigrate, true)
 	w = w.valueIfSet("skipsSteps", s.SkipsSteps, true)
 	w = w.textIfSet("formerStable", s.FormerStable)
+	w = w.numberIfSet("placed", s.Placed)
 	return append(w, '}')
 }
 

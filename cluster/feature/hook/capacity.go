@@ -79,11 +79,12 @@ func isCounted(n *state.Node) bool {
 	return n.Gone == nil && !n.Joining() && n.Availability != state.Drained
 }
 
-// unplacedServices lists the services that another machine could help. It cannot help one that is tied to its data.
+// unplacedServices lists the services that another machine could help. It cannot help one that is tied to its data,
+// or that the quota of its stack holds back.
 func unplacedServices(v *state.View) (list []api.HookUnplaced) {
 	for key, e := range v.Services.All() {
-		if spec := v.Specs.Ref(e.Value.Target); e.Value.Reason.ID == reconcile.ReasonNoPlace && spec != nil &&
-			!spec.Value.Service.IsGlobal() {
+		lacksRoom := e.Value.Reason.ID == reconcile.ReasonNoPlace && e.Value.Reason.Cause.Code != state.CauseQuota
+		if spec := v.Specs.Ref(e.Value.Target); lacksRoom && spec != nil && !spec.Value.Service.IsGlobal() {
 			list = append(list, api.HookUnplaced{Service: key, Reason: e.Value.Reason.Message})
 		}
 	}

@@ -14,6 +14,7 @@ import (
 func TestCapacity(t *testing.T) {
 	worker := state.Node{Role: state.RoleWorker}
 	unplaced := state.Set("shop/web", state.Service{Target: "spec", Reason: state.Reason{ID: reconcile.ReasonNoPlace}})
+	overQuota := state.Reason{ID: reconcile.ReasonNoPlace, Cause: state.Cause{Code: state.CauseQuota}}
 	for name, c := range map[string]struct {
 		min, max int
 		change   state.Change
@@ -27,6 +28,7 @@ func TestCapacity(t *testing.T) {
 		"unreachable":     {1, 5, state.Set("a", state.Node{Role: state.RoleWorker, Gone: &state.Gone{}}), "2 [b]"},
 		"maintenance":     {1, 5, state.Set("a", state.Node{Role: state.RoleWorker, Availability: state.Drained}), "2 [b]"},
 		"shortage":        {1, 5, unplaced, "4 []"},
+		"quota":           {1, 5, state.Set("shop/web", state.Service{Target: "spec", Reason: overQuota}), "3 [a b]"},
 		"upper bound":     {1, 3, unplaced, "3 []"},
 	} {
 		s, now := state.New(), time.Now()
