@@ -129,21 +129,14 @@ func checkVersion(o *object) {
 
 // selectObjects drops the objects that are skipped or only for tests, and gives the others a namespace.
 func (c *converter) selectObjects(all []*object) {
-	namespaces := map[string]bool{}
 	for _, o := range all {
-		isSkipped := c.isSkipped(o)
-		if phases := hookPhases(o); !isSkipped && (phases == nil || runsWithRelease(phases)) {
+		if c.isSelected(o) {
 			c.objects = append(c.objects, o)
-			namespaces[o.namespace] = true
-		} else if !isSkipped && !strings.HasPrefix(phases[0], "test") {
+		} else if !c.isSkipped(o) && !strings.HasPrefix(hookPhases(o)[0], "test") {
 			o.top().notice("is not run: only the hooks of installs and upgrades are")
 		}
 	}
-	namespace := c.name
-	if delete(namespaces, ""); len(namespaces) == 1 {
-		namespace = slices.Collect(maps.Keys(namespaces))[0]
-	}
-	namespace = strings.ReplaceAll(cmp.Or(c.entry.Namespace, namespace), "_", "-")
+	namespace := c.impliedNamespace(all)
 	seen := map[reference]*object{}
 	c.objects = slices.DeleteFunc(c.objects, func(o *object) bool {
 		o.namespace = cmp.Or(o.namespace, namespace)
@@ -158,6 +151,26 @@ func (c *converter) selectObjects(all []*object) {
 		}
 		return first != nil
 	})
+}
+
+func (l *loader) isSelected(o *object) bool {
+	phases := hookPhases(o)
+	return !l.isSkipped(o) && (phases == nil || runsWithRelease(phases))
+}
+
+// impliedNamespace returns the namespace of those objects that name none.
+func (l *loader) impliedNamespace(all []*object) string {
+	namespaces := map[string]bool{}
+	for _, o := range all {
+		if o.namespace != "" && l.isSelected(o) {
+			namespaces[o.namespace] = true
+		}
+	}
+	namespace := l.name
+	if len(namespaces) == 1 {
+		namespace = slices.Collect(maps.Keys(namespaces))[0]
+	}
+	return strings.ReplaceAll(cmp.Or(l.entry.Namespace, namespace), "_", "-")
 }
 
 // plain returns the object's content without marking it as read.

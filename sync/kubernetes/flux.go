@@ -22,7 +22,7 @@ const (
 )
 
 func (l *loader) expandFlux(ctx context.Context, objects []*object) []*object {
-	objects = l.expandKustomizations(ctx, objects)
+	objects = l.applyOverrides(ctx, l.expandKustomizations(ctx, objects), fluxSuffix)
 	var out []*object
 	for _, o := range objects {
 		switch {
@@ -47,6 +47,7 @@ func (l *loader) isSkipped(o *object) bool {
 // refers to exists, so those whose references are known come first.
 func (l *loader) expandKustomizations(ctx context.Context, objects []*object) []*object {
 	l.applyPostBuild(ctx, objects, l.readPostBuild(node{obj: &object{}}, nil))
+	objects = l.applyOverrides(ctx, objects, fluxSuffix)
 	depths := map[*object]int{}
 	isKustomization := func(o *object) bool { return o.group == "kustomize"+fluxSuffix }
 	for slices.ContainsFunc(objects, isKustomization) && !l.report.Stopped() {

@@ -83,8 +83,9 @@ func (l *loader) readFiles(ctx context.Context, isOverlay bool) (out []*object) 
 		l.report.Stop(l.entryPos(), "the stack has more than %d files; merge them", l.in.Tree.Limits.Units)
 		return nil
 	}
-	for _, file := range l.in.Plan.Files {
+	for i, file := range l.in.Plan.Files {
 		pos := manifest.Pos{File: file}
+		first := len(out)
 		switch {
 		case isKustomization(file) && isOverlay:
 			out = append(out, l.newBuild(pos).run(ctx, map[string]any{"resources": []string{inRepository(path.Dir(file))}})...)
@@ -96,6 +97,9 @@ func (l *loader) readFiles(ctx context.Context, isOverlay bool) (out []*object) 
 			} else {
 				out = append(out, l.parse(l.in.Values.Decrypt(file, data), origin{pos: pos, isExact: true, source: string(data)})...)
 			}
+		}
+		for _, o := range out[first:] {
+			o.role = l.roleOfFile(i)
 		}
 	}
 	return out

@@ -34,6 +34,10 @@ type origin struct {
 	isExact bool
 	source  string
 	note    string // names a template outside the repository
+
+	role fileRole
+	// base and patch are what a patched object was made from.
+	base, patch *object
 }
 
 func newObject(root *yaml.Node, from origin, report *diag.Reporter) *object {
@@ -270,6 +274,10 @@ func (n node) path() string { return strings.ReplaceAll(strings.Join(n.segments,
 // looking for its kind and then for each of its keys.
 func (n node) pos() manifest.Pos {
 	o := n.obj
+	if o.patch != nil {
+		written, _ := o.findWritten(n.segments)
+		return written.pos()
+	}
 	if o.isExact {
 		return manifest.Pos{File: o.pos.File, Line: n.line}
 	}

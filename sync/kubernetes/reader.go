@@ -103,6 +103,7 @@ func (r Reader) read(ctx context.Context, l *loader, out *render.Result) {
 		l.fillPlaceholders(objects)
 	}
 	if r != Helm {
+		objects = l.applyOverrides(ctx, objects, "")
 		l.warnAboutParent()
 	}
 	if !manifest.HasErrors(l.report.Problems) && !l.report.Stopped() {

@@ -2,6 +2,7 @@ package kubernetes
 
 import (
 	"cmp"
+	"encoding/json"
 	"slices"
 	"strconv"
 	"strings"
@@ -179,14 +180,36 @@ func (c *converter) readDisruptionBudget(o *object) {
 	least, most := spec.get("minAvailable"), spec.get("maxUnavailable")
 	for _, w := range c.selected(o.namespace, spec.get("selector").selector()) {
 		// A budget limits rollouts too, and must not stop them. In Kubernetes it limits only evictions.
-		switch {
+		switch fewest := max(w.Replicas, c.autoscaleMinimum(w)); {
 		case w.Job() || w.IsGlobal():
-		case least.exists() && least.share("0", w.Replicas) >= w.Replicas, most.exists() && most.share("1", w.Replicas) == 0:
+		case least.exists() && least.share("0", fewest) >= fewest, most.exists() && most.share("1", fewest) == 0:
 			spec.notice("has no effect on %s: it would allow no update", w.obj)
-		case least.exists() && least.share("0", w.Replicas) > 0:
+		case least.exists() && least.share("0", fewest) > 0:
 			w.set("disruption", map[string]any{"minAvailable": least.str()}, least)
 		case most.exists():
 			w.set("disruption", map[string]any{"maxUnavailable": most.str()}, most)
 		}
 	}
+}
+
+// autoscaleMinimum returns the lowest minimum that the workload's autoscaler declares, or 0. One in gitops.yaml replaces
+// a HorizontalPodAutoscaler. Invalid values are reported when the keys are applied.
+func (c *converter) autoscaleMinimum(w *workload) int {
+	value, isReplaced := c.entry.Services[w.Name]["autoscale"]
+	if !isReplaced {
+		value = w.keys["autoscale"]
+	}
+	var bounds struct {
+		Min      int
+		Schedule []struct{ Min *int }
+	}
+	if text, err := json.Marshal(value); err != nil || json.Unmarshal(text, &bounds) != nil {
+		return 0
+	}
+	for _, t := range bounds.Schedule {
+		if t.Min != nil {
+			bounds.Min = min(bounds.Min, *t.Min)
+		}
+	}
+	return bounds.Min
 }

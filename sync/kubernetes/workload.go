@@ -332,7 +332,8 @@ func (c *converter) readPodNetwork(w *workload) {
 		w.NetworkMode, w.Hostname, w.Domainname = "host", "", ""
 		c.out.Origins[w.Name+".networkMode"] = pod.get("hostNetwork").pos()
 		if policy.str() == "ClusterFirstWithHostNet" {
-			policy.notice("has no effect; a pod on the host's network cannot resolve Services")
+			policy.notice("has no effect; a pod on the host's network cannot resolve Services, so connect to a " +
+				"nodePort, or replace hostNetwork with hostPort")
 		}
 		return
 	}
