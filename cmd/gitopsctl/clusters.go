@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -182,16 +183,16 @@ func (c *cli) planAllContexts(ctx context.Context, o planOptions) error {
 	return exit(code)
 }
 
-// loadForEachCluster is like load. If gitops.yaml selects stacks by cluster and the options name none, the result
+// loadForEachCluster is like load. If gitops.yaml lists clusters and the options name none, the result
 // has the stacks and problems of all clusters.
 func (o renderOptions) loadForEachCluster(ctx context.Context) (*manifest.Bundle, error) {
 	var names []string
 	if opts, _, err := o.options(ctx); err == nil && o.cluster == "" { // load reports the errors
 		if l, _, err := render.Open(ctx, opts); err == nil {
-			names = l.SelectingClusters()
+			names = l.PossibleClusters()
 		}
 	}
-	if len(names) == 0 {
+	if len(names) == 0 || slices.Equal(names, []string{""}) {
 		return o.load(ctx)
 	}
 	out, clusters := &manifest.Bundle{}, map[manifest.Problem][]string{}
@@ -206,7 +207,7 @@ func (o renderOptions) loadForEachCluster(ctx context.Context) (*manifest.Bundle
 			}
 		}
 		for _, p := range b.Problems {
-			clusters[p] = append(clusters[p], o.cluster)
+			clusters[p] = append(clusters[p], cmp.Or(o.cluster, "without a name"))
 		}
 	}
 	for p, in := range clusters {

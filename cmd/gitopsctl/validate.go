@@ -16,8 +16,8 @@ func (c *cli) validateCmd() *cobra.Command {
 		Short: "Check Compose files for errors",
 		Long: `Render the Compose files in a directory, or one file, as the daemon would render a commit, and
 list each problem with its file and line. Files that Git ignores are left out. No daemon is needed,
-so stored variables count as unset; "gitopsctl plan" checks with them. If gitops.yaml selects
-stacks by cluster, each cluster is checked unless --cluster names one.
+so stored variables count as unset; "gitopsctl plan" checks with them. Each cluster in
+gitops.yaml is checked with its overrides, unless --cluster names one.
 
 With -o json, the output is {"problems": [{"severity", "rule", "stack", "service", "file", "line", "message"}]}.
 

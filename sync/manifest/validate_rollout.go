@@ -60,7 +60,7 @@ func (v *validator) checkDisruption(s *Service) {
 	if d := s.Disruption; (!s.Update.StartFirst || s.Single()) && s.Mode == Replicated && fewest > 0 &&
 		d.Least(fewest) >= fewest {
 		way := "allow one unavailable task, or set order: start-first in update_config"
-		if s.Single() {
+		if s.Single() || v.stack.Format != "" {
 			way = "allow one unavailable task"
 		}
 		v.report("disruption", s.Name, s.Name+".disruption",

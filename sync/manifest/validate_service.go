@@ -66,6 +66,8 @@ func (v *validator) checkService(s *Service) {
 	v.checkGang(s)
 	v.checkStandby(s)
 	v.checkAutoscale(s)
+	v.noteQuotaBelowMax(s)
+	v.noteSharedPort(s)
 	if s.Schedule == nil {
 		v.checkNodeLoss(s)
 		v.checkRollout(s)

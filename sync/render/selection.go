@@ -5,7 +5,13 @@ import (
 	"slices"
 )
 
+// PossibleClusters returns the values of [Options.Cluster] for which gitops.yaml has settings. It includes "" if a
+// cluster without a name can run the repository.
+func (l *Loader) PossibleClusters() []string { return l.settings.PossibleClusters() }
+
 // SelectingClusters returns the clusters of gitops.yaml if it selects stacks by cluster, and nil otherwise.
+//
+// Deprecated: Use [Loader.PossibleClusters], which also has the clusters that differ only in their overrides.
 func (l *Loader) SelectingClusters() []string {
 	if !l.settings.SelectsStacks() {
 		return nil

@@ -49,10 +49,13 @@ func (c *Converter) noteUncountedServices() {
 		if c.Out.Quota.Memory > 0 && !reserves(func(r *manifest.Resources) bool { return r.ReserveMemory > 0 }) {
 			what = append(what, "memory")
 		}
+		advice := "set deploy.resources.reservations"
+		if _, isConverted := s.Workload(); isConverted {
+			advice = "request some for its containers"
+		}
 		if len(what) > 0 {
 			c.Notice(s.Name, "deploy.resources",
-				"the %s quota does not count this service, which reserves none; set deploy.resources.reservations",
-				strings.Join(what, " and "))
+				"the %s quota does not count this service, which reserves none; %s", strings.Join(what, " and "), advice)
 		}
 	}
 }

@@ -14,6 +14,21 @@ import (
 // ClusterNames returns the sorted names under clusters.
 func (s *File) ClusterNames() []string { return slices.Sorted(maps.Keys(s.Clusters)) }
 
+// PossibleClusters returns the sorted names of the clusters that the file mentions and admits. The empty name stands for
+// a cluster without one.
+func (s *File) PossibleClusters() []string {
+	if s.SelectsStacks() {
+		return s.ClusterNames()
+	}
+	names := append(s.ClusterNames(), "")
+	for i := range s.Stacks {
+		names = slices.AppendSeq(names, maps.Keys(s.Stacks[i].Clusters))
+	}
+	slices.Sort(names)
+	isImpossible := func(name string) bool { return name == previewCluster || s.CheckCluster(name) != nil }
+	return slices.DeleteFunc(slices.Compact(names), isImpossible)
+}
+
 // SelectsStacks reports whether any stack is limited to some clusters.
 func (s *File) SelectsStacks() bool { return s.firstSelection() >= 0 }
 
