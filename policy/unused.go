@@ -65,7 +65,7 @@ func findUnread(fsys fs.FS) (lines []string) {
 			}
 		}
 		for wanted, pattern := range settingsFiles {
-			if name != wanted && pattern.MatchString(path.Base(name)) {
+			if name != wanted && pattern.MatchString(path.Base(name)) && describeForeign(fsys, name) == nil {
 				lines = append(lines, describeUnread(name, wanted))
 			}
 		}

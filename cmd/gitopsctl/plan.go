@@ -153,6 +153,8 @@ func (c *cli) previewPolicy(ctx context.Context, o planOptions, source string) (
 	if err != nil {
 		return api.Preview{}, err
 	}
-	proposal := policy.EncodeProposal(src, os.DirFS(o.render.path))
-	return c.daemon().PlanBundle(ctx, &manifest.Bundle{Source: cmp.Or(source, "policy"), Policy: proposal})
+	files := os.DirFS(o.render.path)
+	return c.daemon().PlanBundle(ctx, &manifest.Bundle{
+		Source: cmp.Or(source, "policy"), Policy: policy.EncodeProposal(src, files), Problems: policy.Notices(files),
+	})
 }

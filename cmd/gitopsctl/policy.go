@@ -114,6 +114,9 @@ func (c *cli) policyCheck(ctx context.Context, o policyOptions) error {
 		return err
 	}
 	var findings []manifest.Problem
+	if o.source != "" {
+		findings = policy.Notices(os.DirFS(o.source))
+	}
 	for _, p := range b.Problems {
 		if p.Severity == manifest.Error || p.Rule == compose.RuleIgnored ||
 			len(b.Found) == 0 { // that nothing was there to judge is no pass

@@ -210,11 +210,18 @@ func (a *agent) report(ctx context.Context, c *container, e execs.Event, origin 
 	if origin == worker.OriginOperator {
 		reason.ID = ReasonExec
 	}
-	reason.Message = fmt.Sprintf("%s ran %s as user %d in image %s (%.19s)%s: %.*s", origin, mask(e.Program), e.UID,
-		c.Image, c.Digest, outcome, maxCommand, mask(strings.Join(e.Arguments(), " ")))
+	process := &state.EventProcess{
+		User: e.UID, Image: c.Image, Severity: string(api.SeverityWarning),
+		Command: fmt.Sprintf("%.*s", maxCommand, mask(strings.Join(e.Arguments(), " "))),
+	}
+	if stop {
+		process.Severity = string(api.SeverityError)
+	}
+	reason.Message = fmt.Sprintf("%s ran %s as user %d in image %s (%.19s)%s: %s", origin, mask(e.Program), e.UID,
+		c.Image, c.Digest, outcome, process.Command)
 	a.Worker.RecordEvent(ctx, state.Event{
 		Kind: api.EventSecurity, Stack: c.task.Stack, Service: c.task.Service, Task: c.task.ID,
-		Revision: c.task.Revision, Reason: reason,
+		Revision: c.task.Revision, Reason: reason, Process: process,
 	})
 }
 

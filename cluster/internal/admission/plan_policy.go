@@ -150,8 +150,10 @@ func (rv *Reviewer) testPolicy(ctx context.Context, src Source) api.SourceStep {
 		return api.SourceStep{Name: step.Name, Detail: loaded.Unsigned.Message}
 	}
 	_, _, problems := rv.compileBundle(ctx, loaded.Bundle)
-	if problems = slices.Concat(loaded.Bundle.Problems, problems); len(problems) > 0 {
-		return api.SourceStep{Name: step.Name, Detail: problems[0].String()}
+	for _, p := range slices.Concat(loaded.Bundle.Problems, problems) {
+		if p.Severity == manifest.Error {
+			return api.SourceStep{Name: step.Name, Detail: p.String()}
+		}
 	}
 	return step
 }

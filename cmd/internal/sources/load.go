@@ -150,6 +150,7 @@ func loadPolicy(src cluster.Source, co *git.Checkout) *cluster.Loaded {
 		var rules policy.Source
 		if rules, err = policy.LoadSource(root.FS()); err == nil {
 			b.Policy = policy.EncodeProposal(rules, root.FS())
+			b.Problems = policy.Notices(root.FS())
 			return &cluster.Loaded{Bundle: b, Policy: rules}
 		}
 	}
