@@ -41,6 +41,9 @@ var (
 	MetricMachineMemory = newGauge("machine_memory_bytes", "Memory of this node.", "node")
 	MetricTaskRestarts  = newCounter("gitopsd_task_restarts_total", "Restarts of a task on this node.",
 		"stack", "service", "task", "node")
+	MetricPodRestarts = newCounter("kube_pod_container_status_restarts_total",
+		"Restarts of all containers of a Kubernetes pod on this node, counted under its main container.",
+		"stack", "service", "task", "container", "node", "namespace", "pod")
 	MetricTaskOOMKills = newCounter("gitopsd_task_oom_kills_total",
 		"Times that a task on this node ran out of memory. It continues across restarts of the task.",
 		"stack", "service", "task", "node")
@@ -61,7 +64,8 @@ var (
 )
 
 func containerMetric(name, help string, extraLabels ...string) *Metric {
-	labels := append([]string{"id", "name", "image", "stack", "service", "task", "container", "node"}, extraLabels...)
+	labels := []string{"id", "name", "image", "stack", "service", "task", "container", "node", "namespace", "pod"}
+	labels = append(labels, extraLabels...)
 	if strings.HasSuffix(name, "_total") {
 		return newCounter("container_"+name, help, labels...)
 	}

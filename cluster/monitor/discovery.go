@@ -112,6 +112,7 @@ func (d discovery) targetsOf(task *state.Task, spec *manifest.Service, node *sta
 			"container": spec.Containers[i].Name, "node": node.Name,
 			"__metrics_path__": scrape.Path, "__scheme__": scrape.Scheme,
 		}
+		maps.Copy(labels, podTargetLabels(d.view, task, host, scrape))
 		maps.DeleteFunc(labels, func(_, value string) bool { return value == "" })
 		out = append(out, targetGroup{[]string{joinHostPort(host, scrape.Port)}, labels})
 	}

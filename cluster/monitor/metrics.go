@@ -22,6 +22,10 @@ func (m *monitor) emitMetrics(emit api.Emit) {
 			restarts := report.Value.Restarts()
 			emit(api.MetricTaskRestarts, float64(restarts), t.Value.Stack, t.Value.Service, id, name)
 			emit(api.MetricTaskOOMKills, float64(oomKills[id]), t.Value.Stack, t.Value.Service, id, name)
+			if namespace, pod := podOf(view, &t.Value); pod != "" {
+				main := t.Value.Service
+				emit(api.MetricPodRestarts, float64(restarts), t.Value.Stack, t.Value.Service, id, main, name, namespace, pod)
+			}
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), statsTimeout)
@@ -32,7 +36,8 @@ func (m *monitor) emitMetrics(emit api.Emit) {
 	}
 	for _, s := range samples {
 		if t, ok := view.Tasks.Get(s.Task); ok {
-			emitSample(emit, s, s.Cgroup, s.ID, s.Image, t.Value.Stack, t.Value.Service, s.Task, s.Name, name)
+			namespace, pod := podOf(view, &t.Value)
+			emitSample(emit, s, s.Cgroup, s.ID, s.Image, t.Value.Stack, t.Value.Service, s.Task, s.Name, name, namespace, pod)
 		}
 	}
 }

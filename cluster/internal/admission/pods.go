@@ -16,7 +16,7 @@ import (
 // This file keeps the selectors of deployed NetworkPolicies resolved against the pods that exist. A spec names its peers,
 // but it stays as it is while its stack is held, waits for a hook or was rolled back.
 
-// pods holds the labels and selectors of stored specs by STACK/HASH, for the sources that have such policies. They are
+// pods holds the labels and selectors of stored specs by STACK/HASH, for the sources that need them. They are
 // kept out of the specs so that they never cause a deployment.
 const pods state.Records[manifest.Pod] = "pod"
 
@@ -24,6 +24,25 @@ const pods state.Records[manifest.Pod] = "pod"
 const podsFormat = 10
 
 func init() { state.Declare(pods) }
+
+// PodNamespace returns the namespace of a pod. Its spec shows that only if it uses the cluster's DNS. Until the leader
+// has recorded any other pod, the result is the default, which is the name of the stack.
+func PodNamespace(v *state.View, task *state.Task, spec *manifest.Service) string {
+	workload, _ := spec.Workload()
+	if workload.Namespace != "" {
+		return workload.Namespace
+	}
+	recorded, _ := pods.Get(v, task.Stack+"/"+task.Spec)
+	if recorded.Value.Namespace == "" { // a refresh or a new secret derives a spec that no revision has
+		for record, e := range pods.Below(v, task.Stack+"/") {
+			other := v.FindSpec(strings.TrimPrefix(record, task.Stack+"/"))
+			if other != nil && other.Name == spec.Name && e.Version > recorded.Version {
+				recorded = e
+			}
+		}
+	}
+	return cmp.Or(recorded.Value.Namespace, strings.ReplaceAll(task.Stack, "_", "-"))
+}
 
 // podChanges records the pods of an accepted revision.
 func podChanges(v *state.View, b *manifest.Bundle) (items []state.Item) {
@@ -58,8 +77,14 @@ func podChanges(v *state.View, b *manifest.Bundle) (items []state.Item) {
 	return items
 }
 
-// needsPods reports whether a source has selectors, or has had some.
+// needsPods reports whether a source has selectors or a pod whose spec lacks its namespace, or has had either.
 func needsPods(v *state.View, b *manifest.Bundle) bool {
+	lacksNamespace := func(s manifest.Service) bool { return s.IsPod() && s.DNS.Domain == "" }
+	for i := range b.Stacks {
+		if slices.ContainsFunc(b.Stacks[i].Services, lacksNamespace) {
+			return true
+		}
+	}
 	for _, pod := range b.Pods {
 		if len(pod.Peers) > 0 {
 			return true
