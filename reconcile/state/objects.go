@@ -180,7 +180,7 @@ type Event struct {
 
 // EventProcess describes a program that a runtime rule does not list.
 type EventProcess struct {
-	User     uint32 `json:"user"`    // its user ID
+	User     int    `json:"user"`    // its user ID
 	Command  string `json:"command"` // shortened, and with secrets masked
 	Image    string `json:"image"`
 	Severity string `json:"severity"` // warning, or error if the rule stops the container
