@@ -72,6 +72,8 @@ type RouteInfo struct {
 	PathRegex string   `json:"pathRegex,omitempty"`
 	Access    []string `json:"access,omitempty"` // names of its access rules
 	Asleep    bool     `json:"asleep,omitzero"`  // the next request starts the service
+	// SplitWeight is its weight among the routes that share its requests.
+	SplitWeight int `json:"splitWeight,omitzero"`
 }
 
 // ServiceTraffic compares the versions of a service. The counts start at zero with each rollout step.

@@ -81,6 +81,7 @@ func (r *router) describeRoutes(v *state.View) ([]api.RouteInfo, []api.Notice) {
 			TLS:      modeOf(route.Route, &d.settings),
 		}
 		info.Exact, info.PathRegex, info.Access = route.Exact, route.PathRegex, route.Access
+		info.SplitWeight = route.Weight
 		info.Asleep = route.Service.IsAsleep()
 		if len(stable) > 0 && route.ImagePort {
 			info.Port = route.On(stable[0]).Port

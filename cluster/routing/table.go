@@ -102,7 +102,7 @@ func withPassThrough(all []routes.Route) []routes.Route {
 		exists[r.Match(r.Service.Key)] = true
 	}
 	for _, r := range all {
-		if !r.Internal {
+		if !r.Internal || r.Frontend != "" { // a Kubernetes Service gets its default routes when it is rendered
 			continue
 		}
 		r.Route = &manifest.Route{Internal: true, Port: r.Port, H2C: r.H2C}
@@ -131,17 +131,19 @@ func (l *layout) add(r routes.Route) {
 		Canary: ingress.Group{Counter: canaryKey, Backends: l.backends(canary, r.On)},
 		Weight: weight,
 	})
+	out.IsLastResort = r.Weight > 0 && !r.Service.CanAnswer()
+	out.Port = cmp.Or(r.FrontendPort, r.Port)
 	l.addRules(&out, r)
 	l.addSockets(r.Route)
 	for _, text := range l.internalAddresses(r) {
 		if vip, err := netip.ParseAddr(text); err == nil {
 			out.VIPs = append(out.VIPs, vip)
-			l.destinations = appendNew(l.destinations, netip.AddrPortFrom(vip, r.Port))
+			l.destinations = appendNew(l.destinations, netip.AddrPortFrom(vip, out.Port))
 			l.sockets = appendNew(l.sockets, ingress.Socket{Kind: ingress.Internal, Addr: "127.0.0.1:0"})
 		}
 	}
 	l.table.Routes = append(l.table.Routes, out)
-	if r.Internal && len(r.Service.Manifest.Frontends) > 0 {
+	if r.Internal && r.Frontend == "" && len(r.Service.Manifest.Frontends) > 0 {
 		l.addClusterIPs(out)
 	}
 }
@@ -154,11 +156,25 @@ func (l *layout) internalAddresses(r routes.Route) []string {
 	if l.services == nil {
 		l.services = endpoints.Services(l.view, l.observer)
 	}
+	if r.Frontend != "" {
+		return l.frontendAddresses(r)
+	}
 	at := slices.IndexFunc(l.services, func(s endpoints.Service) bool { return s.Key == r.Service.Key })
 	if at < 0 {
 		return nil
 	}
 	return slices.Sorted(slices.Values(l.services[at].VirtualIPs("")))
+}
+
+// frontendAddresses returns the cluster IP that a route names, if its routes are in force.
+func (l *layout) frontendAddresses(r routes.Route) (all []string) {
+	for _, ip := range endpoints.ClusterIPs(l.view) {
+		isNamed := ip.Name == r.Frontend && ip.Network == r.Service.PodNetwork()
+		if isNamed && endpoints.Destinations(ip, r.FrontendPort, l.services) != nil {
+			all = append(all, ip.Addr)
+		}
+	}
+	return all
 }
 
 // addClusterIPs repeats an internal route for each cluster IP port that forwards to it.
@@ -167,7 +183,8 @@ func (l *layout) addClusterIPs(route ingress.Route) {
 		addr, err := netip.ParseAddr(ip.Addr)
 		owner, ports := endpoints.RoutedPorts(ip, endpoints.Behind(ip, l.services))
 		for _, port := range state.Keys(ports) {
-			if err == nil && owner.Key == route.Service && ports[port] == route.Port {
+			leadsToRoute := err == nil && owner.Key == route.Service && ports[port] == route.Port
+			if leadsToRoute && endpoints.Destinations(ip, port, l.services) == nil {
 				alias := route
 				alias.VIPs = []netip.Addr{addr}
 				alias.Port = port

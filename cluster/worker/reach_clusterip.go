@@ -42,10 +42,19 @@ func (w *Worker) clusterVIP(
 	vip.Translated = withoutIdentities(vip.Translated, len(vip.Backends))
 	owner, ports := endpoints.RoutedPorts(ip, backends)
 	for _, destination := range w.reach.proxy.Destinations {
-		if target := ports[destination.Port()]; target != 0 && destination.Addr() == vip.Addr {
-			clients := w.permittedClients(all, owner, ip.Network, target, visible)
-			vip.Proxied = append(vip.Proxied, network.ProxiedPort{Port: destination.Port(), Clients: clients})
+		if destination.Addr() != vip.Addr {
+			continue
 		}
+		var targets []proxyTarget
+		if named := endpoints.Destinations(ip, destination.Port(), all); named != nil {
+			targets = targetsOfDestinations(named)
+		} else if port := ports[destination.Port()]; port != 0 {
+			targets = targetsOf(owner, port)
+		} else {
+			continue
+		}
+		clients := w.permittedClients(all, targets, ip.Network, visible)
+		vip.Proxied = append(vip.Proxied, network.ProxiedPort{Port: destination.Port(), Clients: clients})
 	}
 	return vip
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
@@ -83,27 +84,55 @@ func (w *Worker) redirectToProxy(services []endpoints.Service, vips []network.Vi
 		vip, text := &vips[i], destination.Addr().String()
 		for _, s := range services {
 			if slices.Contains(s.VirtualIPs(vip.Network), text) {
-				clients := w.permittedClients(services, s, vip.Network, destination.Port(), visible)
+				clients := w.permittedClients(services, targetsOf(s, destination.Port()), vip.Network, visible)
 				vip.Proxied = append(vip.Proxied, network.ProxiedPort{Port: destination.Port(), Clients: clients})
 			}
 		}
 	}
 }
 
-// permittedClients returns the local tasks that network policy lets reach every task of a service.
+// proxyTarget is a port of a task to which the proxy may send a client's requests.
+type proxyTarget struct {
+	endpoints.Task
+	port uint16
+}
+
+func targetsOf(s endpoints.Service, port uint16) (all []proxyTarget) {
+	for _, t := range endpoints.Resolve(s.Tasks) {
+		all = append(all, proxyTarget{t, port})
+	}
+	return all
+}
+
+// targetsOfDestinations represents a destination without tasks by its spec. A connection to the proxy may still be open
+// when a task starts, so the policy must apply already.
+func targetsOfDestinations(destinations []endpoints.Destination) (all []proxyTarget) {
+	for _, d := range destinations {
+		targets := targetsOf(d.Service, d.Port)
+		if len(targets) == 0 {
+			stack, name, _ := strings.Cut(d.Service.Key, "/")
+			spec := d.Service.Manifest
+			future := endpoints.Task{Task: &state.Task{Stack: stack, Service: name}, Manifest: spec, Machine: spec.Machine()}
+			targets = []proxyTarget{{future, d.Port}}
+		}
+		all = append(all, targets...)
+	}
+	return all
+}
+
+// permittedClients returns the local tasks that network policy lets reach every target.
 // Other clients bypass the proxy, so the firewall decides about them.
 func (w *Worker) permittedClients(
-	services []endpoints.Service, target endpoints.Service, id string, port uint16, visible visibility,
+	services []endpoints.Service, targets []proxyTarget, id string, visible visibility,
 ) (clients []netip.Addr) {
-	backends := endpoints.Resolve(target.Tasks)
 	for _, s := range services {
 		for _, client := range s.Tasks {
-			isDenied := func(t endpoints.Task) bool {
+			isDenied := func(t proxyTarget) bool {
 				isSeen := manifest.CanSee(client.Machine, t.Machine, visible.overlays[id])
-				return !isSeen || !endpoints.Permits(client, t, id, "tcp", port)
+				return !isSeen || !endpoints.Permits(client, t.Task, id, "tcp", t.port)
 			}
 			isLocal := client.Node == w.cfg.Node && client.Addr(id).IsValid()
-			if isLocal && len(backends) > 0 && !slices.ContainsFunc(backends, isDenied) {
+			if isLocal && len(targets) > 0 && !slices.ContainsFunc(targets, isDenied) {
 				clients = append(clients, client.Addr(id))
 			}
 		}

@@ -45,6 +45,9 @@ func (c *cli) getRoutes(ctx context.Context, stack string) error {
 		} else if r.PathRegex != "" {
 			name += " ~ " + r.PathRegex
 		}
+		if r.SplitWeight > 0 {
+			name += fmt.Sprintf(" (weight %d)", r.SplitWeight)
+		}
 		t.add(r.URL, text(name), text(r.Stack+"/"+r.Service), text(tasks), text(canary), text(r.TLS),
 			expires, problem, text(fmt.Sprint(r.Port)), text(strings.Join(r.Headers, ",")),
 			text(strings.Join(r.Access, ",")), text(message))

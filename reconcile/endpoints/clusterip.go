@@ -28,14 +28,17 @@ func Behind(ip state.ClusterIP, services []Service) (out []Service) {
 			out = append(out, s)
 		}
 	}
-	canAnswer := func(s Service) bool {
-		return slices.ContainsFunc(s.Tasks, func(t Task) bool { return !t.listensNowhere && !t.avoided })
-	}
+	canAnswer := func(s Service) bool { return slices.ContainsFunc(s.Tasks, Task.canAnswer) }
 	if slices.ContainsFunc(out, canAnswer) {
 		out = slices.DeleteFunc(out, func(s Service) bool { return !canAnswer(s) })
 	}
 	return out
 }
+
+func (t Task) canAnswer() bool { return !t.listensNowhere && !t.avoided }
+
+// CanAnswer reports whether the service has a ready task that may have an open port, on a node that the observer reaches.
+func (s Service) CanAnswer() bool { return slices.ContainsFunc(Ready(s.Tasks), Task.canAnswer) }
 
 // selectedTasks returns the tasks of a service that are behind a cluster IP. While a rollout adds or removes the
 // frontend, it leads to old and new tasks alike.
@@ -63,7 +66,7 @@ func selectedTasks(ip state.ClusterIP, s *Service) []Task {
 
 // RoutedPorts returns the service whose internal routes cover a cluster IP, and maps the TCP ports of the address
 // to those of its tasks. backends is the result of [Behind]. A route leads to all tasks of one service, so it covers
-// no address that leads elsewhere.
+// no address that leads elsewhere. The [Destinations] of a port take precedence.
 func RoutedPorts(ip state.ClusterIP, backends []Service) (owner Service, ports map[uint16]uint16) {
 	if len(backends) != 1 {
 		return Service{}, nil
@@ -75,7 +78,7 @@ func RoutedPorts(ip state.ClusterIP, backends []Service) (owner Service, ports m
 	}
 	ports = map[uint16]uint16{}
 	for _, r := range owner.Manifest.Routes {
-		if r.Internal {
+		if r.Internal && r.Frontend == "" {
 			ports[r.Port] = r.Port
 		}
 	}
@@ -85,4 +88,38 @@ func RoutedPorts(ip state.ClusterIP, backends []Service) (owner Service, ports m
 		}
 	}
 	return owner, ports
+}
+
+// Destination is a port of a service's tasks.
+type Destination struct {
+	Service Service
+	Port    uint16
+}
+
+// Destinations returns where the routes that name a port of a cluster IP lead. The services of a stack get their routes
+// one by one, so it returns nil until every request has a route.
+func Destinations(ip state.ClusterIP, port uint16, services []Service) (all []Destination) {
+	isComplete := false
+	for _, s := range services {
+		for i := range s.Manifest.Routes {
+			r := &s.Manifest.Routes[i]
+			if r.Frontend == ip.Name && r.FrontendPort == port && s.PodNetwork() == ip.Network {
+				all = append(all, Destination{s, r.Port})
+				isComplete = isComplete || r.MatchesAll()
+			}
+		}
+	}
+	if !isComplete {
+		return nil
+	}
+	return all
+}
+
+// PodNetwork returns the network of the Kubernetes Services that the service's routes name, or "". Other sources and
+// previews have the same names on other networks.
+func (s Service) PodNetwork() string {
+	if len(s.Manifest.Networks) == 0 {
+		return ""
+	}
+	return s.Manifest.Networks[0].Network
 }

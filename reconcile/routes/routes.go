@@ -79,7 +79,7 @@ func isBeingRemoved(v *state.View, key string) bool {
 }
 
 // List returns the routes of the services. Two services can have the same route while it moves
-// between them, or after a manual rollback. All but one are then shadowed.
+// between them, or after a manual rollback. All but one are then shadowed, unless they form a split.
 func List(v *state.View, o endpoints.Observer, keys []string) []Route {
 	services, ranks := make([]endpoints.Service, len(keys)), map[string]int{}
 	for i, key := range keys {
@@ -91,17 +91,15 @@ func List(v *state.View, o endpoints.Observer, keys []string) []Route {
 	}
 	slices.SortStableFunc(services, func(a, b endpoints.Service) int { return cmp.Compare(ranks[a.Key], ranks[b.Key]) })
 	var out []Route
-	owners, rules := map[string]string{}, &ruleIndex{}
+	rules := &ruleIndex{}
 	for i := range services {
 		s := &services[i]
 		stack, _, _ := strings.Cut(s.Key, "/")
 		for k := range s.Manifest.Routes {
-			r := &s.Manifest.Routes[k]
-			match := r.Match(s.Key)
-			out = append(out, Route{Route: r, Stack: stack, Service: s, ShadowedBy: owners[match], view: v, rules: rules})
-			owners[match] = cmp.Or(owners[match], s.Key)
+			out = append(out, Route{Route: &s.Manifest.Routes[k], Stack: stack, Service: s, view: v, rules: rules})
 		}
 	}
+	markShadowed(out)
 	slices.SortStableFunc(out, func(a, b Route) int { return cmp.Compare(a.Service.Key, b.Service.Key) })
 	return out
 }
@@ -148,7 +146,8 @@ func PortOn(v *state.View, r *manifest.Route, t endpoints.Task) uint16 {
 }
 
 func (r Route) definedFor(t endpoints.Task) *manifest.Route {
-	if t.Manifest == r.Service.Manifest || r.Internal {
+	matchesByPort := r.Internal && r.Frontend == ""
+	if t.Manifest == r.Service.Manifest || matchesByPort {
 		return r.Route
 	}
 	for i := range t.Manifest.Routes {

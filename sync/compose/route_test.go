@@ -66,6 +66,11 @@ func TestInvalidRoutes(t *testing.T) {
 		{"route: {host: a.test, redirect: {to: b.test}}", "use a URL"},
 		{"route: {host: a.test, forwardAuth: {service: sso, port: 80}}", "use a service"},
 		{"route: {host: a.test, retry: {attempts: 99}}", "attempts"},
+		{"route: {host: a.test, retry: {status: 4xx}}", "502-504"},
+		{"route: {host: a.test, weight: -1}", "weight"},
+		{"routes: [{host: a.test, weight: 1}, {host: a.test, weight: 2}]", "already routed to web"},
+		{"route: {internal: true, weight: 1}", "only at a Kubernetes Service"},
+		{"route: {internal: true, service: web}", "which this format does not have"},
 		{"route: {host: a.test, internal: true}", "has no host"},
 		{"rollout: {canary: {steps: [{setWeight: 5}, {" + analysis + "}]}}", "only on routes"},
 		{"rollout: {blueGreen: {" + analysis + "}}", "receive no traffic"},
@@ -108,6 +113,26 @@ func TestAccessRulesAreRendered(t *testing.T) {
 	} {
 		if got := problemText(render(rules).Problems); !strings.Contains(got, "compose.yaml:4: error") || !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", rules, got, want)
+		}
+	}
+}
+
+func TestRoutesShareAMatchByWeight(t *testing.T) {
+	for _, c := range []struct{ first, second, want string }{
+		{"weight: 9", `weight: "${SHARE:-3}", timeout: 1s, compress: true`, `"weight":3`},
+		{"", "weight: 0", `"host":"a.test"`},
+		{"", "", "give both a weight"},
+		{"weight: 9", "", "give both a weight"},
+		{"", "weight: 1", "give both a weight"},
+		{"weight: 9, access: [staff]", "weight: 1", "other access rules for a"},
+		{"weight: 9", "weight: 1, allowFrom: [192.0.2.1]", "other access rules for a"},
+		{"weight: 9, rateLimit: {requests: 1}", "weight: 1, rateLimit: {requests: 2}", "other access rules for a"},
+	} {
+		b := load(t, Options{Root: writeTree(t, map[string]string{"shop/compose.yaml": "services:\n" +
+			"  a: {image: a, x-gitops: {route: {host: a.test, " + c.first + "}}}\n" +
+			"  b: {image: b, x-gitops: {route: {host: a.test, " + c.second + "}}}\n"})})
+		if got := problemText(b.Problems) + string(manifest.Canonical(b.Stacks)); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }

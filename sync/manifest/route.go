@@ -47,7 +47,17 @@ type Route struct {
 	ImagePort bool     `json:"imagePort,omitzero"`
 	Access    []string `json:"access,omitempty"` // names in Stack.AccessRules of the source's stacks
 	Filters   *Filters `json:"filters,omitempty"`
+
+	// Weight is the route's part of a split: the weighted routes of one stack with the same Match share its requests.
+	Weight int `json:"weight,omitzero" since:"13"`
+	// Frontend and FrontendPort are the Kubernetes Service whose requests an internal route handles, instead of those
+	// to the virtual IP. Frontend is a name in [Stack.ClusterIPs].
+	Frontend     string `json:"frontend,omitempty" since:"13"`
+	FrontendPort uint16 `json:"frontendPort,omitzero" since:"13"`
 }
+
+// MatchesAll reports whether the route has no condition on the path or the headers.
+func (r *Route) MatchesAll() bool { return r.Path == "" && r.PathRegex == "" && len(r.Headers) == 0 }
 
 // IsExtended reports whether the route has a setting that a proxy from before log format 6 would ignore.
 func (r *Route) IsExtended() bool {
@@ -152,6 +162,7 @@ type Retry struct {
 	PerTryTimeout Duration `json:"perTryTimeout,omitzero"`
 	Budget        int      `json:"budget"` // retries as a percentage of requests
 	AllMethods    bool     `json:"allMethods,omitzero"`
+	All5xx        bool     `json:"all5xx,omitzero" since:"13"` // not only after 502, 503 and 504
 }
 
 // DefaultRetry returns the policy of a route that sets none.
@@ -180,6 +191,8 @@ const TrafficSuccessRate = "successRate"
 // URL returns the address of a route of the named service.
 func (r *Route) URL(service string) string {
 	switch {
+	case r.Frontend != "":
+		return "http://" + r.Frontend + ":" + strconv.Itoa(int(r.FrontendPort)) + r.Path
 	case r.Internal:
 		return "http://" + service + ":" + strconv.Itoa(int(r.Port)) + r.Path
 	case r.TLS.Mode == TLSOff:

@@ -99,6 +99,8 @@ type pool struct {
 	weight         uint64
 }
 
+func (p *pool) hasTasks() bool { return len(p.stable.backends)+len(p.canary.backends) > 0 }
+
 type group struct {
 	backends []*backend
 	counters *versionCounters
@@ -148,13 +150,15 @@ func (g *group) recordError(b *backend, policy manifest.Outlier, now time.Durati
 	return true
 }
 
-// isCanaryTurn spreads the canary's share over the requests. Multiples of the golden ratio hit the
+// nextTurn spreads requests evenly over the numbers below total. Multiples of the golden ratio hit a
 // share within a few requests and, unlike every n-th request, have no period that traffic could share.
-func (r *route) isCanaryTurn() bool {
+func nextTurn(sequence *atomic.Uint64, total uint64) uint64 {
 	const goldenRatio = 0x9e3779b97f4a7c15 // its fraction, times 2^64
-	percentile, _ := bits.Mul64(r.sequence.Add(1)*goldenRatio, 100)
-	return percentile < r.pool.weight
+	turn, _ := bits.Mul64(sequence.Add(1)*goldenRatio, total)
+	return turn
 }
+
+func (r *route) isCanaryTurn() bool { return nextTurn(&r.sequence, 100) < r.pool.weight }
 
 // requestedGroup returns the only version that may serve the request, or nil if both may.
 func (x *exchange) requestedGroup() *group {

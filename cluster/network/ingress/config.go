@@ -27,11 +27,20 @@ type config struct {
 	counters map[routeID]*routeCounters // by URL
 	states   map[routeID]*routeState    // by match
 	activity map[string]*activity       // by service
-	replaced chan struct{}              // closed when the next table is in force
-	retired  []*backend                 // may still have requests in progress; only Update uses it
+	splits   map[routeID]*split
+	limiters map[limiterID]*rateLimiter
+	replaced chan struct{} // closed when the next table is in force
+	retired  []*backend    // may still have requests in progress; only Update uses it
 }
 
 type routeID struct{ service, name string }
+
+// limiterID identifies the rate limit of a route or a split. rule is an index into route.rules.
+type limiterID struct {
+	owner routeID
+	rule  int
+	limit manifest.RateLimit
+}
 
 type route struct {
 	*Route
@@ -46,6 +55,8 @@ type route struct {
 	activity  *activity // nil unless the service can sleep
 	rules     []*route  // the route itself, and then its named rules
 	errorPool *pool
+	split     *split       // nil without a weight
+	rates     *rateLimiter // nil without a limit
 	// pattern is PathRegex. loosePattern also ignores case and matches line breaks.
 	pattern, loosePattern *regexp.Regexp
 }
@@ -56,10 +67,8 @@ type routeState struct {
 	retryDebt atomic.Int64
 	slots     chan struct{} // one element for each active request; nil without a limit
 	pending   atomic.Int64
-	rates     *rateLimiter // nil without a limit
-	logins    sync.Map     // user name to the digest of the last valid password
+	logins    sync.Map // user name to the digest of the last valid password
 	limits    manifest.RouteLimits
-	rateLimit manifest.RateLimit
 }
 
 // inherit returns next[key], which it first takes from previous or creates.
@@ -83,6 +92,8 @@ func compile(t *Table, old *config) (*config, error) {
 		counters: map[routeID]*routeCounters{},
 		states:   map[routeID]*routeState{},
 		activity: map[string]*activity{},
+		splits:   map[routeID]*split{},
+		limiters: map[limiterID]*rateLimiter{},
 		replaced: make(chan struct{}),
 	}
 	pools, empty := map[string]*pool{}, &pool{stable: &group{}, canary: &group{}}
@@ -147,15 +158,24 @@ func (c *config) route(spec *Route, old *config) *route {
 	for i := range spec.Rules {
 		r.rules = append(r.rules, c.rule(routeID{id.service, fmt.Sprint(id.name, " rule ", i)}, &spec.Rules[i], old))
 	}
+	owner := id
+	if spec.Weight > 0 {
+		owner = spec.splitID()
+		c.joinSplit(r, old)
+	}
+	for i, rule := range r.rules {
+		key := limiterID{owner, i, rule.RateLimit}
+		rule.rates = cmp.Or(c.limiters[key], old.limiters[key], newRateLimiter(rule.RateLimit))
+		c.limiters[key] = rule.rates
+	}
 	return r
 }
 
 // rule compiles the access settings of a route or of one of its named rules.
 func (c *config) rule(id routeID, spec *Route, old *config) *route {
 	r := &route{Route: spec, routeState: old.states[id]}
-	if r.routeState == nil || r.limits != spec.Limits || r.rateLimit != spec.RateLimit {
-		r.routeState = &routeState{limits: spec.Limits, rateLimit: spec.RateLimit}
-		r.rates = newRateLimiter(spec.RateLimit)
+	if r.routeState == nil || r.limits != spec.Limits {
+		r.routeState = &routeState{limits: spec.Limits}
 		if spec.Limits.Connections > 0 {
 			r.slots = make(chan struct{}, spec.Limits.Connections)
 		}

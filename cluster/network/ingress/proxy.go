@@ -137,6 +137,9 @@ func (x *exchange) selectRoute() bool {
 		return x.reject(http.StatusNotFound, "no route matches the request")
 	}
 	x.route = match
+	if match.split != nil {
+		x.route = match.split.choose(x.in)
+	}
 	return true
 }
 

@@ -153,11 +153,16 @@ func (x *exchange) sendOnce(req *http.Request, tried []*backend) error {
 
 func (x *exchange) hasClientFailed() bool { return x.body.hasFailed() || x.in.Context().Err() != nil }
 
+func (r *route) retriesStatus(status int) bool {
+	if r.retry.All5xx {
+		return status >= http.StatusInternalServerError
+	}
+	return status >= http.StatusBadGateway && status <= http.StatusGatewayTimeout
+}
+
 func (x *exchange) shouldRetry(err error, canRepeat bool) bool {
-	if err == nil {
-		if status := x.try.response.StatusCode; status < http.StatusBadGateway || status > http.StatusGatewayTimeout {
-			return false
-		}
+	if err == nil && !x.route.retriesStatus(x.try.response.StatusCode) {
+		return false
 	}
 	isExhausted := x.retries >= x.route.retry.Attempts || (x.route.Timeout > 0 && x.timeLeft() <= 0)
 	if isExhausted || errors.Is(err, errNoTask) || x.hasClientFailed() {

@@ -311,7 +311,7 @@ func (s *Supervisor) drainingStats(ctx context.Context, serving int) (all []mess
 func (s *Supervisor) Awaited(ctx context.Context) ([]string, error) {
 	number := int(s.serving.Load())
 	response, err := s.call(ctx, number, message{Op: opAwait, Awaited: strings.Fields(s.awaited)})
-	if err == nil && response.Level < level {
+	if err == nil && response.Level < rulesLevel {
 		err = errors.New("the proxy is from an earlier release")
 	}
 	s.awaited = strings.Join(response.Awaited, " ")

@@ -48,17 +48,31 @@ type Route struct {
 	ErrorPool string  `json:",omitempty"`
 	// Sleep makes requests wait while the service has no task that accepts connections.
 	Sleep *manifest.Sleep `json:",omitempty"`
+	// IsLastResort gives the share of a weighted route to the others, because its tasks are unlikely to answer.
+	IsLastResort bool `json:",omitempty"`
 }
 
-// level counts the changes of Table that an older process must not ignore.
-const level = 1
+// Levels count the changes of Table that an older process must not ignore.
+const (
+	rulesLevel  = 1 // the route keys of log format 6, and Sleep
+	splitsLevel = 2
+	level       = splitsLevel
+)
 
-// forLevel returns the table for a process of that level. If it does not understand a route, it gets none for the
-// route's host or port and responds with 503, because a remaining route could serve the requests without their rules.
+// forLevel returns the table for a process of that level.
 func (t *Table) forLevel(supported int) *Table {
-	if t == nil || supported >= level {
-		return t
+	if t != nil && supported < splitsLevel {
+		t = t.withoutSplits()
 	}
+	if t != nil && supported < rulesLevel {
+		t = t.withoutExtendedRoutes()
+	}
+	return t
+}
+
+// withoutExtendedRoutes makes the whole host or port of such a route respond with 503, because a remaining route could
+// serve the requests without their rules.
+func (t *Table) withoutExtendedRoutes() *Table {
 	siteOf := func(r *Route) string {
 		if r.Internal {
 			return r.Service + ":" + strconv.Itoa(int(r.Port))

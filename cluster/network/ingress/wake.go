@@ -106,7 +106,7 @@ func (x *exchange) awaitTask() error {
 			return nil
 		}
 		var poll <-chan time.Time
-		if len(x.route.pool.stable.backends)+len(x.route.pool.canary.backends) > 0 {
+		if x.route.pool.hasTasks() {
 			poll = time.After(acceptPoll)
 		}
 		select {
@@ -115,8 +115,8 @@ func (x *exchange) awaitTask() error {
 		case <-poll:
 		case <-x.config.replaced:
 			x.config = x.proxy.config.Load()
-			next := x.match(x.in.URL.Path)
-			if next == nil || next.id != x.route.id {
+			next := x.match(x.in.URL.Path).findMember(x.route.id)
+			if next == nil {
 				return errNoTask
 			}
 			x.route = next

@@ -38,7 +38,8 @@ type routeReader struct {
 
 // applyRoutes converts the routes of all services, and rejects those that contradict each other.
 func (c *Converter) applyRoutes() {
-	owners, certificates := map[string]string{}, map[string]manifest.RouteTLS{}
+	latest := map[string]*routeReader{} // by match
+	certificates := map[string]manifest.RouteTLS{}
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
 		info, _ := c.LookupService(s.Name)
@@ -48,6 +49,7 @@ func (c *Converter) applyRoutes() {
 				break
 			}
 			r.readMatch(s)
+			r.readFrontend()
 			r.readPort(s, info.Expose)
 			r.readTLS()
 			r.readRedirect()
@@ -55,14 +57,19 @@ func (c *Converter) applyRoutes() {
 			r.readRule()
 			r.readRuleNames()
 			r.readTraffic()
+			r.readWeight()
+			if r.in.Weight != nil && r.out.Weight == 0 {
+				continue
+			}
 			match := r.out.Match(s.Name)
-			if other, taken := owners[match]; taken {
-				r.refuse("", "%s is already routed to %s; change the host, path or headers", r.out.URL(s.Name), other)
+			if conflict := r.conflictWith(latest[match]); conflict != "" {
+				r.refuse("", "%s %s", r.out.URL(s.Name), conflict)
 			} else if other, known := certificates[r.out.Host]; known && other != r.out.TLS {
 				r.refuse("", "another route of %s has different TLS settings; make them equal", r.out.Host)
 			}
-			owners[match], certificates[r.out.Host] = s.Name, r.out.TLS
-			c.Out.Origins[manifest.RouteField(s.Name, k)] = r.locate(r.path)
+			latest[match] = r
+			certificates[r.out.Host] = r.out.TLS
+			c.Out.Origins[manifest.RouteField(s.Name, len(s.Routes))] = r.locate(r.path)
 			s.Routes = append(s.Routes, r.out)
 		}
 		c.readSleep(s, c.keysOf(s).ScaleToZero)
@@ -128,7 +135,8 @@ func (r *routeReader) header(key, name string) string {
 }
 
 func (r *routeReader) readPort(s *manifest.Service, expose []string) {
-	r.out.Port, r.out.H2C = uint16(r.in.Port), r.in.Protocol == "h2c" || r.in.Protocol == "grpc"
+	r.out.Port = cmp.Or(uint16(r.in.Port), r.out.Port) // readFrontend may have found one
+	r.out.H2C = r.in.Protocol == "h2c" || r.in.Protocol == "grpc"
 	if r.out.HTTPS = r.in.Protocol == "https"; r.out.HTTPS && r.in.Internal {
 		r.refuse("protocol", "an internal route cannot use https; remove protocol, or the route")
 	}
@@ -254,6 +262,7 @@ func (r *routeReader) readTraffic() {
 			PerTryTimeout: r.duration("retry.perTryTimeout", retry.PerTryTimeout),
 			Budget:        cmp.Or(retry.Budget, defaults.Budget),
 			AllMethods:    retry.Methods == "all",
+			All5xx:        retry.Status == "5xx",
 		}
 	}
 	if outlier, defaults := in.Outlier, manifest.DefaultOutlier(); outlier != nil {

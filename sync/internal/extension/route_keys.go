@@ -19,6 +19,9 @@ type route struct {
 	Port      int                        `yaml:"port" min:"1" max:"65535" doc:"Container port. Default: the only one in expose or ports, the probe's, the image's only EXPOSE port, or 80."`
 	Protocol  string                     `yaml:"protocol" enum:"http https h2c grpc" doc:"Protocol of the tasks. Default http."`
 
+	Weight  *int   `yaml:"weight" min:"0" max:"1000000" doc:"Share of the requests among the stack's routes with the same match. 0 removes the route."`
+	Service string `yaml:"service" doc:"Kubernetes Service of this stack whose requests an internal route handles, as NAME[.NAMESPACE][:PORT]."`
+
 	TLS         string `yaml:"tls" enum:"auto internal off" doc:"Use ACME, the cluster's CA, or plain HTTP. Default auto."`
 	Challenge   string `yaml:"challenge" enum:"http-01 tls-alpn-01 dns-01" doc:"ACME challenge. Default: the cluster's setting, or either of the first two; dns-01 for a wildcard."`
 	Certificate string `yaml:"certificate" doc:"Secret with your own PEM certificate chain."`
@@ -92,6 +95,7 @@ type retry struct {
 	PerTryTimeout string `yaml:"perTryTimeout" doc:"Time limit of one try, until the response header."`
 	Budget        int    `yaml:"budget" min:"1" max:"100" doc:"Retries as a percentage of requests. Default 20."`
 	Methods       string `yaml:"methods" enum:"idempotent all" doc:"Methods to retry. Default idempotent."`
+	Status        string `yaml:"status" enum:"502-504 5xx" doc:"Responses to retry. Default 502-504."`
 }
 
 type routeLimits struct {
@@ -113,7 +117,7 @@ func expandRoutes(extensions map[string]any) map[string]any {
 	}
 	expand := func(route any) any {
 		if long, ok := route.(map[string]any); ok {
-			return withNumericPort(long)
+			return withNumbers(long)
 		}
 		text, isShort := route.(string)
 		if !isShort {
@@ -135,12 +139,14 @@ func expandRoutes(extensions map[string]any) map[string]any {
 	return extensions
 }
 
-// withNumericPort converts a port that came from a variable.
-func withNumericPort(route map[string]any) map[string]any {
-	text, _ := route["port"].(string)
-	if port, err := strconv.Atoi(text); err == nil {
-		route = maps.Clone(route)
-		route["port"] = port
+// withNumbers converts a port or weight that came from a variable.
+func withNumbers(route map[string]any) map[string]any {
+	for _, key := range []string{"port", "weight"} {
+		text, _ := route[key].(string)
+		if number, err := strconv.Atoi(text); err == nil {
+			route = maps.Clone(route)
+			route[key] = number
+		}
 	}
 	return route
 }
