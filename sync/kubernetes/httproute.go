@@ -22,7 +22,7 @@ func (c *converter) readHTTPRoute(o *object) {
 	for _, rule := range spec.get("rules").items() {
 		base, backends := readFilters(rule), rule.get("backendRefs").items()
 		if len(backends) > 0 {
-			backends = slices.DeleteFunc(backends, func(n node) bool { return n.get("weight").count(1) == 0 })
+			backends = slices.DeleteFunc(backends, func(n node) bool { return n.get("weight").number(1, maxWeight) == 0 })
 			if rule.get("backendRefs").whole(); len(backends) == 0 {
 				rule.get("backendRefs").notice("has only weights of 0, so there is no route")
 				continue
@@ -39,14 +39,15 @@ func (c *converter) readHTTPRoute(o *object) {
 		if len(backends) == 0 && isRedirect { // it is served in the name of any backend
 			backends = c.anyBackend(o)
 		}
-		if len(backends) != 1 {
-			rule.get("backendRefs").whole().refuse("must name one Service; to split traffic, set a canary in gitops.yaml")
+		if len(backends) == 0 {
+			rule.get("backendRefs").whole().refuse("must name a Service")
 			continue
 		}
-		backend := backends[0]
-		backend.get("kind").oneOf("Service")
-		backend.get("group").oneOf("")
-		backend.get("namespace").oneOf(o.namespace)
+		for _, backend := range backends {
+			backend.get("kind").oneOf("Service")
+			backend.get("group").oneOf("")
+			backend.get("namespace").oneOf(o.namespace)
+		}
 		matches := rule.get("matches").items()
 		if len(matches) == 0 {
 			matches = []node{{obj: o}}
@@ -59,10 +60,33 @@ func (c *converter) readHTTPRoute(o *object) {
 				if isRedirect {
 					r["redirect"] = completeRedirect(redirect, r)
 				}
-				c.addRoute(r, exposures, rule, backend.get("name"), backend.get("port").str())
+				if len(backends) == 1 {
+					c.addRoute(r, exposures, rule, backends[0].get("name"), backends[0].get("port").str())
+				} else {
+					c.addSplit(r, exposures, rule, c.readBackends(backends))
+				}
 			}
 		}
 	}
+}
+
+// readBackends converts the backendRefs of a rule that has several. A missing one is an error, because the others would
+// get its share.
+func (c *converter) readBackends(backends []node) (all []destination) {
+	for _, n := range backends {
+		if filters := n.get("filters"); len(filters.items()) > 0 {
+			filters.refuse("is not supported; move the filters to the rule")
+		}
+		name := n.get("name")
+		s := c.services[n.obj.ref("", name.str())]
+		if s == nil || len(s.backends) == 0 {
+			name.refuse("is %.80q, which is no Service with pods in this stack; correct it, or set its weight to 0", name.str())
+			continue
+		}
+		weight := n.get("weight").number(1, maxWeight)
+		all = append(all, destination{at: n, service: s, workloads: s.backends, port: n.get("port").str(), weight: weight})
+	}
+	return all
 }
 
 // anyBackend returns a backend of a route, or else one of another route in its namespace.

@@ -26,7 +26,7 @@ func TestNeighborsGetAnAnswer(t *testing.T) {
 		entry, objects, want string
 		loads                bool
 	}{
-		{"", beside("networking.istio.io", "DestinationRule"), "limits, outlier", false},
+		{"", beside("networking.istio.io", "DestinationRule"), "has no effect", true},
 		{"", beside("types.kubefed.io", "FederatedDeployment"), "clusters:", false},
 		{"", beside("velero.io", "Schedule"), "set backup under", false},
 		{"", beside("example.org", "SnapshotPolicy"), "set backup under", false},

@@ -95,6 +95,30 @@ var passiveFields = []passive{
 		"is not supported; match by path or headers"},
 	{"*.spec.rules[].filters[].extensionRef HTTPRoute.spec.rules[].filters[].externalAuth HTTPRoute.spec.rules[].filters[].cors",
 		refused, "is not supported, and may restrict access; write it as route under services: in gitops.yaml"},
+	{"VirtualService.spec.http[].name IstioMatch.name IstioMatch.statPrefix", needless, "only labels Istio's logs and metrics"},
+	{"VirtualService.spec.http[].retries.backoff VirtualService.spec.http[].retries.retryRemoteLocalities " +
+		"VirtualService.spec.http[].retries.retryIgnorePreviousHosts TrafficPolicy.retryBudget " +
+		"TrafficPolicy.loadBalancer.warmup TrafficPolicy.loadBalancer.warmupDurationSecs " +
+		"ConnectionPool.tcp.connectTimeout ConnectionPool.tcp.tcpKeepalive ConnectionPool.tcp.idleTimeout " +
+		"ConnectionPool.tcp.maxConnectionDuration ConnectionPool.http.http2MaxRequests ConnectionPool.http.maxRetries " +
+		"ConnectionPool.http.maxRequestsPerConnection ConnectionPool.http.idleTimeout " +
+		"ConnectionPool.http.maxConcurrentStreams OutlierDetection.interval OutlierDetection.minHealthPercent " +
+		"OutlierDetection.consecutiveGatewayErrors OutlierDetection.consecutiveLocalOriginFailures " +
+		"OutlierDetection.splitExternalLocalOriginErrors", noticed, "only tunes Istio's proxy, and has no effect"},
+	{"ConnectionPool.http.h2UpgradePolicy ConnectionPool.http.useClientProtocol", noticed,
+		"has no effect; the name or appProtocol of the Service's port selects HTTP/2"},
+	{"IstioMatch.method IstioMatch.scheme IstioMatch.authority IstioMatch.port IstioMatch.queryParams " +
+		"IstioMatch.withoutHeaders IstioMatch.ignoreUriCase IstioMatch.sourceLabels IstioMatch.sourceNamespace " +
+		"IstioMatch.gateways", refused, "is not supported; match by uri or headers"},
+	{"VirtualService.spec.http[].rewrite VirtualService.spec.http[].redirect VirtualService.spec.http[].headers " +
+		"VirtualService.spec.http[].corsPolicy VirtualService.spec.http[].route[].headers " +
+		"TrafficPolicy.loadBalancer.consistentHash TrafficPolicy.portLevelSettings", refused,
+		"is not supported; " + writeRoutesAdvice},
+	{"VirtualService.spec.tls VirtualService.spec.http[].fault VirtualService.spec.http[].mirror " +
+		"VirtualService.spec.http[].mirrors VirtualService.spec.http[].mirrorPercent " +
+		"VirtualService.spec.http[].mirrorPercentage VirtualService.spec.http[].delegate " +
+		"VirtualService.spec.http[].directResponse DestinationRule.spec.workloadSelector TrafficPolicy.tunnel " +
+		"TrafficPolicy.proxyProtocol TrafficPolicy.loadBalancer.localityLbSetting", refused, "needs Istio; remove it"},
 	{"RemoteRef.version RemoteRef.property ExternalSecret.spec.dataFrom[].find", refused,
 		"is not supported here; store the values, and name them by their key"},
 	{"ExternalSecret.spec.target.template.templateFrom", refused, "is not supported; write the template under data"},
@@ -154,7 +178,6 @@ var passiveKinds = []passive{
 	{"Namespace ServiceAccount Role ClusterRole RoleBinding ClusterRoleBinding IngressClass StorageClass PriorityClass " +
 		"ReferenceGrant", needless, "describes Kubernetes itself. A role that a pod's account has is refused"},
 	{"PodSecurityPolicy", noticed, "has no effect; enforce the restricted rules in the policy source instead"},
-	{"DestinationRule", refused, "needs Istio; write it as a route's limits, outlier and sticky under services: in gitops.yaml"},
 	{"AuthorizationPolicy PeerAuthentication RequestAuthentication ServiceEntry Sidecar", refused, "needs Istio, and may " +
 		"restrict access; write it as allow, or as a route's forwardAuth, under services: in gitops.yaml"},
 	{"ServiceMonitor PodMonitor PodMonitoring Probe ScrapeConfig PrometheusRule AlertmanagerConfig GrafanaDashboard " +
@@ -165,7 +188,7 @@ var passiveKinds = []passive{
 	{"DNSEndpoint", noticed, "has no effect; gitopsd can keep the DNS records of routes itself"},
 	{"SecretStore ClusterSecretStore", noticed, "has no effect; an ExternalSecret reads stored variables"},
 	{"ResourceQuota LimitRange", noticed, "has no effect; set a quota in the policy source"},
-	{"IngressRoute VirtualService Route HTTPProxy", refused,
+	{"IngressRoute Route HTTPProxy", refused,
 		"is a route of another proxy, and may restrict access; write it as route under services: in gitops.yaml"},
 	{"ScaledObject", refused, "needs KEDA; write it as autoscale or scaleToZero under services: in gitops.yaml"},
 	{"HelmChart HelmChartConfig", refused, "needs k3s; write it as a stack with format: helm and chart in gitops.yaml"},

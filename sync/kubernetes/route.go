@@ -29,24 +29,51 @@ func (c *converter) addRoute(r route, exposures []exposure, at, name node, port 
 		name.refuse("is a Service of several workloads, but a route leads to one; narrow its selector")
 		return
 	case r["host"] == "":
-		at.add(manifest.Warn, RuleMissing, "has no host, so there is no route; set host: for the stack in gitops.yaml")
+		warnOfNoHost(at)
 		return
 	}
 	w := s.backends[0]
-	front := w.Frontends[slices.IndexFunc(w.Frontends, func(f manifest.Frontend) bool { return f.Name == s.name })]
-	i := slices.IndexFunc(front.Ports, func(p manifest.FrontendPort) bool {
-		return p.Protocol == "tcp" && (p.Name == port || strconv.Itoa(int(p.Port)) == port || port == "")
-	})
-	if i < 0 {
+	p, hasPort := s.findPort(w, port)
+	if !hasPort {
 		warnOfNoBackend(r, name, "is a Service without the TCP port %s", port)
 		return
 	}
-	r["port"] = int(front.Ports[i].Target)
+	s.setPort(r, p)
+	c.giveRoute(w, r, exposures, at)
+}
+
+func warnOfNoHost(at node) {
+	at.add(manifest.Warn, RuleMissing, "has no host, so there is no route; set host: for the stack in gitops.yaml")
+}
+
+// findPort returns a TCP port of the Service that leads to a workload. port is a number, a name, or empty for the first.
+func (s *service) findPort(w *workload, port string) (manifest.FrontendPort, bool) {
+	for _, p := range cmp.Or(w.Frontend(s.name), &manifest.Frontend{}).Ports {
+		if p.Protocol == "tcp" && (p.Name == port || strconv.Itoa(int(p.Port)) == port || port == "") {
+			return p, true
+		}
+	}
+	return manifest.FrontendPort{}, false
+}
+
+// setPort points a route at the target of one of the Service's ports.
+func (s *service) setPort(r route, p manifest.FrontendPort) {
+	r["port"] = int(p.Target)
 	protocols := map[string]string{"kubernetes.io/h2c": "h2c", "grpc": "grpc", "https": "https"}
-	if protocol := protocols[s.protocols[front.Ports[i].Port]]; protocol != "" && r["protocol"] == nil {
+	if protocol := protocols[s.protocols[p.Port]]; protocol != "" && r["protocol"] == nil {
 		r["protocol"] = protocol
 	}
-	if own := c.entry.Services[w.Name]; own["route"] != nil || own["routes"] != nil { // they replace this one
+}
+
+// hasOwnRoutes reports whether gitops.yaml replaces the routes of a workload.
+func (c *converter) hasOwnRoutes(w *workload) bool {
+	own := c.entry.Services[w.Name]
+	return own["route"] != nil || own["routes"] != nil
+}
+
+// giveRoute adds a complete route to a workload, for the clients of its exposures.
+func (c *converter) giveRoute(w *workload, r route, exposures []exposure, at node) {
+	if c.hasOwnRoutes(w) {
 		return
 	}
 	host, _ := r["host"].(string)

@@ -14,6 +14,10 @@ type service struct {
 	backends  []*workload
 	name      string            // fully qualified
 	protocols map[uint16]string // appProtocol by port
+
+	ports       []manifest.FrontendPort // those for TCP, without their targets
+	canBeRouted bool                    // it has one address for all its pods
+	rule        *destinationRule        // may be nil
 }
 
 func (c *converter) readService(o *object) {
@@ -56,6 +60,7 @@ func (c *converter) readService(o *object) {
 		}
 	}
 	c.readServicePorts(s, spec, front, kind)
+	s.canBeRouted = !front.Headless && len(s.backends) > 0
 }
 
 func (c *converter) readServicePorts(s *service, spec node, front manifest.Frontend, kind string) {
@@ -72,6 +77,9 @@ func (c *converter) readServicePorts(s *service, spec node, front manifest.Front
 		p := manifest.FrontendPort{Name: n.get("name").str(), Port: n.get("port").port(), Protocol: n.get("protocol").protocol()}
 		target, nodePort := cmp.Or(n.get("targetPort").str(), n.get("port").str()), n.get("nodePort").port()
 		s.protocols[p.Port] = n.get("appProtocol").str()
+		if p.Protocol == "tcp" {
+			s.ports = append(s.ports, p)
+		}
 		isPublished := false
 		for _, w := range s.backends {
 			if p.Target = w.findPort(target, p.Protocol); p.Target == 0 {
@@ -134,7 +142,7 @@ func (c *converter) resolveInternalRoutes(w *workload, routes []manifest.Route) 
 		if r.Internal && !w.hasTargetPort(r.Port) {
 			r.Port = cmp.Or(w.translated(manifest.FrontendPort{Port: r.Port, Protocol: "tcp"}), r.Port)
 		}
-		hasInternal = hasInternal || r.Internal
+		hasInternal = hasInternal || r.Internal && r.Frontend == ""
 	}
 	for _, o := range c.objects {
 		if !hasInternal || !o.isOneOf("/Service") {
@@ -142,7 +150,7 @@ func (c *converter) resolveInternalRoutes(w *workload, routes []manifest.Route) 
 		}
 		if s := c.services[o.ref("", o.name)]; s != nil && len(s.backends) > 1 && slices.Contains(s.backends, w) {
 			o.top().add(manifest.Warn, RuleIgnored, "selects several workloads, so its clients bypass the internal "+
-				"route of %s; narrow its selector", w.obj)
+				"route of %s; add service: %s to that route", w.obj, o.name)
 		}
 	}
 }
