@@ -102,7 +102,7 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 	if err != nil {
 		return nil, fmt.Errorf("render %s@%s: %w", src.Name, co.Ref, err)
 	}
-	for _, p := range omitted {
+	for _, p := range withoutUnrelatedLinks(omitted, src) {
 		if links[p.File] == "" || !isBelowMount(b, p.File) {
 			b.Problems = append(b.Problems, p)
 		}

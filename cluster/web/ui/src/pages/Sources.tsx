@@ -35,7 +35,7 @@ function SourceForm() {
     // Replacing a source would drop the settings that this form lacks, such as its signers.
     if (sources.some(({ name }) => name === spec.name))
       throw new APIError(
-        `Source ${spec.name} exists. Choose another name, or change it with \`gitopsctl source add\`.`,
+        `Source ${spec.name} exists. Choose another name, or change it with \`gitopsctl source set\`.`,
       );
     const failed = (await post<SourceReport>("/v1/sources/test", spec)).steps.find(({ ok }) => !ok);
     if (failed) throw new APIError(`Nothing was added, because the ${failed.name} test failed: ${failed.detail}`);
