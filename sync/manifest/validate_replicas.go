@@ -59,7 +59,7 @@ func (s *Service) fewestTasks() int {
 func (v *validator) noteSharedPort(s *Service) {
 	at := slices.IndexFunc(s.Ports, func(p Port) bool { return p.Published == 0 })
 	if hasReplicas := s.Replicas > 1 || s.Autoscale != nil; at >= 0 && hasReplicas && v.stack.Format == "" {
-		v.report("port-shared", s.Name, s.Name+".ports",
+		v.report("port-of-replicas", s.Name, s.Name+".ports",
 			"all replicas share one host port for port %d; to give each its own, use x-gitops: dynamicPorts", s.Ports[at].Target)
 		v.problems[len(v.problems)-1].Severity = Notice
 	}
