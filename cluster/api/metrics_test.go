@@ -91,6 +91,10 @@ func TestReferenceMetrics(t *testing.T) {
 		kind, labels := strings.ToLower(m.kind.ToDTO().String()), slices.Sorted(slices.Values(m.labels))
 		list = append(list, fmt.Sprintf("%s{%s} %s", m.name, strings.Join(labels, ","), kind))
 		page += fmt.Sprintf("| `%s` | %s | %s | %s |\n", m.name, kind, strings.Join(labels, ", "), m.help)
+		if strings.HasPrefix(m.name, "container_") { // outside pods two labels are empty, so Prometheus drops them
+			labels = slices.DeleteFunc(labels, func(label string) bool { return label == "namespace" || label == "pod" })
+			list = append(list, fmt.Sprintf("%s{%s} %s", m.name, strings.Join(labels, ","), kind))
+		}
 	}
 	described := make(chan *prometheus.Desc, 1000)
 	s.metrics.Describe(described)

@@ -286,9 +286,6 @@ func (t *tally) add(f int, d *demand, n *node) {
 
 // distanceTo measures how far a node is from meeting the constraints. Labels count least, because one command sets them.
 func (d *demand) distanceTo(n *node) (distance int) {
-	if d.spec.Node != "" { // no label makes another node fit a listed stack
-		return 0
-	}
 	for i, c := range d.constraints {
 		switch {
 		case c.Match(&n.Facts):
