@@ -286,9 +286,12 @@ func (t *tally) add(f int, d *demand, n *node) {
 
 // distanceTo measures how far a node is from meeting the constraints. Labels count least, because one command sets them.
 func (d *demand) distanceTo(n *node) (distance int) {
-	for i, c := range d.constraints {
+	if !d.spec.MayRunOn(n.name()) {
+		return 1 << 30
+	}
+	for i := range d.constraints {
 		switch {
-		case c.Match(&n.Facts):
+		case manifest.Unmet(d.constraints[i:i+1], &n.Facts) == nil:
 		case strings.Contains(d.spec.Placement.Constraints[i], ".labels."):
 			distance++
 		default:
