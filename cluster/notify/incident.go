@@ -15,7 +15,6 @@ import (
 
 const (
 	blipWindow = time.Hour
-	minBlips   = 3 // within blipWindow, for a warning
 	maxReasons = 8 // remembered for the recoveries of one incident
 )
 
@@ -176,7 +175,7 @@ const blipPrefix = "blips/"
 
 func (p *pass) countBlip(service string) {
 	t := p.topics[blipPrefix+service]
-	t.Blips = slices.Concat(t.Blips[max(0, len(t.Blips)+1-minBlips):], []time.Time{p.now.Log})
+	t.Blips = slices.Concat(t.Blips[max(0, len(t.Blips)+1-alerting.MinBlips):], []time.Time{p.now.Log})
 	p.topics[blipPrefix+service] = t
 }
 
@@ -192,7 +191,7 @@ func (p *pass) advanceBlips(subject string) {
 	switch {
 	case ending == alerting.Removed:
 		t = topic{Pending: t.Pending}
-	case t.Open == nil && len(t.Blips) >= minBlips && p.to.accepts(n):
+	case t.Open == nil && len(t.Blips) >= alerting.MinBlips && p.to.accepts(n):
 		t.Open = &problem{notification: n}
 		t.enqueue(subject, n, p.now)
 	case t.Open != nil && len(t.Blips) == 0 && ending != alerting.Unknown:

@@ -172,3 +172,36 @@ func TestRequestedRollbacksDoNotRing(t *testing.T) {
 		}
 	}
 }
+
+func TestCrashesMinutesApartAreBlipsUntilTheyGoOn(t *testing.T) {
+	c, r := sim.NewCluster(1, 1, t.TempDir()), receiver{to: api.NotifySettings{Severity: api.NotifySeverityWarning}}
+	if err := c.Push(t.Context(), homeServer("1"), "", ""); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(time.Minute)
+	var got []string
+	for crash := 1; crash <= 7; crash++ {
+		c.Crash("shop/app")
+		for range 3 * 60 {
+			c.Run(time.Second)
+			for _, n := range r.step(c.Frame().View, api.EvidenceIn(c.Frame().View, c.Now())) {
+				got = append(got, fmt.Sprint(crash, " ", n.Severity))
+			}
+		}
+	}
+	if fmt.Sprint(got) != "[3 warning 5 error]" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestFailingContainerOfAReadyTaskIsSent(t *testing.T) {
+	e := shopWith("well", time.Unix(1e9, 0))
+	why := state.Reason{ID: "task.crash-loop"}
+	report := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy, Reason: why, StartedUnix: 1e9 - 120}
+	e.Stacks[0].Services = []reconcile.ServiceStatus{{
+		Name: "vpn", Health: reconcile.Degraded, Desired: 1, Ready: 1, Reason: why, Tasks: []reconcile.TaskStatus{{Report: report}},
+	}}
+	if sent := (&receiver{to: atOnce}).step(state.New().View(), e); len(sent) != 1 {
+		t.Errorf("sent %+v", sent)
+	}
+}

@@ -86,7 +86,7 @@ func (s *Assessment) lacksEvidence(o Origin, stack *stackState) bool {
 	hasErrors := !stack.LastErrors.IsZero() && s.now.Wall.Sub(stack.LastErrors) < ErrorMemory
 	hasFailingSite := slices.ContainsFunc(stack.Sites, func(site state.Site) bool { return site.Grade == state.SiteFailing })
 	isStillDown := slices.ContainsFunc(s.concerns, func(c api.Concern) bool {
-		return c.Subject == o.Subject && (c.Severity == api.SeverityCritical || c.IsCrash())
+		return c.Subject == o.Subject && (c.Severity == api.SeverityCritical || s.pastCrashes(c) > MinBlips)
 	})
 	isUnproven := stack.isDeploying() || stack.isStarting() || isStopped(s.service(o.Subject))
 	switch {
@@ -100,14 +100,27 @@ func (s *Assessment) lacksEvidence(o Origin, stack *stackState) bool {
 	return strings.HasPrefix(o.Reason, "site.") && (isUnproven || stack.hasUnaskedSite())
 }
 
-// mayHaveLeftCrashLoop reports whether a concern is about a crash loop whose tasks have all been serving for a while.
-// `status` keeps it for some more minutes, in which it neither fires nor recovers.
-func (s *Assessment) mayHaveLeftCrashLoop(c api.Concern) bool {
+// pastCrashes returns how often a service has crashed, if a concern is only about that and its tasks serve again. Else it
+// returns 0. `status` keeps such a concern for some minutes.
+func (s *Assessment) pastCrashes(c api.Concern) (crashes int) {
 	svc := s.service(c.Subject)
-	isLooping := func(t reconcile.TaskStatus) bool { return t.Report.Reason.ID == converge.ReasonCrashLoop }
-	isNew := func(t reconcile.TaskStatus) bool { return s.now.Wall.Sub(time.Unix(t.Report.StartedUnix, 0)) < MaxGap }
-	serves := c.Severity != api.SeverityCritical && svc.Ready >= svc.Desired && !slices.ContainsFunc(svc.Tasks, isNew)
-	return c.IsCrash() && serves && slices.ContainsFunc(svc.Tasks, isLooping)
+	if !c.IsCrash() || c.Severity == api.SeverityCritical || svc.Ready < svc.Desired {
+		return 0
+	}
+	for i := range svc.Tasks {
+		r := &svc.Tasks[i].Report
+		if r.Reason.ID != converge.ReasonCrashLoop {
+			continue
+		}
+		uptime := s.now.Wall.Sub(time.Unix(r.StartedUnix, 0))
+		isFresh := uptime < MinClearFor || r.Failures > MinBlips && uptime < MaxGap
+		isOfOtherContainer := uptime > converge.StreakEnds || r.Failures < converge.CrashLoopFailures
+		if isFresh || isOfOtherContainer {
+			return 0
+		}
+		crashes = max(crashes, r.Failures)
+	}
+	return crashes
 }
 
 func isStopped(svc reconcile.ServiceStatus) bool { return svc.Reason.ID == api.ReasonStopped }

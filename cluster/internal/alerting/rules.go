@@ -17,6 +17,9 @@ import (
 // ReasonFlapping is given for a service that keeps failing, each time too briefly for an alert.
 const ReasonFlapping = "service.flapping"
 
+// MinBlips is how many such failures within an hour are a warning.
+const MinBlips = 3
+
 // How long a problem must be absent before it has ended.
 const (
 	MinClearFor = 10 * time.Second
