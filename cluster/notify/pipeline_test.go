@@ -183,7 +183,9 @@ func TestCrashesMinutesApartAreBlipsUntilTheyGoOn(t *testing.T) {
 	for crash := 1; crash <= 7; crash++ {
 		c.Crash("shop/app")
 		for range 3 * 60 {
-			c.Run(time.Second)
+			for index, end := c.Index(), c.Now().Add(time.Second); c.Index() == index && c.Now().Before(end); {
+				c.Run(10 * time.Millisecond) // a log entry wakes the dispatcher
+			}
 			for _, n := range r.step(c.Frame().View, api.EvidenceIn(c.Frame().View, c.Now())) {
 				got = append(got, fmt.Sprint(crash, " ", n.Severity))
 			}

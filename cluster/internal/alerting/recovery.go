@@ -112,15 +112,24 @@ func (s *Assessment) pastCrashes(c api.Concern) (crashes int) {
 		if r.Reason.ID != converge.ReasonCrashLoop {
 			continue
 		}
-		uptime := s.now.Wall.Sub(time.Unix(r.StartedUnix, 0))
+		uptime := s.now.Wall.Sub(startOf(&svc.Tasks[i]))
 		isFresh := uptime < MinClearFor || r.Failures > MinBlips && uptime < MaxGap
-		isOfOtherContainer := uptime > converge.StreakEnds || r.Failures < converge.CrashLoopFailures
+		isOfOtherContainer := r.Reason.Cause.Code == state.CauseJoined || uptime > converge.StreakEnds ||
+			r.Failures < converge.CrashLoopFailures
 		if isFresh || isOfOtherContainer {
 			return 0
 		}
 		crashes = max(crashes, r.Failures)
 	}
 	return crashes
+}
+
+// startOf returns when a task last started, or else when its report changed.
+func startOf(t *reconcile.TaskStatus) time.Time {
+	if t.Report.StartedUnix == 0 {
+		return t.Since
+	}
+	return time.Unix(t.Report.StartedUnix, 0)
 }
 
 func isStopped(svc reconcile.ServiceStatus) bool { return svc.Reason.ID == api.ReasonStopped }
