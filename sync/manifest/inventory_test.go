@@ -30,7 +30,7 @@ func TestInventoryIsCompleteAndInTheGuide(t *testing.T) {
 	for _, guard := range guards {
 		table = append(table, row(string(guard), func(k DataKind) string { return inventory[k][guard] }))
 	}
-	const guide = "../../docs/guides/data.md"
+	const guide = "../../docs/reference/data.md"
 	want := strings.Join(table, "")
 	page, err := os.ReadFile(guide)
 	if err == nil && *updateGuide {
