@@ -62,6 +62,9 @@ var steps = []struct {
 	{"/Service", (*converter).readService},
 	{"networking.k8s.io/Ingress", (*converter).readIngress},
 	{"gateway.networking.k8s.io/HTTPRoute gateway.networking.k8s.io/GRPCRoute", (*converter).readHTTPRoute},
+	{"networking.istio.io/DestinationRule", (*converter).readDestinationRule},
+	{"networking.istio.io/VirtualService", (*converter).readVirtualService},
+	{"networking.istio.io/DestinationRule", (*converter).noteUnusedRule},
 	{"autoscaling/HorizontalPodAutoscaler", (*converter).readAutoscaler},
 	{"policy/PodDisruptionBudget", (*converter).readDisruptionBudget},
 	{"networking.k8s.io/NetworkPolicy", (*converter).readNetworkPolicy},
@@ -252,6 +255,7 @@ func (c *converter) finish() {
 		c.shareClaims(w, s)
 		c.resolveInternalRoutes(w, s.Routes)
 	}
+	c.addDefaultRoutes()
 	slices.Sort(c.out.ClusterIPs)
 	c.in.Seal(c.out, c.blobs)
 	c.storeMemory()

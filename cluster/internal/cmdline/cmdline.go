@@ -6,12 +6,12 @@ package cmdline
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -30,14 +30,14 @@ func (f flag) String() string {
 	if f.value == "" {
 		return "--" + f.name
 	}
-	return "--" + f.name + " " + quote(f.value)
+	return "--" + f.name + " " + state.ShellWord(f.value)
 }
 
 // String returns the command for a shell.
 func (c Command) String() string {
 	words := []string{"gitopsctl"}
 	for _, word := range c.words {
-		words = append(words, quote(word))
+		words = append(words, state.ShellWord(word))
 	}
 	for _, f := range c.flags {
 		words = append(words, f.String())
@@ -82,13 +82,4 @@ func (c *Command) addEach(name string, values ...string) {
 	for _, value := range values {
 		c.flags = append(c.flags, flag{name: name, value: value, isRepeatable: true})
 	}
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-func quote(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }

@@ -43,7 +43,7 @@ func NextStep(stack string, o state.Outcome) string {
 		return traits.Next(stack) + " and " + retry + ", or push a fix"
 	case traits.Fault == state.FaultUnknown:
 		return "push a fix, or " + retry + " if the commit is right"
-	case traits.Fault == state.FaultOutside, traits.Fault == state.FaultCluster:
+	case traits.Fault == state.FaultOutside, traits.Fault == state.FaultCluster, o.Reason.Is(state.ClassRefusal):
 		return "push a fix, or remove the cause and " + retry
 	}
 	return "push a fix to try again"
