@@ -148,3 +148,14 @@ func TestLimitOnAnonymousDownloadsIsAnOutage(t *testing.T) {
 		})
 	}
 }
+
+func TestLateLoadWithFormerSettingsIsNotRemembered(t *testing.T) {
+	f := newForgeTest(t, api.ForgeSpec{Kind: "github"}, idleStack("prod/shop", ""))
+	f.expectHold(false)
+	former := f.reviews.latestOf("apps").Source
+	f.set("path", api.SourceSpec{Path: "prod"})
+	f.expectHold(false)
+	_, err := f.reviews.Load(t.Context(), former, f.stored().Accepted)
+	f.check(err)
+	f.expectHold(false)
+}

@@ -66,8 +66,11 @@ func (r *Reviews) IsReady(source string) bool {
 	e, _ := r.view().Sources.Get(source)
 	// Another branch would close the pull requests, and so delete their previews.
 	isHeld := e.Value.Omitted.Flags(e.Value.Seen.Ref) != ""
-	hasSameContent := latest.Branch == e.Value.Branch && latest.Path == e.Value.Path && latest.Verify == e.Value.Verify
-	return latest.commit != "" && hasSameContent && !isHeld
+	return latest.commit != "" && hasSameContent(&latest.Source.Source, &e.Value) && !isHeld
+}
+
+func hasSameContent(a, b *state.Source) bool {
+	return a.Branch == b.Branch && a.Path == b.Path && a.Verify == b.Verify
 }
 
 func (r *Reviews) storesDir() string { return filepath.Join(r.config.Dir, "reviews") }
@@ -205,6 +208,9 @@ func (r *Reviews) Load(ctx context.Context, src cluster.Source, rev manifest.Rev
 	}
 	r.stateMu.Lock()
 	defer r.stateMu.Unlock()
+	if e := r.view().Sources.Ref(src.Name); e != nil && !hasSameContent(&src.Source, &e.Value) {
+		return loaded, nil // its settings have changed meanwhile
+	}
 	r.latest[src.Name] = loadedSource{src, rev.Commit, loaded.Bundle.Automation}
 	close(r.loaded)
 	r.loaded = make(chan struct{})
