@@ -13,11 +13,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/taskops"
 	"github.com/gitopsd/gitopsd/cluster/volume"
-	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -28,11 +28,11 @@ const hostnameFormat = 9
 
 type handlers struct {
 	feature.Host
-	images worker.Images
+	images runtime.Images
 }
 
 // New returns the feature.
-func New(host feature.Host, images worker.Images) feature.Feature {
+func New(host feature.Host, images runtime.Images) feature.Feature {
 	h := handlers{host, images}
 	return feature.Feature{
 		Operations: []feature.Operation{feature.On(api.Adopt, adopt), feature.On(api.ReleaseSubnets, releaseSubnets)},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
@@ -16,9 +16,9 @@ const pullTimeout = time.Hour
 
 var errNodeImport = api.Deniedf("", "a node may not import images on another node")
 
-// digestImporter is a [worker.Images] that can store a pulled image as an imported one.
+// digestImporter is a [runtime.Images] that can store a pulled image as an imported one.
 type digestImporter interface {
-	ImportDigest(ctx context.Context, ref, digest, platform string) (worker.Image, error)
+	ImportDigest(ctx context.Context, ref, digest, platform string) (runtime.Image, error)
 }
 
 func (h handlers) importDigest(ctx context.Context, _ api.Reader, q api.DigestImport) (api.Transfer, error) {
@@ -35,7 +35,7 @@ func (h handlers) importDigest(ctx context.Context, _ api.Reader, q api.DigestIm
 	return func(ctx context.Context, _ io.Reader, out io.Writer) error {
 		ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 		defer cancel()
-		ctx = worker.PullAs(ctx, team.Scope{Source: stack.Value.Source, Stack: q.Stack})
+		ctx = runtime.PullAs(ctx, team.Scope{Source: stack.Value.Source, Stack: q.Stack})
 		img, err := importer.ImportDigest(ctx, q.Image, q.Digest, q.Platform)
 		if err != nil {
 			return err

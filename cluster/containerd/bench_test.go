@@ -10,7 +10,7 @@ import (
 	"github.com/containerd/containerd/v2/pkg/cio"
 	"github.com/containerd/containerd/v2/pkg/oci"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -19,7 +19,7 @@ import (
 func BenchmarkFifty(b *testing.B) {
 	const count = 50
 	n := newNode(b)
-	specs := make([]worker.ContainerSpec, count)
+	specs := make([]runtime.ContainerSpec, count)
 	for i := range specs {
 		specs[i] = n.spec(fmt.Sprint("app", i), "sleep", "600")
 		specs[i].Spec.Resources = manifest.Resources{Memory: 64 << 20, Pids: 64}

@@ -14,7 +14,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"runtime"
+	goruntime "runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,7 +22,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/fixtures/image"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -78,7 +78,7 @@ func (h *hostile) manifest(t *testing.T) map[string]any {
 	if h.isPlain {
 		zipped = layer
 	}
-	config := h.put(document(h.config, map[string]any{"os": "linux", "architecture": runtime.GOARCH,
+	config := h.put(document(h.config, map[string]any{"os": "linux", "architecture": goruntime.GOARCH,
 		"rootfs": map[string]any{"type": "layers", "diff_ids": []digest.Digest{digest.NewDigest(digest.SHA256, sum)}}}), "application/vnd.oci.image.config.v1+json")
 	return h.put(document(h.padding, map[string]any{"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json", "config": config,
 		"layers": []any{h.put(zipped.Bytes(), "application/vnd.oci.image.layer.v1.tar+gzip")}}), "application/vnd.oci.image.manifest.v1+json")
@@ -173,16 +173,16 @@ func TestHugeManifestIsRefused(t *testing.T) {
 	layer := layerOf(t, tar.Header{Name: "file", Typeflag: tar.TypeReg})
 	for _, h := range []*hostile{{layer: layer, padding: 10 << 20}, {layer: layer, config: 10 << 20}} {
 		_, err := n.Import(n.ctx, h.archive(t, "docker.io/hostile/image:1"))
-		if !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "10MiB; the limit is 4MiB") {
+		if !errors.Is(err, runtime.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "10MiB; the limit is 4MiB") {
 			t.Errorf("import: %v", err)
 		}
 		h.padding, h.config = 2*h.padding, 2*h.config // content of its own, not what the import brought
 		ref, d := h.registry(t)
-		if _, err = n.Describe(n.ctx, ref, ""); !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "the limit is 4MiB") {
+		if _, err = n.Describe(n.ctx, ref, ""); !errors.Is(err, runtime.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "the limit is 4MiB") {
 			t.Errorf("describe: %v", err)
 		}
 		_, err = n.Ensure(n.ctx, ref, d, "")
-		if !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "the limit is 4MiB") {
+		if !errors.Is(err, runtime.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "the limit is 4MiB") {
 			t.Errorf("pull: %v", err)
 		}
 	}
@@ -219,7 +219,7 @@ func TestLayerThatLeadsOut(t *testing.T) {
 // A device node that a layer brings opens nothing: the container's own rules are about all of them.
 func TestDeviceNodeOfALayerOpensNothing(t *testing.T) {
 	n := newNode(t)
-	file, err := image.Workload(n.ctx, runtime.GOARCH)
+	file, err := image.Workload(n.ctx, goruntime.GOARCH)
 	n.must(err)
 	program, err := os.ReadFile(file)
 	n.must(err)
@@ -229,7 +229,7 @@ func TestDeviceNodeOfALayerOpensNothing(t *testing.T) {
 	n.must(err)
 	img, err := n.Local(n.ctx, refs[0], "")
 	n.must(err)
-	s := worker.ContainerSpec{ID: "app", Image: refs[0], Digest: img.Digest, LogDir: filepath.Join(n.logs, "app"),
+	s := runtime.ContainerSpec{ID: "app", Image: refs[0], Digest: img.Digest, LogDir: filepath.Join(n.logs, "app"),
 		Spec: manifest.Container{Name: "app", Image: refs[0], Entrypoint: &[]string{"/cat", "/mem"}}}
 	if out := n.output(s); !strings.Contains(out, "operation not permitted") {
 		t.Errorf("reading /dev/mem says %.200q", out)

@@ -20,7 +20,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // The tests below stage what otherwise only a busy machine shows.
@@ -54,7 +54,7 @@ func TestShimThatDoesNotAnswer(t *testing.T) {
 		time.AfterFunc(5*time.Second, func() { _ = unix.Kill(shim, unix.SIGCONT) })
 		all, err := n.List(n.ctx)
 		n.must(err)
-		now := all[slices.IndexFunc(all, func(c worker.Container) bool { return c.ID == id })]
+		now := all[slices.IndexFunc(all, func(c runtime.Container) bool { return c.ID == id })]
 		if now.Phase != was.Phase || now.PID != was.PID || now.ExitCode != was.ExitCode || !now.ExitedAt.Equal(was.ExitedAt) {
 			t.Errorf("%s: while its shim does not answer it is %+v, before that %+v", id, now, was)
 		}
@@ -85,7 +85,7 @@ func TestCommandThatTimesOutWhileItStarts(t *testing.T) {
 	n := newNode(t)
 	n.start(n.spec("app", "sleep", "600"))
 	for _, limit := range []int{1, 5, 10, 20, 40, 80} {
-		_, err := n.Exec(n.ctx, "app", worker.ExecRequest{Command: []string{"/app", "stubborn"}, Timeout: time.Duration(limit) * time.Millisecond})
+		_, err := n.Exec(n.ctx, "app", runtime.ExecRequest{Command: []string{"/app", "stubborn"}, Timeout: time.Duration(limit) * time.Millisecond})
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("limit %d ms: %v", limit, err)
 		}
@@ -148,7 +148,7 @@ func TestSignalReachesNoStranger(t *testing.T) {
 	if !n.signal(n.in(n.ctx), "app", n.get("app").PID, unix.SIGKILL) {
 		t.Error("it was not sent to the container")
 	}
-	n.until("the container to end", func() bool { return n.get("app").Phase == worker.Exited })
+	n.until("the container to end", func() bool { return n.get("app").Phase == runtime.Exited })
 }
 
 func TestGroupThatIsEmptyLate(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -216,13 +216,13 @@ func (r *Runtime) cgroupOf(ctx context.Context, id string) (cgroup, error) {
 	return known.(cgroup), nil
 }
 
-// Stats implements [worker.Inspector].
-func (r *Runtime) Stats(ctx context.Context, id string) (worker.Stats, error) {
+// Stats implements [runtime.Inspector].
+func (r *Runtime) Stats(ctx context.Context, id string) (runtime.Stats, error) {
 	g, err := r.cgroupOf(ctx, id)
 	if err != nil {
-		return worker.Stats{}, err
+		return runtime.Stats{}, err
 	}
-	var s worker.Stats
+	var s runtime.Stats
 	var used, cache int64
 	if g.unified {
 		// Read the cache first. If it were read after the total, it could have grown larger than the total.
@@ -234,7 +234,7 @@ func (r *Runtime) Stats(ctx context.Context, id string) (worker.Stats, error) {
 	}
 	if used == 0 && s.CPUTotal == 0 {
 		r.groups.Delete(id)
-		return s, withKind(worker.ErrNotFound, "read what container %s uses: it does not run", id)
+		return s, withKind(runtime.ErrNotFound, "read what container %s uses: it does not run", id)
 	}
 	s.Memory = manifest.Bytes(max(used-cache, 0))
 	return s, nil

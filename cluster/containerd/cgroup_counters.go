@@ -10,17 +10,17 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // clockTick is the unit of cpuacct.stat. USER_HZ is 100 on all supported architectures.
 const clockTick = 10 * time.Millisecond
 
-// Counters implements [worker.CounterReader].
-func (r *Runtime) Counters(ctx context.Context, c worker.Container) (worker.Counters, error) {
+// Counters implements [runtime.CounterReader].
+func (r *Runtime) Counters(ctx context.Context, c runtime.Container) (runtime.Counters, error) {
 	g, err := r.cgroupOf(ctx, c.ID)
 	if err != nil {
-		return worker.Counters{}, err
+		return runtime.Counters{}, err
 	}
 	parse := countersV1
 	if g.unified {
@@ -29,7 +29,7 @@ func (r *Runtime) Counters(ctx context.Context, c worker.Container) (worker.Coun
 	out := parse(g.read)
 	if out.Memory == 0 && out.CPU == 0 {
 		r.groups.Delete(c.ID)
-		return out, withKind(worker.ErrNotFound, "container %s is not running", c.ID)
+		return out, withKind(runtime.ErrNotFound, "container %s is not running", c.ID)
 	}
 	for i, d := range out.Disks {
 		if target, err := os.Readlink("/sys/dev/block/" + d.Device); err == nil {
@@ -37,7 +37,7 @@ func (r *Runtime) Counters(ctx context.Context, c worker.Container) (worker.Coun
 		}
 	}
 	if !g.unified && !countsBlockIO() {
-		out.Disks = []worker.DiskCounters{g.io.sample(g.processes())}
+		out.Disks = []runtime.DiskCounters{g.io.sample(g.processes())}
 	}
 	if table, err := readWhole("/proc/" + strconv.Itoa(c.PID) + "/net/dev"); err == nil {
 		out.Interfaces = parseInterfaces(string(table))
@@ -48,7 +48,7 @@ func (r *Runtime) Counters(ctx context.Context, c worker.Container) (worker.Coun
 // cgroupReader returns the contents of a control file, or "" if it is missing.
 type cgroupReader func(controller, file string) string
 
-func countersV1(read cgroupReader) worker.Counters {
+func countersV1(read cgroupReader) runtime.Counters {
 	ticks, cpu := parseStat(read("cpuacct", "cpuacct.stat")), parseStat(read("cpu", "cpu.stat"))
 	memory := parseStat(read("memory", "memory.stat"))
 	used := number(read("memory", "memory.usage_in_bytes"))
@@ -60,7 +60,7 @@ func countersV1(read cgroupReader) worker.Counters {
 			}
 		}
 	}
-	return worker.Counters{
+	return runtime.Counters{
 		CPU:              time.Duration(number(read("cpuacct", "cpuacct.usage"))),
 		CPUUser:          time.Duration(ticks["user"]) * clockTick,
 		CPUSystem:        time.Duration(ticks["system"]) * clockTick,
@@ -77,7 +77,7 @@ func countersV1(read cgroupReader) worker.Counters {
 	}
 }
 
-func countersV2(read cgroupReader) worker.Counters {
+func countersV2(read cgroupReader) runtime.Counters {
 	cpu, memory := parseStat(read("", "cpu.stat")), parseStat(read("", "memory.stat"))
 	used := number(read("", "memory.current"))
 	var disks diskTable
@@ -91,7 +91,7 @@ func countersV2(read cgroupReader) worker.Counters {
 			}
 		}
 	}
-	return worker.Counters{
+	return runtime.Counters{
 		CPU:              time.Duration(cpu["usage_usec"]) * time.Microsecond,
 		CPUUser:          time.Duration(cpu["user_usec"]) * time.Microsecond,
 		CPUSystem:        time.Duration(cpu["system_usec"]) * time.Microsecond,
@@ -118,7 +118,7 @@ func parseStat(text string) map[string]int64 {
 	return out
 }
 
-type diskTable []worker.DiskCounters
+type diskTable []runtime.DiskCounters
 
 // set records one counter of the device MAJOR:MINOR. Devices without any I/O are omitted.
 func (t *diskTable) set(device, key, text string) {
@@ -126,10 +126,10 @@ func (t *diskTable) set(device, key, text string) {
 	if value == 0 {
 		return
 	}
-	i := slices.IndexFunc(*t, func(d worker.DiskCounters) bool { return d.Device == device })
+	i := slices.IndexFunc(*t, func(d runtime.DiskCounters) bool { return d.Device == device })
 	if i < 0 {
 		major, minor, _ := strings.Cut(device, ":")
-		i, *t = len(*t), append(*t, worker.DiskCounters{Device: device, Major: number(major), Minor: number(minor)})
+		i, *t = len(*t), append(*t, runtime.DiskCounters{Device: device, Major: number(major), Minor: number(minor)})
 	}
 	d := &(*t)[i]
 	switch key {
@@ -148,15 +148,15 @@ func (t *diskTable) set(device, key, text string) {
 const maxInterfaces = 32
 
 // parseInterfaces parses /proc/PID/net/dev, omitting the loopback interface.
-func parseInterfaces(table string) []worker.InterfaceCounters {
-	var out []worker.InterfaceCounters
+func parseInterfaces(table string) []runtime.InterfaceCounters {
+	var out []runtime.InterfaceCounters
 	for line := range strings.Lines(table) {
 		name, rest, _ := strings.Cut(strings.TrimLeft(line, " "), ":")
 		f := strings.Fields(rest)
 		if name == "lo" || len(f) < 12 || len(out) == maxInterfaces || !utf8.ValidString(name) {
 			continue
 		}
-		out = append(out, worker.InterfaceCounters{
+		out = append(out, runtime.InterfaceCounters{
 			Name:    name,
 			RxBytes: number(f[0]), RxPackets: number(f[1]), RxErrors: number(f[2]), RxDropped: number(f[3]),
 			TxBytes: number(f[8]), TxPackets: number(f[9]), TxErrors: number(f[10]), TxDropped: number(f[11]),

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 func TestCountersFromProcesses(t *testing.T) {
@@ -27,10 +27,10 @@ func TestCountersFromProcesses(t *testing.T) {
 }
 
 func TestCountersOfBothCgroupVersions(t *testing.T) {
-	want := worker.Counters{
+	want := runtime.Counters{
 		CPU: 3 * time.Second, CPUUser: 2 * time.Second, CPUSystem: time.Second, CPUThrottled: time.Millisecond,
 		Periods: 9, ThrottledPeriods: 4, Memory: 1000, WorkingSet: 700, RSS: 500, Cache: 400, OOMKills: 1, Threads: 7,
-		Disks: []worker.DiskCounters{
+		Disks: []runtime.DiskCounters{
 			{Device: "8:16", Major: 8, Minor: 16, ReadBytes: 10, WriteBytes: 20, Reads: 1, Writes: 2},
 		},
 	}

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // processIO estimates a container's disk I/O from its processes. Recent kernels leave the blkio
 // counters of cgroup v1 empty unless a device is throttled.
 type processIO struct {
 	mu          sync.Mutex
-	last, total worker.DiskCounters
+	last, total runtime.DiskCounters
 }
 
 // countsBlockIO reports whether cgroup v1 has counted any I/O on this machine.
@@ -22,10 +22,10 @@ var countsBlockIO = sync.OnceValue(func() bool {
 
 // sample returns the bytes read and written so far, without a device. A parent inherits the counts
 // of its children, but those of an exec disappear with it, so decreases are ignored.
-func (p *processIO) sample(pids []int) worker.DiskCounters {
+func (p *processIO) sample(pids []int) runtime.DiskCounters {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var now worker.DiskCounters
+	var now runtime.DiskCounters
 	for _, pid := range pids {
 		text, _ := readWhole("/proc/" + strconv.Itoa(pid) + "/io") // the process may have exited
 		stat := parseStat(string(text))

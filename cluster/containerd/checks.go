@@ -19,7 +19,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // A command through runc costs about 100 ms of CPU. Repeated health checks therefore go through a resident helper in
@@ -43,13 +43,13 @@ const (
 var errNoHelper = errors.New("the health check helper is not available")
 
 // checkHelperMount returns the mount of the helper, if the container has a health check and can afford it.
-func checkHelperMount(c *worker.ContainerSpec, img *worker.ImageConfig, h host) []specs.Mount {
+func checkHelperMount(c *runtime.ContainerSpec, img *runtime.ImageConfig, h host) []specs.Mount {
 	limits := &c.Spec.Resources
 	switch {
 	case c.Spec.Health == nil && img.Health == nil, c.Spec.Health != nil && c.Spec.Health.Disabled,
 		limits.Memory > 0 && limits.Memory < minHelperMemory, limits.Pids > 0 && limits.Pids < minHelperPids,
 		c.Spec.SeccompDigest() != "", c.Spec.Runtime != "",
-		slices.ContainsFunc(c.Mounts, func(m worker.HostMount) bool { return path.Join("/", m.Target) == "/dev" }):
+		slices.ContainsFunc(c.Mounts, func(m runtime.HostMount) bool { return path.Join("/", m.Target) == "/dev" }):
 		return nil
 	}
 	options := []string{"bind", "ro", "rprivate"}
@@ -69,7 +69,7 @@ type checkHelper struct {
 }
 
 // checkWithHelper runs a repeated command. With errNoHelper, it has no result and should be run through runc.
-func (r *Runtime) checkWithHelper(ctx context.Context, id string, req worker.ExecRequest) (int, error) {
+func (r *Runtime) checkWithHelper(ctx context.Context, id string, req runtime.ExecRequest) (int, error) {
 	if req.Interval <= 0 || req.Interval > maxHelperInterval || req.Timeout <= 0 ||
 		req.User != "" || req.WorkingDir != "" || req.TTY || req.Stdin != nil || len(req.Env) > 0 {
 		return 0, errNoHelper
@@ -158,8 +158,8 @@ func (r *Runtime) startHelper(ctx context.Context, id string, h *checkHelper) er
 		defer pipes.close()
 		defer stop()
 		defer context.AfterFunc(r.closed, stop)()
-		x := &execution{id: checkHelperID, req: worker.ExecRequest{Command: own.Args}, attach: pipes.attach}
-		x.started = r.execs.recorder(id, worker.OriginHealthCheck)
+		x := &execution{id: checkHelperID, req: runtime.ExecRequest{Command: own.Args}, attach: pipes.attach}
+		x.started = r.execs.recorder(id, runtime.OriginHealthCheck)
 		_, _ = x.run(lasting, task, &own, "") // runc reports the cause to the fallback
 	}()
 	h.process, h.pipes = spec.Process, pipes
@@ -187,7 +187,7 @@ func removeStaleHelper(ctx context.Context, task client.Task) error {
 }
 
 // ask sends one request. The helper enforces the deadline, so that it outlives a check that times out.
-func (h *checkHelper) ask(ctx context.Context, req worker.ExecRequest) (result, output string, err error) {
+func (h *checkHelper) ask(ctx context.Context, req runtime.ExecRequest) (result, output string, err error) {
 	timeout := req.Timeout
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = min(timeout, time.Until(deadline))

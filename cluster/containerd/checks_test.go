@@ -15,13 +15,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func (n *node) check(id string, interval, timeout time.Duration, command ...string) (int, string, error) {
 	var out strings.Builder
-	code, err := n.Exec(n.ctx, id, worker.ExecRequest{
+	code, err := n.Exec(n.ctx, id, runtime.ExecRequest{
 		Command: command, Stdout: &out, Stderr: &out, Timeout: timeout, Interval: interval,
 	})
 	return code, out.String(), err
@@ -100,7 +100,7 @@ func TestCheckHelperSurvivesFaults(t *testing.T) {
 		t.Errorf("a check that hangs gave %v", err)
 	}
 	n.until("the check to be killed", func() bool { return len(n.processesOf("c", "777")) == 0 })
-	if _, _, err := n.check("c", time.Second, patience, "missing"); !errors.Is(err, worker.ErrPermanent) {
+	if _, _, err := n.check("c", time.Second, patience, "missing"); !errors.Is(err, runtime.ErrPermanent) {
 		t.Errorf("a missing program gave %v", err)
 	}
 	if _, out, _ := n.check("c", time.Second, patience, "/app", "echo", strings.Repeat("x", 100_000)+"end"); len(out) < 4096 ||
@@ -118,7 +118,7 @@ func TestCheckHelperSurvivesFaults(t *testing.T) {
 	n.until("a new helper", func() bool { return passes("again") != stale })
 
 	n.must(n.Stop(n.ctx, "c", "SIGKILL", patience))
-	if _, _, err := n.check("c", time.Second, patience, "/app", "true"); !errors.Is(err, worker.ErrNotFound) {
+	if _, _, err := n.check("c", time.Second, patience, "/app", "true"); !errors.Is(err, runtime.ErrNotFound) {
 		t.Errorf("a check of a stopped container gave %v", err)
 	}
 }
@@ -156,15 +156,15 @@ func TestIdleCheckHelperHoldsLittle(t *testing.T) {
 }
 
 func TestSmallContainersGetNoCheckHelper(t *testing.T) {
-	img := &worker.ImageConfig{Health: &manifest.Health{}}
-	if checkHelperMount(&worker.ContainerSpec{}, img, host{}) == nil {
+	img := &runtime.ImageConfig{Health: &manifest.Health{}}
+	if checkHelperMount(&runtime.ContainerSpec{}, img, host{}) == nil {
 		t.Error("an image's health check gets no helper")
 	}
-	for name, c := range map[string]worker.ContainerSpec{
+	for name, c := range map[string]runtime.ContainerSpec{
 		"few pids":       {Spec: manifest.Container{Resources: manifest.Resources{Pids: 10}}},
 		"little memory":  {Spec: manifest.Container{Resources: manifest.Resources{Memory: 16 << 20}}},
 		"disabled check": {Spec: manifest.Container{Health: &manifest.Health{Disabled: true}}},
-		"the host's dev": {Mounts: []worker.HostMount{{Type: "bind", Source: "/dev", Target: "/dev/"}}},
+		"the host's dev": {Mounts: []runtime.HostMount{{Type: "bind", Source: "/dev", Target: "/dev/"}}},
 	} {
 		if checkHelperMount(&c, img, host{}) != nil {
 			t.Errorf("a container with %s gets a helper", name)
@@ -188,7 +188,7 @@ func TestRelabel(t *testing.T) {
 	label := func(h host, service, option string) string {
 		source := t.TempDir()
 		file := filepath.Join(source, "file")
-		c := &worker.ContainerSpec{Service: service, Mounts: []worker.HostMount{
+		c := &runtime.ContainerSpec{Service: service, Mounts: []runtime.HostMount{
 			{Type: "bind", Source: source, Options: []string{option}},
 		}}
 		if err := errors.Join(os.WriteFile(file, nil, 0o600), h.relabel(c)); err != nil {
@@ -225,7 +225,7 @@ func TestCanceledCheckFinishes(t *testing.T) {
 		}
 		cancel()
 	}()
-	req := worker.ExecRequest{Command: []string{"/app", "sleep", "0.6543"}, Timeout: patience, Interval: time.Second}
+	req := runtime.ExecRequest{Command: []string{"/app", "sleep", "0.6543"}, Timeout: patience, Interval: time.Second}
 	if code, err := n.Exec(ctx, "c", req); code != 0 || err != nil {
 		t.Errorf("the check was killed: %d, %v", code, err)
 	}

@@ -17,8 +17,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
-	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/image"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -121,11 +121,11 @@ func TestOwnSeccompProfileHolds(t *testing.T) {
 	}
 	s := n.spec("bad")
 	s.Spec.SecurityOpt, s.Seccomp = []string{manifest.SeccompDenies + "sha256:00"}, lab.keeper
-	if err := n.Create(n.ctx, s); !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "the seccomp profile") {
+	if err := n.Create(n.ctx, s); !errors.Is(err, runtime.ErrPermanent) || !strings.Contains(fmt.Sprint(err), "the seccomp profile") {
 		t.Errorf("a profile that is none: %v", err)
 	}
 	s.Seccomp = file + ".gone"
-	if err := n.Create(n.ctx, s); err == nil || errors.Is(err, worker.ErrPermanent) {
+	if err := n.Create(n.ctx, s); err == nil || errors.Is(err, runtime.ErrPermanent) {
 		t.Errorf("a profile that is not there: %v, want a passing error", err)
 	}
 }
@@ -136,7 +136,7 @@ func TestReadOnlyRootLeavesItsMountsWritable(t *testing.T) {
 	volume := t.TempDir()
 	s := n.spec("app", "sh", "-c", "touch /x; touch /data/x; touch /volume/x && echo volume; touch /scratch/x && echo scratch; touch /ro/x")
 	s.Spec.ReadOnly = true
-	s.Mounts = []worker.HostMount{
+	s.Mounts = []runtime.HostMount{
 		{Type: "bind", Source: volume, Target: "/volume", Options: []string{"rw"}},
 		{Type: "bind", Source: volume, Target: "/ro", Options: []string{"ro"}},
 		{Type: "tmpfs", Target: "/scratch"},
@@ -173,7 +173,7 @@ func TestReadOnlyWithWhatIsMountedBelow(t *testing.T) {
 		refused int
 	}{{"default", true, []string{"rbind", "ro"}, 2}, {"slave", true, []string{"rbind", "ro", "rslave"}, 2}, {"demanded", false, []string{"rbind", "ro", "rro"}, 2}, {"writable", false, []string{"rbind", "ro"}, 1}} {
 		s := n.spec(test.id, "sh", "-c", "touch /host/x; touch /host/disk/x; touch /host/own/x && echo written")
-		s.Mounts = []worker.HostMount{{Type: "bind", Source: dir, Target: "/host", Options: test.options, ReadOnlyBelow: test.below, Real: true},
+		s.Mounts = []runtime.HostMount{{Type: "bind", Source: dir, Target: "/host", Options: test.options, ReadOnlyBelow: test.below, Real: true},
 			{Type: "bind", Source: own, Target: "/host/own", Options: []string{"rbind", "rw"}}}
 		out := n.output(s)
 		if got := strings.Count(out, "read-only file system"); got != test.refused || !strings.Contains(out, "written") {
@@ -188,12 +188,12 @@ func TestTmpfsModeWinsOverTheImages(t *testing.T) {
 	n := newNode(t)
 	s := n.spec("app", "sh", "-c", "touch /narrow/x && ls -d /narrow; ls /narrow")
 	s.Spec.User = "app"
-	s.Mounts = []worker.HostMount{{Type: "tmpfs", Target: "/narrow", Options: []string{"mode=1777", "size=1m"}}}
+	s.Mounts = []runtime.HostMount{{Type: "tmpfs", Target: "/narrow", Options: []string{"mode=1777", "size=1m"}}}
 	if out := n.output(s); strings.Contains(out, "denied") || !strings.Contains(out, "x") {
 		t.Errorf("output:\n%s", out)
 	}
 	s = n.spec("kept", "info")
-	s.Mounts = []worker.HostMount{{Type: "tmpfs", Target: "/narrow", Options: []string{"size=1m", "exec"}}}
+	s.Mounts = []runtime.HostMount{{Type: "tmpfs", Target: "/narrow", Options: []string{"size=1m", "exec"}}}
 	mount := ""
 	for line := range strings.Lines(n.facts(s)["mount"]) {
 		if strings.Contains(line, " /narrow ") {
@@ -212,7 +212,7 @@ func TestEmptyVolumeIsFilledFromTheImage(t *testing.T) {
 	n.must(os.WriteFile(filepath.Join(used, "mine"), []byte("mine"), 0o600))
 	s := n.spec("app", "sh", "-c", "cat /data/hello; ls /data; touch /data/new")
 	s.Spec.User = "app"
-	s.Mounts = []worker.HostMount{
+	s.Mounts = []runtime.HostMount{
 		{Type: "bind", Source: volume, Target: "/data", CopyUp: true},
 		{Type: "bind", Source: used, Target: "/way", CopyUp: true},
 	}
@@ -262,10 +262,10 @@ func TestTerminalAndEndlessInput(t *testing.T) {
 		open := n.spec(fmt.Sprint("open", init), "cat")
 		open.Spec.StdinOpen, open.Spec.Init = true, init
 		n.start(open)
-		if _, err := n.Exec(n.ctx, open.ID, worker.ExecRequest{Command: []string{"/app", "true"}}); err != nil {
+		if _, err := n.Exec(n.ctx, open.ID, runtime.ExecRequest{Command: []string{"/app", "true"}}); err != nil {
 			t.Fatal(err)
 		}
-		if c := n.get(open.ID); c.Phase != worker.Running {
+		if c := n.get(open.ID); c.Phase != runtime.Running {
 			t.Errorf("init %v: cat with an open input ended: %+v", init, c)
 		}
 	}
@@ -282,7 +282,7 @@ func TestInitReapsAndPassesSignalsOn(t *testing.T) {
 	s.Spec.Init = true
 	n.start(s)
 	var out bytes.Buffer
-	if _, err := n.Exec(n.ctx, "app", worker.ExecRequest{Command: []string{"/app", "cat", "/proc/1/cmdline"}, Stdout: &out}); err != nil {
+	if _, err := n.Exec(n.ctx, "app", runtime.ExecRequest{Command: []string{"/app", "cat", "/proc/1/cmdline"}, Stdout: &out}); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.HasPrefix(out.String(), keeperPath+"\x00init\x00") {
@@ -307,7 +307,7 @@ func TestInitReapsAndPassesSignalsOn(t *testing.T) {
 	b := n.spec("bare", "sleep", "600")
 	b.Image, b.Digest, b.Spec.Init, b.Spec.ReadOnly = bare, digest, true, true
 	n.start(b)
-	if c := n.get("bare"); c.Phase != worker.Running {
+	if c := n.get("bare"); c.Phase != runtime.Running {
 		t.Errorf("in an image without anything: %+v", c)
 	}
 }
@@ -341,21 +341,21 @@ func TestMistakesArePermanentAndSayTheWayOut(t *testing.T) {
 	n := newNode(t)
 	tests := []struct {
 		name, want string
-		set        func(*worker.ContainerSpec)
+		set        func(*runtime.ContainerSpec)
 	}{
-		{"missing", `no executable "/bin/nothing"`, func(s *worker.ContainerSpec) { s.Spec.Entrypoint = &[]string{"/bin/nothing"} }},
-		{"not on the path", `no executable "nothing"`, func(s *worker.ContainerSpec) { s.Spec.Entrypoint = &[]string{"nothing"} }},
-		{"not executable", "permission denied", func(s *worker.ContainerSpec) { s.Spec.Entrypoint = &[]string{"/etc/not-a-program"} }},
-		{"a directory", `"/data"`, func(s *worker.ContainerSpec) { s.Spec.Entrypoint = &[]string{"/data"} }},
-		{"no such user", `user "nobody-here"`, func(s *worker.ContainerSpec) { s.Spec.User = "nobody-here" }},
-		{"no such group", `group_add`, func(s *worker.ContainerSpec) { s.Spec.Groups = []string{"nogroup-here"} }},
-		{"no such capability", `"FLY"`, func(s *worker.ContainerSpec) { s.Spec.CapAdd = []string{"FLY"} }},
-		{"own profile", "profile.json", func(s *worker.ContainerSpec) { s.Spec.SecurityOpt = []string{"seccomp=profile.json"} }},
-		{"bad option", `"frobnicate"`, func(s *worker.ContainerSpec) { s.Spec.SecurityOpt = []string{"frobnicate"} }},
-		{"bad rule", "device_cgroup_rules", func(s *worker.ContainerSpec) { s.Spec.CgroupRules = []string{"x 1:3 rwm"} }},
-		{"other platform", "linux/s390x", func(s *worker.ContainerSpec) { s.Spec.Platform = "linux/s390x" }},
-		{"bad platform", `"///"`, func(s *worker.ContainerSpec) { s.Spec.Platform = "///" }},
-		{"user namespace", "user namespace", func(s *worker.ContainerSpec) { s.UserNS = "own" }},
+		{"missing", `no executable "/bin/nothing"`, func(s *runtime.ContainerSpec) { s.Spec.Entrypoint = &[]string{"/bin/nothing"} }},
+		{"not on the path", `no executable "nothing"`, func(s *runtime.ContainerSpec) { s.Spec.Entrypoint = &[]string{"nothing"} }},
+		{"not executable", "permission denied", func(s *runtime.ContainerSpec) { s.Spec.Entrypoint = &[]string{"/etc/not-a-program"} }},
+		{"a directory", `"/data"`, func(s *runtime.ContainerSpec) { s.Spec.Entrypoint = &[]string{"/data"} }},
+		{"no such user", `user "nobody-here"`, func(s *runtime.ContainerSpec) { s.Spec.User = "nobody-here" }},
+		{"no such group", `group_add`, func(s *runtime.ContainerSpec) { s.Spec.Groups = []string{"nogroup-here"} }},
+		{"no such capability", `"FLY"`, func(s *runtime.ContainerSpec) { s.Spec.CapAdd = []string{"FLY"} }},
+		{"own profile", "profile.json", func(s *runtime.ContainerSpec) { s.Spec.SecurityOpt = []string{"seccomp=profile.json"} }},
+		{"bad option", `"frobnicate"`, func(s *runtime.ContainerSpec) { s.Spec.SecurityOpt = []string{"frobnicate"} }},
+		{"bad rule", "device_cgroup_rules", func(s *runtime.ContainerSpec) { s.Spec.CgroupRules = []string{"x 1:3 rwm"} }},
+		{"other platform", "linux/s390x", func(s *runtime.ContainerSpec) { s.Spec.Platform = "linux/s390x" }},
+		{"bad platform", `"///"`, func(s *runtime.ContainerSpec) { s.Spec.Platform = "///" }},
+		{"user namespace", "user namespace", func(s *runtime.ContainerSpec) { s.UserNS = "own" }},
 	}
 	for _, test := range tests {
 		s := n.spec("app")
@@ -365,20 +365,20 @@ func TestMistakesArePermanentAndSayTheWayOut(t *testing.T) {
 			err = n.Start(n.ctx, s.ID)
 			n.must(n.Remove(n.ctx, s.ID))
 		}
-		if !errors.Is(err, worker.ErrPermanent) || !strings.Contains(fmt.Sprint(err), test.want) {
+		if !errors.Is(err, runtime.ErrPermanent) || !strings.Contains(fmt.Sprint(err), test.want) {
 			t.Errorf("%s: error %v, want a permanent one with %q", test.name, err, test.want)
 		}
 	}
 	// What is missing on the host may come back: no permanent error, but one that names it.
-	for want, set := range map[string]func(*worker.ContainerSpec){
-		"/no/such/place": func(s *worker.ContainerSpec) {
-			s.Mounts = []worker.HostMount{{Type: "bind", Source: "/no/such/place", Target: "/x"}}
+	for want, set := range map[string]func(*runtime.ContainerSpec){
+		"/no/such/place": func(s *runtime.ContainerSpec) {
+			s.Mounts = []runtime.HostMount{{Type: "bind", Source: "/no/such/place", Target: "/x"}}
 		},
-		"/dev/no-such-device": func(s *worker.ContainerSpec) { s.Spec.Devices = []manifest.Device{{Source: "/dev/no-such-device"}} },
+		"/dev/no-such-device": func(s *runtime.ContainerSpec) { s.Spec.Devices = []manifest.Device{{Source: "/dev/no-such-device"}} },
 	} {
 		s := n.spec("app")
 		set(&s)
-		if err := n.Create(n.ctx, s); err == nil || errors.Is(err, worker.ErrPermanent) || !strings.Contains(err.Error(), want) {
+		if err := n.Create(n.ctx, s); err == nil || errors.Is(err, runtime.ErrPermanent) || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v, want a passing one with %q", err, want)
 		}
 	}
@@ -519,7 +519,7 @@ func TestContainersAndLogsOutliveTheAgentAndContainerd(t *testing.T) {
 		return err == nil
 	})
 	after := n.get("talker")
-	if after.Phase != worker.Running || after.PID != before.PID || !after.StartedAt.Equal(before.StartedAt) ||
+	if after.Phase != runtime.Running || after.PID != before.PID || !after.StartedAt.Equal(before.StartedAt) ||
 		after.Labels["task"] != "shop/web.1.1" {
 		t.Errorf("adopted %+v, was %+v", after, before)
 	}
@@ -528,8 +528,8 @@ func TestContainersAndLogsOutliveTheAgentAndContainerd(t *testing.T) {
 	n.until("what ended meanwhile to be told of", func() bool {
 		c := n.get("short")
 		// containerd 2 may forget what ended while it was down, and its exit code with it.
-		forgotten := c.Phase == worker.Lost && !strings.HasPrefix(strings.TrimPrefix(version.Version, "v"), "1.")
-		return c.Phase == worker.Exited && c.ExitCode == 5 || forgotten
+		forgotten := c.Phase == runtime.Lost && !strings.HasPrefix(strings.TrimPrefix(version.Version, "v"), "1.")
+		return c.Phase == runtime.Exited && c.ExitCode == 5 || forgotten
 	})
 	n.must(n.Stop(ctx, "talker", "SIGKILL", patience))
 	n.must(n.Remove(ctx, "talker"))
@@ -574,7 +574,7 @@ func TestConnectionComesBack(t *testing.T) {
 	})
 	ready, broken := make(chan struct{}, 1), make(chan error, 1)
 	go func() {
-		broken <- n.Watch(ctx, func(worker.Event) {
+		broken <- n.Watch(ctx, func(runtime.Event) {
 			select {
 			case ready <- struct{}{}:
 			default:
@@ -585,7 +585,7 @@ func TestConnectionComesBack(t *testing.T) {
 	pid, err := sup.running()
 	n.must(err)
 	n.must(unix.Kill(pid, unix.SIGKILL))
-	if err := <-broken; !errors.Is(err, worker.ErrUnavailable) {
+	if err := <-broken; !errors.Is(err, runtime.ErrUnavailable) {
 		t.Errorf("the watch ended with %v, want unavailable", err)
 	}
 	// The supervisor starts it again.
@@ -598,7 +598,7 @@ func TestOpenSaysWhatIsMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Open(t.Context(), Options{Address: filepath.Join(t.TempDir(), "none.sock"), KeeperPath: keeper})
-	if !errors.Is(err, worker.ErrUnavailable) || !strings.Contains(err.Error(), "none.sock") {
+	if !errors.Is(err, runtime.ErrUnavailable) || !strings.Contains(err.Error(), "none.sock") {
 		t.Errorf("error %v, want unavailable with the socket's name", err)
 	}
 	for _, o := range []Options{{Address: "relative.sock", KeeperPath: keeper}, {KeeperPath: "/no/keeper"}} {
@@ -612,7 +612,7 @@ func TestExecTakesUserEnvironmentAndTerminal(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start(n.spec("app", "sleep", "600"))
-	run := func(req worker.ExecRequest) string {
+	run := func(req runtime.ExecRequest) string {
 		t.Helper()
 		var out bytes.Buffer
 		req.Stdout, req.Stderr = &out, &out
@@ -621,21 +621,21 @@ func TestExecTakesUserEnvironmentAndTerminal(t *testing.T) {
 		}
 		return out.String()
 	}
-	if out := run(worker.ExecRequest{Command: []string{"/app", "id"}, User: "app"}); out != "uid=1000 gid=1000 groups=44 1000\n" {
+	if out := run(runtime.ExecRequest{Command: []string{"/app", "id"}, User: "app"}); out != "uid=1000 gid=1000 groups=44 1000\n" {
 		t.Errorf("as app: %q", out)
 	}
-	if out := run(worker.ExecRequest{Command: []string{"/app", "sh", "-c", "env A; hostname"}, Env: []string{"A=b"}}); out != "b\napp\n" {
+	if out := run(runtime.ExecRequest{Command: []string{"/app", "sh", "-c", "env A; hostname"}, Env: []string{"A=b"}}); out != "b\napp\n" {
 		t.Errorf("environment: %q", out)
 	}
-	if out := run(worker.ExecRequest{Command: []string{"/app", "info", "cwd"}, WorkingDir: "/data"}); out != "cwd: /data\n" {
+	if out := run(runtime.ExecRequest{Command: []string{"/app", "info", "cwd"}, WorkingDir: "/data"}); out != "cwd: /data\n" {
 		t.Errorf("directory: %q", out)
 	}
 	sizes := make(chan [2]uint16, 1)
 	sizes <- [2]uint16{100, 40}
-	if out := run(worker.ExecRequest{Command: []string{"/app", "echo", "x"}, TTY: true, Resize: sizes}); out != "x\r\n" {
+	if out := run(runtime.ExecRequest{Command: []string{"/app", "echo", "x"}, TTY: true, Resize: sizes}); out != "x\r\n" {
 		t.Errorf("terminal: %q", out)
 	}
-	if _, err := n.Exec(n.ctx, "app", worker.ExecRequest{Command: []string{"/app", "id"}, User: "stranger"}); !errors.Is(err, worker.ErrPermanent) {
+	if _, err := n.Exec(n.ctx, "app", runtime.ExecRequest{Command: []string{"/app", "id"}, User: "stranger"}); !errors.Is(err, runtime.ErrPermanent) {
 		t.Errorf("unknown user: %v", err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(n.o.StateDir, "fifo", "*")); len(left) > 0 {
@@ -649,7 +649,7 @@ func TestCommandThatRunsOnce(t *testing.T) {
 	n := newNode(t)
 	n.start(n.spec("app", "sleep", "600"))
 	script := "echo begun; echo x >>/runs; sleep 1; echo more; exit 3"
-	req := worker.ExecRequest{Command: []string{"/app", "sh", "-c", script}, Once: "drain"}
+	req := runtime.ExecRequest{Command: []string{"/app", "sh", "-c", script}, Once: "drain"}
 	for _, ended := range []bool{false, true} {
 		ctx, cancel := context.WithCancel(n.ctx)
 		first := req
@@ -668,7 +668,7 @@ func TestCommandThatRunsOnce(t *testing.T) {
 		}
 	}
 	var out bytes.Buffer
-	if _, err := n.Exec(n.ctx, "app", worker.ExecRequest{Command: []string{"/app", "cat", "/runs"}, Stdout: &out}); err != nil || out.String() != "x\nx\n" {
+	if _, err := n.Exec(n.ctx, "app", runtime.ExecRequest{Command: []string{"/app", "cat", "/runs"}, Stdout: &out}); err != nil || out.String() != "x\nx\n" {
 		t.Errorf("two commands left %q, %v", out.String(), err)
 	}
 	req.Timeout = 100 * time.Millisecond
@@ -688,7 +688,7 @@ func TestFiftyAtOnce(t *testing.T) {
 	n := newNode(t)
 	n.ctx = t.Context() // an emulated machine takes minutes for them
 	const count = 50
-	specs := make([]worker.ContainerSpec, count)
+	specs := make([]runtime.ContainerSpec, count)
 	for i := range specs {
 		specs[i] = n.spec(fmt.Sprint("app", i), "sleep", "600")
 		specs[i].Spec.Resources = manifest.Resources{Memory: 64 << 20, Pids: 100}
@@ -702,7 +702,7 @@ func TestFiftyAtOnce(t *testing.T) {
 	list, err := n.List(n.ctx)
 	n.must(err)
 	for _, c := range list {
-		if c.Phase != worker.Running || c.Limits.Memory != 64<<20 {
+		if c.Phase != runtime.Running || c.Limits.Memory != 64<<20 {
 			t.Errorf("%+v", c)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // copyMark is a marker file that exists in a volume during copy-up. A volume that still has it after a crash is copied
@@ -125,7 +125,7 @@ func lockMark(volume *os.Root) (mark *os.File, interrupted bool, err error) {
 		}
 	}
 	mark.Close() // safe on a nil file
-	return nil, false, withKind(worker.ErrUnavailable, "another node is initializing the volume")
+	return nil, false, withKind(runtime.ErrUnavailable, "another node is initializing the volume")
 }
 
 func readDir(r *os.Root, dir string) ([]fs.DirEntry, error) {

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 func needRoot(t *testing.T) {
@@ -200,7 +200,7 @@ func TestAnotherMachineFillsTheVolume(t *testing.T) {
 	if err := unix.Flock(int(other.Fd()), unix.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
-	if err := copyUp(image, "/", volume); !errors.Is(err, worker.ErrUnavailable) {
+	if err := copyUp(image, "/", volume); !errors.Is(err, runtime.ErrUnavailable) {
 		t.Errorf("got %v, want an error that passes", err)
 	}
 	if b, err := os.ReadFile(file); string(b) != "of the ima" {
@@ -222,10 +222,10 @@ func TestDirectoryOfTheHostIsFilled(t *testing.T) {
 	dir, secret := t.TempDir(), t.TempDir()
 	link := filepath.Join(dir, "link")
 	n.must(os.Symlink(secret, link))
-	on := func(id, source string) worker.ContainerSpec {
+	on := func(id, source string) runtime.ContainerSpec {
 		s := n.spec(id, "sh", "-c", "cat /data/hello; touch /data/"+id)
 		s.Spec.User = "app"
-		s.Mounts = []worker.HostMount{{Type: "bind", Source: source, Target: "/data", Real: true, CopyUp: true}}
+		s.Mounts = []runtime.HostMount{{Type: "bind", Source: source, Target: "/data", Real: true, CopyUp: true}}
 		return s
 	}
 	empty := filepath.Join(dir, "empty")

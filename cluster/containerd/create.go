@@ -22,13 +22,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
-	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Create implements [worker.Runtime]. The image must be on the node: see Ensure. A create that fails leaves nothing behind.
-func (r *Runtime) Create(ctx context.Context, spec worker.ContainerSpec) error {
+// Create implements [runtime.Runtime]. The image must be on the node: see Ensure. A create that fails leaves nothing behind.
+func (r *Runtime) Create(ctx context.Context, spec runtime.ContainerSpec) error {
 	ctx = r.in(ctx)
 	if spec.Cgroup == "" {
 		spec.Cgroup = path.Join(r.o.CgroupParent, spec.ID)
@@ -79,7 +79,7 @@ func (r *Runtime) Create(ctx context.Context, spec worker.ContainerSpec) error {
 
 // create reports whether the container has a record, even after an error. It calls joined once the container is in its
 // shim.
-func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *imageFacts, oci *specs.Spec, joined func(made bool)) (recorded bool, err error) {
+func (r *Runtime) create(ctx context.Context, spec *runtime.ContainerSpec, img *imageFacts, oci *specs.Spec, joined func(made bool)) (recorded bool, err error) {
 	leave, err := r.acquireRuncSlot(ctx)
 	if err != nil {
 		return false, fmt.Errorf("create container %s: %w", spec.ID, err)
@@ -153,7 +153,7 @@ func (r *Runtime) create(ctx context.Context, spec *worker.ContainerSpec, img *i
 
 // output returns the container's output pipes, which the keeper reads. A terminal needs a reader even if logging is
 // off.
-func (r *Runtime) output(ctx context.Context, spec *worker.ContainerSpec) (*tasklog.Output, error) {
+func (r *Runtime) output(ctx context.Context, spec *runtime.ContainerSpec) (*tasklog.Output, error) {
 	if spec.Pipes.Stdout != "" {
 		return &tasklog.Output{Stdout: spec.Pipes.Stdout, Stderr: spec.Pipes.Stderr}, nil
 	}
@@ -166,12 +166,12 @@ func (r *Runtime) output(ctx context.Context, spec *worker.ContainerSpec) (*task
 	}
 	out, err := tasklog.Offer(ctx, OutputDir(r.o.StateDir), spec.ID, dir, tasklog.Options{MaxSize: int64(l.MaxSize), MaxFiles: l.MaxFile}, spec.Spec.TTY)
 	if errors.Is(err, tasklog.ErrNoKeeper) {
-		err = withKind(worker.ErrUnavailable, "%v", err)
+		err = withKind(runtime.ErrUnavailable, "%v", err)
 	}
 	return out, err
 }
 
-// Start implements [worker.Runtime].
+// Start implements [runtime.Runtime].
 func (r *Runtime) Start(ctx context.Context, id string) error {
 	ctx = r.in(ctx)
 	leave, err := r.acquireRuncSlot(ctx)
@@ -201,7 +201,7 @@ func (r *Runtime) Start(ctx context.Context, id string) error {
 	return nil
 }
 
-// Stop implements [worker.Runtime]. An empty signal means SIGTERM. The signal is sent only once, because many programs
+// Stop implements [runtime.Runtime]. An empty signal means SIGTERM. The signal is sent only once, because many programs
 // abort their graceful shutdown at a second one. A repeated call, as after an agent restart, waits for the rest of the
 // grace period.
 func (r *Runtime) Stop(ctx context.Context, id string, sig string, grace time.Duration) error {
@@ -284,7 +284,7 @@ func (r *Runtime) Stop(ctx context.Context, id string, sig string, grace time.Du
 	}
 }
 
-// Signal implements [worker.Signaler].
+// Signal implements [runtime.Signaler].
 func (r *Runtime) Signal(ctx context.Context, id, sig string) error {
 	number, err := signal.ParseSignal(sig)
 	if err != nil {
@@ -313,7 +313,7 @@ func (r *Runtime) signal(ctx context.Context, id string, pid int, s syscall.Sign
 	return slices.Contains(openCgroup(rec.Labels[cgroupLabel], r.host.unified).processes(), pid) && unix.PidfdSendSignal(process, s, nil, 0) == nil
 }
 
-// Remove implements [worker.Runtime].
+// Remove implements [runtime.Runtime].
 func (r *Runtime) Remove(ctx context.Context, id string) error {
 	ctx = r.in(ctx)
 	r.shims.leave(id)
@@ -340,7 +340,7 @@ func (r *Runtime) Remove(ctx context.Context, id string) error {
 	return nil
 }
 
-// DiscardExit implements [worker.Stopper].
+// DiscardExit implements [runtime.Stopper].
 func (r *Runtime) DiscardExit(ctx context.Context, id string) error {
 	r.shims.leave(id)
 	return wrap(r.removeTask(r.in(ctx), id), "delete the process of container %s", id)
@@ -399,7 +399,7 @@ func (r *Runtime) kill(ctx context.Context, id string, status tasktypes.Status) 
 	return nil
 }
 
-// Update implements [worker.Inspector]. It removes the limits that are not set in limits.
+// Update implements [runtime.Inspector]. It removes the limits that are not set in limits.
 func (r *Runtime) Update(ctx context.Context, id string, limits manifest.Resources) error {
 	if err := r.host.checkLimits(&limits); err != nil {
 		return err
@@ -420,7 +420,7 @@ func (r *Runtime) Update(ctx context.Context, id string, limits manifest.Resourc
 	return wrap(err, "set limits of container %s", id)
 }
 
-// Resume implements [worker.Inspector]. Resuming what is not paused is no error.
+// Resume implements [runtime.Inspector]. Resuming what is not paused is no error.
 func (r *Runtime) Resume(ctx context.Context, id string) error {
 	ctx = r.in(ctx)
 	leave, err := r.acquireRuncSlot(ctx)

@@ -15,41 +15,41 @@ import (
 	"github.com/distribution/reference"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
-// Describe implements [worker.Images]. Nothing of the image is kept on the node.
-func (r *Runtime) Describe(ctx context.Context, ref, platform string) (worker.Image, error) {
+// Describe implements [runtime.Images]. Nothing of the image is kept on the node.
+func (r *Runtime) Describe(ctx context.Context, ref, platform string) (runtime.Image, error) {
 	n, err := named(ref)
 	if err != nil {
-		return worker.Image{}, err
+		return runtime.Image{}, err
 	}
 	match, err := matcher(platform)
 	if err != nil {
-		return worker.Image{}, err
+		return runtime.Image{}, err
 	}
 	ctx = r.in(ctx)
 	tried := lookUp + reference.FamiliarString(n)
 	remote, desc, err := r.resolveRemote(ctx, n)
 	if err != nil {
-		return worker.Image{}, err
+		return runtime.Image{}, err
 	}
 	img, _, err := readConfig(ctx, remote, desc, match)
 	switch {
 	case errdefs.IsFailedPrecondition(err):
-		return worker.Image{}, wrongContent(tried, n)
+		return runtime.Image{}, wrongContent(tried, n)
 	case errdefs.IsNotFound(err):
 		if no := noPlatform(ctx, remote, desc, n, platform, match); no != nil {
-			return worker.Image{}, no
+			return runtime.Image{}, no
 		}
 	}
 	if err != nil {
-		return worker.Image{}, r.registryError(ctx, err, tried, n)
+		return runtime.Image{}, r.registryError(ctx, err, tried, n)
 	}
 	if err := img.checkPlatform(n, platform, match); err != nil {
-		return worker.Image{}, err
+		return runtime.Image{}, err
 	}
-	return worker.Image{Ref: ref, Digest: desc.Digest.String(), Config: img.facts()}, nil
+	return runtime.Image{Ref: ref, Digest: desc.Digest.String(), Config: img.facts()}, nil
 }
 
 const lookUp = "look up image "
@@ -72,7 +72,7 @@ func (r *Runtime) resolveRemote(ctx context.Context, n reference.Named) (remoteD
 // Real images need less than a tenth of it.
 const maxPlatforms = 4 << 10
 
-// Platforms implements [worker.Images]. It includes the 64-bit platforms that can run the image's 32-bit variants.
+// Platforms implements [runtime.Images]. It includes the 64-bit platforms that can run the image's 32-bit variants.
 func (r *Runtime) Platforms(ctx context.Context, ref string) ([]string, error) {
 	n, err := named(ref)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/containerd/errdefs/pkg/errgrpc"
 	"google.golang.org/grpc/status"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // kindError is a message with one of package worker's error kinds.
@@ -24,7 +24,7 @@ func (e *kindError) Error() string        { return e.text }
 func (e *kindError) Is(target error) bool { return target == e.kind }
 
 func permanent(format string, args ...any) error {
-	return &kindError{text: fmt.Sprintf(format, args...), kind: worker.ErrPermanent}
+	return &kindError{text: fmt.Sprintf(format, args...), kind: runtime.ErrPermanent}
 }
 
 func withKind(kind error, format string, args ...any) error {
@@ -48,9 +48,9 @@ func wrap(err error, format string, args ...any) error {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded), errdefs.IsCanceled(err), errdefs.IsDeadlineExceeded(err):
 		return fmt.Errorf("%s: %w", tried, err)
 	case errdefs.IsNotFound(err):
-		return withKind(worker.ErrNotFound, "%s: %s", tried, plain(err))
+		return withKind(runtime.ErrNotFound, "%s: %s", tried, plain(err))
 	case errdefs.IsUnavailable(err):
-		return withKind(worker.ErrUnavailable, "%s: containerd is not responding: %s", tried, plain(err))
+		return withKind(runtime.ErrUnavailable, "%s: containerd is not responding: %s", tried, plain(err))
 	}
 	return fmt.Errorf("%s: %s", tried, plain(err))
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"google.golang.org/protobuf/types/known/anypb"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 func randomID() string { return strings.ToLower(rand.Text()) }
@@ -34,9 +34,9 @@ func resourcesAny(encoded []byte) *anypb.Any {
 	return &anypb.Any{TypeUrl: url, Value: encoded}
 }
 
-// Exec implements [worker.Inspector]. It returns after the command has exited and its output is written. It kills the
+// Exec implements [runtime.Inspector]. It returns after the command has exited and its output is written. It kills the
 // command when ctx ends or the timeout expires. A blocked read of Stdin may continue after that.
-func (r *Runtime) Exec(ctx context.Context, id string, req worker.ExecRequest) (int, error) {
+func (r *Runtime) Exec(ctx context.Context, id string, req runtime.ExecRequest) (int, error) {
 	ctx = r.in(ctx)
 	if len(req.Command) == 0 {
 		return 0, permanent("run a command in %s: the command is empty", id)
@@ -61,7 +61,7 @@ func (r *Runtime) Exec(ctx context.Context, id string, req worker.ExecRequest) (
 }
 
 // execProcess returns the container's process spec with the request's overrides.
-func (r *Runtime) execProcess(ctx context.Context, ctr client.Container, task client.Task, req worker.ExecRequest) (*specs.Process, error) {
+func (r *Runtime) execProcess(ctx context.Context, ctr client.Container, task client.Task, req runtime.ExecRequest) (*specs.Process, error) {
 	rec, err := ctr.Info(ctx, client.WithoutRefreshedMetadata)
 	if err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (r *Runtime) execProcess(ctx context.Context, ctr client.Container, task cl
 // execution is one command that runs in a container.
 type execution struct {
 	id    string // in containerd; random if empty
-	req   worker.ExecRequest
+	req   runtime.ExecRequest
 	tried string
 	// attach, if set, replaces the streams of the request.
 	attach cio.Creator
@@ -248,7 +248,7 @@ func (x *execution) failed(ctx context.Context, err error) error {
 		return fmt.Errorf("%s: %w", x.tried, why)
 	}
 	if errdefs.IsFailedPrecondition(native(err)) || strings.Contains(err.Error(), "cannot exec in a ") {
-		return withKind(worker.ErrNotFound, "%s: the container is not running", x.tried)
+		return withKind(runtime.ErrNotFound, "%s: the container is not running", x.tried)
 	}
 	return wrap(err, "%s", x.tried)
 }

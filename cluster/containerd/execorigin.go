@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // originRetention is how long the origin of a finished command is kept, for events that are still on their way.
@@ -18,17 +18,17 @@ type execProcess struct {
 // execOrigins remembers why each command was started in a container.
 type execOrigins struct{ byProcess sync.Map }
 
-func originOf(req worker.ExecRequest) worker.Origin {
+func originOf(req runtime.ExecRequest) runtime.Origin {
 	switch {
 	case req.ByOperator:
-		return worker.OriginOperator
+		return runtime.OriginOperator
 	case req.Interval > 0:
-		return worker.OriginHealthCheck
+		return runtime.OriginHealthCheck
 	}
-	return worker.OriginHook
+	return runtime.OriginHook
 }
 
-func (o *execOrigins) recorder(container string, origin worker.Origin) func(pid int) (ended func()) {
+func (o *execOrigins) recorder(container string, origin runtime.Origin) func(pid int) (ended func()) {
 	return func(pid int) func() {
 		key := execProcess{container, pid}
 		o.byProcess.Store(key, &origin)
@@ -37,9 +37,9 @@ func (o *execOrigins) recorder(container string, origin worker.Origin) func(pid 
 }
 
 // ExecOrigin returns why this agent started a process in a container, or "" if it did not.
-func (r *Runtime) ExecOrigin(container string, pid int) worker.Origin {
+func (r *Runtime) ExecOrigin(container string, pid int) runtime.Origin {
 	if origin, ok := r.execs.byProcess.Load(execProcess{container, pid}); ok {
-		return *origin.(*worker.Origin)
+		return *origin.(*runtime.Origin)
 	}
 	return ""
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // flights deduplicates concurrent calls with the same key, like singleflight. The work continues while any caller waits
@@ -80,7 +80,7 @@ func (f *flights) report(key string, done, total int64) {
 	if fl := f.active[key]; fl != nil {
 		for _, ctx := range fl.callers {
 			if ctx.Err() == nil {
-				worker.ReportProgress(ctx, done, total)
+				runtime.ReportProgress(ctx, done, total)
 			}
 		}
 	}

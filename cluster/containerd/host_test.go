@@ -11,7 +11,7 @@ import (
 	"github.com/containerd/containerd/v2/core/mount"
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 func mountForTest(t *testing.T, kind, options string) string {
@@ -29,7 +29,7 @@ func TestSharedBindJoinsTheHostPeerGroup(t *testing.T) {
 	n := newNode(t)
 	dir := mountForTest(t, "tmpfs", "")
 	s := n.spec("shared", "info")
-	s.Mounts = []worker.HostMount{{Type: "bind", Source: dir, Target: "/media", Options: []string{"rbind", "rshared"}}}
+	s.Mounts = []runtime.HostMount{{Type: "bind", Source: dir, Target: "/media", Options: []string{"rbind", "rshared"}}}
 	n.must(unix.Mount("", dir, "", unix.MS_PRIVATE, ""))
 	if err := n.Create(n.ctx, s); err == nil || !strings.Contains(err.Error(), "--make-shared "+dir) {
 		t.Fatalf("private source: %v", err)

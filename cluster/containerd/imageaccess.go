@@ -51,7 +51,7 @@ func (r *Runtime) sessionFor(ctx context.Context, n reference.Named, ref string)
 }
 
 // ExportLayout writes one platform of an image on this node to dir, as an OCI image layout. Layers that the node has
-// only in unpacked form come from the registry of ref, with the login of [worker.Puller].
+// only in unpacked form come from the registry of ref, with the login of [runtime.Puller].
 func (r *Runtime) ExportLayout(ctx context.Context, ref, dgst, platform, dir string) error {
 	ctx = r.in(ctx)
 	match, err := matcher(platform)

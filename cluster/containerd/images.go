@@ -25,7 +25,7 @@ import (
 	"github.com/opencontainers/image-spec/identity"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -40,7 +40,7 @@ type imageFacts struct {
 	key    imageKey
 	record string // name in containerd: repository@digest
 	chain  string // snapshot of all layers
-	config worker.ImageConfig
+	config runtime.ImageConfig
 
 	users *userFiles // nil until the first container needs it
 }
@@ -72,7 +72,7 @@ func matcher(platform string) (platforms.MatchComparer, error) {
 
 func platformName(platform string) string { return firstOf(platform, platforms.DefaultString()) }
 
-// Resolve implements [worker.Images]. A reference with a digest needs no registry.
+// Resolve implements [runtime.Images]. A reference with a digest needs no registry.
 func (r *Runtime) Resolve(ctx context.Context, ref, _ string) (string, error) {
 	n, err := named(ref)
 	if err != nil {
@@ -94,8 +94,8 @@ func (r *Runtime) Resolve(ctx context.Context, ref, _ string) (string, error) {
 	return desc.Digest.String(), nil
 }
 
-// Ensure implements [worker.Images]. Several callers of one image share one pull.
-func (r *Runtime) Ensure(ctx context.Context, ref, dgst, platform string) (worker.Image, error) {
+// Ensure implements [runtime.Images]. Several callers of one image share one pull.
+func (r *Runtime) Ensure(ctx context.Context, ref, dgst, platform string) (runtime.Image, error) {
 	return r.ensure(ctx, ref, dgst, platform, origin{resolver: r.resolver(ctx), hasAllLayers: true, failed: r.registryError})
 }
 
@@ -109,23 +109,23 @@ type origin struct {
 	failed func(ctx context.Context, err error, tried string, n reference.Named) error
 }
 
-func (r *Runtime) ensure(ctx context.Context, ref, dgst, platform string, from origin) (worker.Image, error) {
+func (r *Runtime) ensure(ctx context.Context, ref, dgst, platform string, from origin) (runtime.Image, error) {
 	n, err := named(ref)
 	if err != nil {
-		return worker.Image{}, err
+		return runtime.Image{}, err
 	}
 	d, err := digest.Parse(dgst)
 	if err != nil {
-		return worker.Image{}, permanent("image %s: digest %q: %v", ref, dgst, err)
+		return runtime.Image{}, permanent("image %s: digest %q: %v", ref, dgst, err)
 	}
 	ctx = r.in(ctx)
 	img, err := r.facts(ctx, ref, dgst, platform)
 	if err == nil {
-		if err = r.record(ctx, n, d); errors.Is(err, worker.ErrNotFound) { // it was removed externally
+		if err = r.record(ctx, n, d); errors.Is(err, runtime.ErrNotFound) { // it was removed externally
 			r.forget(img)
 		}
 	}
-	if errors.Is(err, worker.ErrNotFound) {
+	if errors.Is(err, runtime.ErrNotFound) {
 		key := dgst + " " + platformName(platform)
 		from.report = func(done, total int64) { r.flights.report(key, done, total) }
 		err = r.flights.do(ctx, key, func(ctx context.Context) error { return r.pull(r.in(ctx), n, d, platform, from) })
@@ -134,9 +134,9 @@ func (r *Runtime) ensure(ctx context.Context, ref, dgst, platform string, from o
 		}
 	}
 	if err != nil {
-		return worker.Image{}, err
+		return runtime.Image{}, err
 	}
-	return worker.Image{Ref: ref, Digest: dgst, Config: img.config}, nil
+	return runtime.Image{Ref: ref, Digest: dgst, Config: img.config}, nil
 }
 
 // pull downloads and unpacks an image.
@@ -154,7 +154,7 @@ func (r *Runtime) pull(ctx context.Context, n reference.Named, d digest.Digest, 
 		switch {
 		case errors.Is(err, syscall.ENOSPC):
 			r.releasePulls(ctx, func(other string) bool { return other == subject || r.flights.isIdle(other) })
-		case err == nil, errors.Is(err, worker.ErrPermanent):
+		case err == nil, errors.Is(err, runtime.ErrPermanent):
 			r.releasePulls(ctx, func(other string) bool { return other == subject })
 		}
 	}()
@@ -297,12 +297,12 @@ func mediaType(raw []byte) (string, error) {
 	return firstOf(head.MediaType, ocispec.MediaTypeImageManifest), nil
 }
 
-// Local implements [worker.Images].
-func (r *Runtime) Local(ctx context.Context, ref, platform string) (worker.Image, error) {
+// Local implements [runtime.Images].
+func (r *Runtime) Local(ctx context.Context, ref, platform string) (runtime.Image, error) {
 	ctx = r.in(ctx)
 	n, err := named(ref)
 	if err != nil {
-		return worker.Image{}, err
+		return runtime.Image{}, err
 	}
 	var dgst string
 	imported := false
@@ -311,18 +311,18 @@ func (r *Runtime) Local(ctx context.Context, ref, platform string) (worker.Image
 	} else {
 		rec, err := r.client.ImageService().Get(ctx, n.String())
 		if err != nil {
-			return worker.Image{}, wrap(err, "find image %s on this node", reference.FamiliarString(n))
+			return runtime.Image{}, wrap(err, "find image %s on this node", reference.FamiliarString(n))
 		}
 		dgst, imported = rec.Target.Digest.String(), rec.Labels[importedLabel] != ""
 	}
 	img, err := r.facts(ctx, ref, dgst, platform)
 	if err != nil {
-		return worker.Image{}, err
+		return runtime.Image{}, err
 	}
-	return worker.Image{Ref: ref, Digest: dgst, Config: img.config, Imported: imported}, nil
+	return runtime.Image{Ref: ref, Digest: dgst, Config: img.config, Imported: imported}, nil
 }
 
-// Import implements [worker.Images]. The references are in their long form. As with `docker load`, the archive may be compressed, by gzip or zstd.
+// Import implements [runtime.Images]. The references are in their long form. As with `docker load`, the archive may be compressed, by gzip or zstd.
 func (r *Runtime) Import(ctx context.Context, from io.Reader) ([]string, error) {
 	ctx = r.in(ctx)
 	// The content must live until it is unpacked and recorded, whatever happens to images of the same name meanwhile.
@@ -474,7 +474,7 @@ func (r *Runtime) facts(ctx context.Context, ref, dgst, platform string) (*image
 	}
 	missing := func(err error) error {
 		if errdefs.IsNotFound(err) {
-			return withKind(worker.ErrNotFound, "image %s (%s, %s) is not on this node", reference.FamiliarString(n), dgst, platformName(platform))
+			return withKind(runtime.ErrNotFound, "image %s (%s, %s) is not on this node", reference.FamiliarString(n), dgst, platformName(platform))
 		}
 		return wrap(err, "inspect image %s", reference.FamiliarString(n))
 	}
@@ -587,8 +587,8 @@ func (f *imageFile) checkPlatform(n reference.Named, platform string, match plat
 	return permanent("image %s is for %s, not for %s", reference.FamiliarString(n), platforms.Format(f.Platform), platformName(platform))
 }
 
-func (f *imageFile) facts() worker.ImageConfig {
-	c := worker.ImageConfig{
+func (f *imageFile) facts() runtime.ImageConfig {
+	c := runtime.ImageConfig{
 		User: f.Config.User, Entrypoint: f.Config.Entrypoint, Cmd: f.Config.Cmd, Env: f.Config.Env, WorkingDir: f.Config.WorkingDir,
 		StopSignal: f.Config.StopSignal,
 		Shell:      f.Config.Shell,
@@ -609,7 +609,7 @@ func (f *imageFile) facts() worker.ImageConfig {
 	return c
 }
 
-// Prune implements [worker.Images].
+// Prune implements [runtime.Images].
 func (r *Runtime) Prune(ctx context.Context, keep []string, before time.Time) ([]string, error) {
 	ctx = r.in(ctx)
 	used, err := r.containerDigests(ctx)

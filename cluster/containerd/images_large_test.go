@@ -8,14 +8,14 @@ import (
 	"io"
 	"io/fs"
 	"math/rand/v2"
-	"runtime"
+	goruntime "runtime"
 	"testing"
 
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 func fileEntry(name, text string) tar.Header {
@@ -34,7 +34,7 @@ func randomLayer(t *testing.T, seed string, size int) []byte {
 // classicArchive returns an image in the layout that `docker save` wrote before Docker 25.
 func classicArchive(t *testing.T, name string, layer []byte) io.Reader {
 	config := fmt.Sprintf(`{"os":"linux","architecture":%q,"rootfs":{"type":"layers","diff_ids":[%q]}}`,
-		runtime.GOARCH, digest.FromBytes(layer))
+		goruntime.GOARCH, digest.FromBytes(layer))
 	return bytes.NewReader(layerOf(t,
 		fileEntry("a/layer.tar", string(layer)),
 		fileEntry("c.json", config),
@@ -72,7 +72,7 @@ func TestLargeLayerIsImportedAndShared(t *testing.T) {
 		large++
 		for _, claimed := range []string{"", ocispec.MediaTypeImageLayer} {
 			desc := ocispec.Descriptor{Digest: info.Digest, Size: size, MediaType: claimed}
-			if _, err := content.ReadBlob(ctx, store, desc); !errors.Is(err, worker.ErrPermanent) {
+			if _, err := content.ReadBlob(ctx, store, desc); !errors.Is(err, runtime.ErrPermanent) {
 				t.Errorf("reading a large blob of type %q into memory: %v", claimed, err)
 			}
 		}

@@ -22,7 +22,7 @@ import (
 	"github.com/containerd/containerd/v2/pkg/archive/compression"
 	"github.com/opencontainers/go-digest"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/fixtures/image"
 	"github.com/gitopsd/gitopsd/fixtures/registry"
 )
@@ -59,7 +59,7 @@ func TestPullIsByDigestWithCredentialsAndOnce(t *testing.T) {
 	reg.ResetCounts()
 
 	_, err := n.Resolve(n.ctx, ref, "")
-	if !errors.Is(err, worker.ErrImageDenied) || !strings.Contains(err.Error(), "docker login "+host) {
+	if !errors.Is(err, runtime.ErrImageDenied) || !strings.Contains(err.Error(), "docker login "+host) {
 		t.Errorf("without a login: %v", err)
 	}
 	n.creds.files = []string{"/no/such/file", writeFile(t, fmt.Sprintf(`{"auths":{%q:{"auth":%q}}}`, host,
@@ -69,7 +69,7 @@ func TestPullIsByDigestWithCredentialsAndOnce(t *testing.T) {
 	if digest != img.Digest() {
 		t.Errorf("resolved to %s, want %s", digest, img.Digest())
 	}
-	if _, err := n.Local(n.ctx, ref, ""); !errors.Is(err, worker.ErrNotFound) {
+	if _, err := n.Local(n.ctx, ref, ""); !errors.Is(err, runtime.ErrNotFound) {
 		t.Errorf("before the pull: %v", err)
 	}
 	reg.ResetCounts()
@@ -131,7 +131,7 @@ func TestImageThatSomebodyRemoved(t *testing.T) {
 				n.must(n.client.ImageService().Delete(n.in(n.ctx), r.Name, images.SynchronousDelete()))
 			}
 		}
-		if err := n.Create(n.ctx, s); !errors.Is(err, worker.ErrNotFound) {
+		if err := n.Create(n.ctx, s); !errors.Is(err, runtime.ErrNotFound) {
 			t.Errorf("without its image: %v", err)
 		}
 	}
@@ -150,12 +150,12 @@ func TestRegistryFailuresAreToldApart(t *testing.T) {
 		kind error
 		want string
 	}{
-		{"no such tag", registry.Healthy, missing, worker.ErrImageMissing, "was not found"},
-		{"no such repository", registry.Healthy, host + "/nobody/nothing:1", worker.ErrImageMissing, "was not found"},
-		{"503", registry.Unavailable, ref, worker.ErrUnavailable, "503"},
-		{"429", registry.TooMany, ref, worker.ErrUnavailable, "rate limiting"},
-		{"reset", registry.Reset, ref, worker.ErrUnavailable, "is unreachable"},
-		{"nobody listens", registry.Healthy, "127.0.0.1:1/team/web:1", worker.ErrUnavailable, "is unreachable"},
+		{"no such tag", registry.Healthy, missing, runtime.ErrImageMissing, "was not found"},
+		{"no such repository", registry.Healthy, host + "/nobody/nothing:1", runtime.ErrImageMissing, "was not found"},
+		{"503", registry.Unavailable, ref, runtime.ErrUnavailable, "503"},
+		{"429", registry.TooMany, ref, runtime.ErrUnavailable, "rate limiting"},
+		{"reset", registry.Reset, ref, runtime.ErrUnavailable, "is unreachable"},
+		{"nobody listens", registry.Healthy, "127.0.0.1:1/team/web:1", runtime.ErrUnavailable, "is unreachable"},
 	}
 	for _, test := range tests {
 		reg.Fail(test.how)
@@ -192,7 +192,7 @@ func TestPlatformThatAnImageLacks(t *testing.T) {
 	_, other := n.image(workload)
 	n.collect(digest.Digest(other)) // as the end of another test does
 	for range 5 {
-		if _, err := n.Ensure(n.ctx, ref, img.Digest(), "linux/s390x"); !errors.Is(err, worker.ErrPermanent) ||
+		if _, err := n.Ensure(n.ctx, ref, img.Digest(), "linux/s390x"); !errors.Is(err, runtime.ErrPermanent) ||
 			!strings.Contains(err.Error(), "linux/amd64, linux/arm64") {
 			t.Fatalf("an index without the platform: %v", err)
 		}
@@ -201,7 +201,7 @@ func TestPlatformThatAnImageLacks(t *testing.T) {
 		t.Error(err)
 	}
 	ref, img = n.push(host, image.Spec{Name: "team/one:1", Bare: true, Platforms: []string{"linux/arm64"}})
-	if _, err := n.Ensure(n.ctx, ref, img.Digest(), "linux/amd64"); !errors.Is(err, worker.ErrPermanent) ||
+	if _, err := n.Ensure(n.ctx, ref, img.Digest(), "linux/amd64"); !errors.Is(err, runtime.ErrPermanent) ||
 		!strings.Contains(err.Error(), "linux/arm64") {
 		t.Errorf("a single image for another platform: %v", err)
 	}
@@ -250,7 +250,7 @@ func TestImageOfAnotherNode(t *testing.T) {
 			io.Closer
 		}{io.MultiReader(strings.NewReader("x"), piece), piece}, size, nil
 	}
-	if _, err := b.Take(b.ctx, ref, digest, "", torn); !errors.Is(err, worker.ErrUnavailable) || !strings.Contains(err.Error(), "from another node") {
+	if _, err := b.Take(b.ctx, ref, digest, "", torn); !errors.Is(err, runtime.ErrUnavailable) || !strings.Contains(err.Error(), "from another node") {
 		t.Errorf("other bytes than the digest's: %v", err)
 	}
 	b.all(4, func(int) error {
@@ -335,7 +335,7 @@ func TestPruneKeepsWhatIsUsed(t *testing.T) {
 	}
 	here(true, true, false, true)
 	n.must(n.Remove(n.ctx, "app"))
-	n.start(func() worker.ContainerSpec { s.ID = "again"; return s }())
+	n.start(func() runtime.ContainerSpec { s.ID = "again"; return s }())
 }
 
 func TestLogins(t *testing.T) {
@@ -458,7 +458,7 @@ func TestDescribeAsksForDocumentsOnly(t *testing.T) {
 	n := newNode(t)
 	reg, host := registry.Start(t, registry.Options{Username: "robot", Password: password})
 	ref, img := n.push(host, image.Spec{Name: "team/far:1", Bare: true, User: "1000:1000", Platforms: []string{"linux/amd64", "linux/arm64"}})
-	if _, err := n.Describe(n.ctx, ref, ""); !errors.Is(err, worker.ErrImageDenied) || !strings.Contains(err.Error(), "docker login "+host) {
+	if _, err := n.Describe(n.ctx, ref, ""); !errors.Is(err, runtime.ErrImageDenied) || !strings.Contains(err.Error(), "docker login "+host) {
 		t.Errorf("without a login: %v", err)
 	}
 	n.creds.files = []string{writeFile(t, fmt.Sprintf(`{"auths":{%q:{"username":"robot","password":%q}}}`, host, password))}
@@ -473,32 +473,32 @@ func TestDescribeAsksForDocumentsOnly(t *testing.T) {
 			t.Errorf("%d blobs were asked for, want the configuration alone", c.Blobs)
 		}
 	}
-	if _, err := n.Local(n.ctx, ref, ""); !errors.Is(err, worker.ErrNotFound) {
+	if _, err := n.Local(n.ctx, ref, ""); !errors.Is(err, runtime.ErrNotFound) {
 		t.Errorf("after it was described: %v", err)
 	}
 	if _, err := n.descriptor(n.in(n.ctx), digest.Digest(img.Digest())); err == nil {
 		t.Error("its index is on the node")
 	}
-	if _, err := n.Describe(n.ctx, ref, "linux/s390x"); !errors.Is(err, worker.ErrPermanent) || !strings.Contains(err.Error(), "linux/amd64, linux/arm64") {
+	if _, err := n.Describe(n.ctx, ref, "linux/s390x"); !errors.Is(err, runtime.ErrPermanent) || !strings.Contains(err.Error(), "linux/amd64, linux/arm64") {
 		t.Errorf("a platform that it lacks: %v", err)
 	}
 	reg.Fail(registry.Corrupt)
-	if _, err := n.Describe(n.ctx, ref, ""); !errors.Is(err, worker.ErrUnavailable) || !strings.Contains(err.Error(), "does not match its digest") {
+	if _, err := n.Describe(n.ctx, ref, ""); !errors.Is(err, runtime.ErrUnavailable) || !strings.Contains(err.Error(), "does not match its digest") {
 		t.Errorf("a configuration that is not what its digest says: %v", err)
 	}
 	reg.Fail(registry.Unavailable)
-	if _, err := n.Describe(n.ctx, ref, ""); !errors.Is(err, worker.ErrUnavailable) || !strings.Contains(err.Error(), "look up image "+ref+": registry "+host) {
+	if _, err := n.Describe(n.ctx, ref, ""); !errors.Is(err, runtime.ErrUnavailable) || !strings.Contains(err.Error(), "look up image "+ref+": registry "+host) {
 		t.Errorf("a registry that is down: %v", err)
 	}
-	if _, err := n.Describe(n.ctx, host+"/team/nothing:1", ""); !errors.Is(err, worker.ErrUnavailable) {
+	if _, err := n.Describe(n.ctx, host+"/team/nothing:1", ""); !errors.Is(err, runtime.ErrUnavailable) {
 		t.Errorf("a registry that is down: %v", err)
 	}
 	reg.Fail(registry.Healthy)
-	if _, err := n.Describe(n.ctx, host+"/team/nothing:1", ""); !errors.Is(err, worker.ErrImageMissing) || strings.Contains(err.Error(), password) {
+	if _, err := n.Describe(n.ctx, host+"/team/nothing:1", ""); !errors.Is(err, runtime.ErrImageMissing) || strings.Contains(err.Error(), password) {
 		t.Errorf("no such image: %v", err)
 	}
 	ref, _ = n.push(host, image.Spec{Name: "team/arm:1", Bare: true, Platforms: []string{"linux/arm64"}})
-	if _, err := n.Describe(n.ctx, ref, "linux/amd64"); !errors.Is(err, worker.ErrPermanent) || !strings.Contains(err.Error(), "is for linux/arm64") {
+	if _, err := n.Describe(n.ctx, ref, "linux/amd64"); !errors.Is(err, runtime.ErrPermanent) || !strings.Contains(err.Error(), "is for linux/arm64") {
 		t.Errorf("a single image for another platform: %v", err)
 	}
 }
@@ -534,15 +534,15 @@ func TestPlatformsOfAnImage(t *testing.T) {
 				t.Errorf("%s: %d requests, want %d", ref, c.Total, test.requests)
 			}
 		}
-		if _, err := n.Local(n.ctx, ref, ""); !errors.Is(err, worker.ErrNotFound) {
+		if _, err := n.Local(n.ctx, ref, ""); !errors.Is(err, runtime.ErrNotFound) {
 			t.Errorf("%s is on the node: %v", ref, err)
 		}
 	}
-	if _, err := n.Platforms(n.ctx, host+"/team/nothing:1"); !errors.Is(err, worker.ErrImageMissing) {
+	if _, err := n.Platforms(n.ctx, host+"/team/nothing:1"); !errors.Is(err, runtime.ErrImageMissing) {
 		t.Errorf("no such image: %v", err)
 	}
 	reg.Fail(registry.Unavailable)
-	if _, err := n.Platforms(n.ctx, host+"/team/many:1"); !errors.Is(err, worker.ErrUnavailable) {
+	if _, err := n.Platforms(n.ctx, host+"/team/many:1"); !errors.Is(err, runtime.ErrUnavailable) {
 		t.Errorf("a registry that is down: %v", err)
 	}
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/distribution/reference"
 	"github.com/opencontainers/go-digest"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
-var _ worker.ImageStore = (*Runtime)(nil)
+var _ runtime.ImageStore = (*Runtime)(nil)
 
-// ImageDir implements [worker.ImageStore].
+// ImageDir implements [runtime.ImageStore].
 func (r *Runtime) ImageDir() string { return r.root }
 
 // containerDigests returns the digests of the images that containers use.
@@ -31,8 +31,8 @@ func (r *Runtime) containerDigests(ctx context.Context) (map[string]bool, error)
 	return used, wrap(err, "list containers")
 }
 
-// StoredImages implements [worker.ImageStore].
-func (r *Runtime) StoredImages(ctx context.Context, withParts bool) ([]worker.StoredImage, error) {
+// StoredImages implements [runtime.ImageStore].
+func (r *Runtime) StoredImages(ctx context.Context, withParts bool) ([]runtime.StoredImage, error) {
 	ctx = r.in(ctx)
 	used, err := r.containerDigests(ctx)
 	if err != nil {
@@ -46,7 +46,7 @@ func (r *Runtime) StoredImages(ctx context.Context, withParts bool) ([]worker.St
 	for _, rec := range records {
 		byDigest[rec.Target.Digest] = append(byDigest[rec.Target.Digest], rec)
 	}
-	var all []worker.StoredImage
+	var all []runtime.StoredImage
 	for _, d := range slices.Sorted(maps.Keys(byDigest)) {
 		info, err := r.client.ContentStore().Info(ctx, d)
 		if err != nil && !errdefs.IsNotFound(err) {
@@ -56,7 +56,7 @@ func (r *Runtime) StoredImages(ctx context.Context, withParts bool) ([]worker.St
 		wasPulled := slices.ContainsFunc(slices.Collect(maps.Keys(info.Labels)), func(key string) bool {
 			return strings.HasPrefix(key, labels.LabelDistributionSource)
 		})
-		img := worker.StoredImage{Digest: d.String(), Imported: !wasPulled, HasContainer: used[d.String()]}
+		img := runtime.StoredImage{Digest: d.String(), Imported: !wasPulled, HasContainer: used[d.String()]}
 		for _, rec := range byDigest[d] {
 			name := rec.Name
 			if n, err := named(name); err == nil {
@@ -121,7 +121,7 @@ func (r *Runtime) measureLayers(ctx context.Context, key string, parts map[strin
 	return nil
 }
 
-// RemoveImage implements [worker.ImageStore].
+// RemoveImage implements [runtime.ImageStore].
 func (r *Runtime) RemoveImage(ctx context.Context, dgst string) (bool, error) {
 	ctx = r.in(ctx)
 	records, err := r.client.ImageService().List(ctx)
@@ -136,7 +136,7 @@ func (r *Runtime) RemoveImage(ctx context.Context, dgst string) (bool, error) {
 	return err == nil, err
 }
 
-// WritableSize implements [worker.ImageStore].
+// WritableSize implements [runtime.ImageStore].
 func (r *Runtime) WritableSize(ctx context.Context) (total int64, err error) {
 	ctx = r.in(ctx)
 	snapshotter := r.client.SnapshotService(r.o.Snapshotter)

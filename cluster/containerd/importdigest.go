@@ -6,15 +6,15 @@ import (
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/distribution/reference"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // ImportDigest is like [Runtime.Ensure], and marks the tag of ref as imported. Tasks then get this image, whatever
 // the tag names in the registry. A reference with a digest is only pulled.
-func (r *Runtime) ImportDigest(ctx context.Context, ref, dgst, platform string) (worker.Image, error) {
+func (r *Runtime) ImportDigest(ctx context.Context, ref, dgst, platform string) (runtime.Image, error) {
 	n, err := named(ref)
 	if err != nil {
-		return worker.Image{}, err
+		return runtime.Image{}, err
 	}
 	img, err := r.Ensure(ctx, ref, dgst, platform)
 	if _, isTagged := n.(reference.Tagged); err != nil || !isTagged {

@@ -19,9 +19,9 @@ import (
 
 	"github.com/containerd/containerd/api/services/tasks/v1"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
-	"github.com/gitopsd/gitopsd/cluster/worker"
-	"github.com/gitopsd/gitopsd/fixtures/conform/runtime"
+	conform "github.com/gitopsd/gitopsd/fixtures/conform/runtime"
 	"github.com/gitopsd/gitopsd/fixtures/image"
 	"github.com/gitopsd/gitopsd/fixtures/keeperlink"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
@@ -253,10 +253,10 @@ func (n *node) image(spec image.Spec) (ref, digest string) {
 	return refs[0], img.Digest()
 }
 
-func (n *node) spec(id string, command ...string) worker.ContainerSpec {
+func (n *node) spec(id string, command ...string) runtime.ContainerSpec {
 	n.t.Helper()
 	ref, digest := n.image(workload)
-	return worker.ContainerSpec{
+	return runtime.ContainerSpec{
 		ID: id, Image: ref, Digest: digest, Hostname: id, LogDir: filepath.Join(n.logs, id),
 		Spec: manifest.Container{Name: id, Image: ref, Command: &command},
 	}
@@ -269,13 +269,13 @@ func (n *node) must(err error) {
 	}
 }
 
-func (n *node) start(s worker.ContainerSpec) {
+func (n *node) start(s runtime.ContainerSpec) {
 	n.t.Helper()
 	n.must(n.Create(n.ctx, s))
 	n.must(n.Start(n.ctx, s.ID))
 }
 
-func (n *node) get(id string) worker.Container {
+func (n *node) get(id string) runtime.Container {
 	n.t.Helper()
 	list, err := n.List(n.ctx)
 	n.must(err)
@@ -285,7 +285,7 @@ func (n *node) get(id string) worker.Container {
 		}
 	}
 	n.t.Fatalf("container %s is not there", id)
-	return worker.Container{}
+	return runtime.Container{}
 }
 
 // until waits for a condition.
@@ -294,14 +294,14 @@ func (n *node) until(what string, cond func() bool) {
 	wait.Until(n.t, patience, what, cond)
 }
 
-func (n *node) exited(id string) worker.Container {
+func (n *node) exited(id string) runtime.Container {
 	n.t.Helper()
-	n.until(id+" to end", func() bool { return n.get(id).Phase == worker.Exited })
+	n.until(id+" to end", func() bool { return n.get(id).Phase == runtime.Exited })
 	return n.get(id)
 }
 
 // output runs a container to its end and returns what it wrote.
-func (n *node) output(s worker.ContainerSpec) string {
+func (n *node) output(s runtime.ContainerSpec) string {
 	n.t.Helper()
 	n.start(s)
 	n.exited(s.ID)
@@ -309,7 +309,7 @@ func (n *node) output(s worker.ContainerSpec) string {
 }
 
 // log returns a container's log so far. Removing the container makes it complete.
-func (n *node) log(s worker.ContainerSpec) string {
+func (n *node) log(s runtime.ContainerSpec) string {
 	n.t.Helper()
 	n.must(n.Remove(n.ctx, s.ID))
 	return n.logged(s.LogDir)
@@ -327,7 +327,7 @@ func (n *node) logged(dir string) string {
 }
 
 // facts runs the workload's `info` with a spec and returns its lines by key; keys that repeat are joined by newlines.
-func (n *node) facts(s worker.ContainerSpec) map[string]string {
+func (n *node) facts(s runtime.ContainerSpec) map[string]string {
 	n.t.Helper()
 	s.Spec.Command = &[]string{"info"}
 	m := map[string]string{}
@@ -349,10 +349,10 @@ func (n *node) pause(ctx context.Context, id string) error {
 func TestRuntimeKeepsItsContract(t *testing.T) {
 	t.Parallel()
 	needLab(t)
-	runtime.Run(t, func(t *testing.T) runtime.World {
+	conform.Run(t, func(t *testing.T) conform.World {
 		n := newNode(t)
 		ref, digest := n.image(workload)
-		return runtime.World{Runtime: n.Runtime, Images: n.Runtime, Inspector: n.Runtime, Image: ref, Digest: digest, Pause: n.pause}
+		return conform.World{Runtime: n.Runtime, Images: n.Runtime, Inspector: n.Runtime, Image: ref, Digest: digest, Pause: n.pause}
 	})
 }
 

@@ -9,14 +9,14 @@ import (
 	"github.com/containerd/containerd/v2/core/snapshots"
 	"github.com/containerd/errdefs"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // keptLayer is the value of gcRootLabel on a layer that outlives its container.
 const keptLayer = "kept"
 
-// LayerSize implements [worker.LayerSizer].
+// LayerSize implements [runtime.LayerSizer].
 func (r *Runtime) LayerSize(ctx context.Context, id string) (manifest.Bytes, error) {
 	if r.o.Snapshotter == "native" { // its snapshots include a copy of the image
 		return 0, errors.ErrUnsupported
@@ -33,7 +33,7 @@ func (r *Runtime) LayerSize(ctx context.Context, id string) (manifest.Bytes, err
 }
 
 // prepareLayer returns the root file system of a container: its kept layer if that exists, or else a new one.
-func (r *Runtime) prepareLayer(ctx context.Context, spec *worker.ContainerSpec, img *imageFacts) ([]mount.Mount, error) {
+func (r *Runtime) prepareLayer(ctx context.Context, spec *runtime.ContainerSpec, img *imageFacts) ([]mount.Mount, error) {
 	sn, labels := r.client.SnapshotService(r.o.Snapshotter), map[string]string{managedLabel: "true"}
 	if spec.Layer != "" {
 		labels[gcRootLabel] = keptLayer
@@ -68,7 +68,7 @@ func (r *Runtime) LayerDir(ctx context.Context, layer string) (string, error) {
 	return overlayOption(mounts, "upperdir"), nil
 }
 
-// RemoveLayer implements [worker.LayerKeeper].
+// RemoveLayer implements [runtime.LayerKeeper].
 func (r *Runtime) RemoveLayer(ctx context.Context, layer string) error {
 	if err := r.client.SnapshotService(r.o.Snapshotter).Remove(r.in(ctx), layer); !errdefs.IsNotFound(err) {
 		return wrap(err, "remove the writable layer %s", layer)

@@ -11,12 +11,12 @@ import (
 	"github.com/containerd/containerd/v2/core/mount"
 	"github.com/opencontainers/runtime-spec/specs-go"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // mounts lists what is mounted over the image: the system's file systems as in Docker, then the container's own mounts, outer ones first.
 // A mount of the container at the place of a system one replaces it.
-func mounts(c *worker.ContainerSpec, h host) []specs.Mount {
+func mounts(c *runtime.ContainerSpec, h host) []specs.Mount {
 	shm := int64(c.Spec.Resources.ShmSize)
 	if shm <= 0 {
 		shm = defaultShm
@@ -64,7 +64,7 @@ func mounts(c *worker.ContainerSpec, h host) []specs.Mount {
 
 func depth(p string) int { return strings.Count(path.Clean(p), "/") }
 
-func ownMount(m worker.HostMount) specs.Mount {
+func ownMount(m runtime.HostMount) specs.Mount {
 	out := specs.Mount{Destination: path.Join("/", m.Target), Type: m.Type, Source: m.Source}
 	if m.Type == "tmpfs" {
 		out.Source = "tmpfs"
@@ -114,13 +114,13 @@ func tmpfsMode(options []string) (mode uint32, ok bool) {
 	return 0, false
 }
 
-func isSharedMount(m worker.HostMount) bool {
+func isSharedMount(m runtime.HostMount) bool {
 	return m.Type == "bind" && (slices.Contains(m.Options, "shared") || slices.Contains(m.Options, "rshared"))
 }
 
 // rootPropagation returns the propagation of the container's root. With runc's default, rslave, a shared
 // bind mount would not propagate to the host.
-func rootPropagation(mounts []worker.HostMount) string {
+func rootPropagation(mounts []runtime.HostMount) string {
 	if slices.ContainsFunc(mounts, isSharedMount) {
 		return "shared"
 	}
@@ -128,7 +128,7 @@ func rootPropagation(mounts []worker.HostMount) string {
 }
 
 // checkSharedSources rejects shared propagation from a host mount that is not shared, as Docker does.
-func checkSharedSources(mounts []worker.HostMount) error {
+func checkSharedSources(mounts []runtime.HostMount) error {
 	for _, m := range mounts {
 		if !isSharedMount(m) {
 			continue

@@ -14,14 +14,14 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/console"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // This file starts and controls the processes of consoles. Unlike those of [Runtime.Exec], they outlive the call.
 
 // StartProcess starts a process with a name in a running container. It uses the pipes instead of the request's streams.
 func (r *Runtime) StartProcess(
-	ctx context.Context, container, name string, req worker.ExecRequest, pipes console.Pipes,
+	ctx context.Context, container, name string, req runtime.ExecRequest, pipes console.Pipes,
 ) (console.Process, error) {
 	ctx, cancel := cleanup(r.in(ctx))
 	defer cancel()

@@ -27,7 +27,7 @@ import (
 	"github.com/distribution/reference"
 	units "github.com/docker/go-units"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
@@ -63,7 +63,7 @@ func (r *Runtime) UseLogins(logins func(registry string) ([]byte, error)) {
 }
 
 // UseScopedLogins sets where the logins of single sources and stacks come from, in the format of [Runtime.UseLogins].
-// They take precedence over all others for the user that [worker.PullAs] names.
+// They take precedence over all others for the user that [runtime.PullAs] names.
 func (r *Runtime) UseScopedLogins(logins func(registry string, user team.Scope) ([]byte, error)) {
 	r.creds.mu.Lock()
 	defer r.creds.mu.Unlock()
@@ -183,7 +183,7 @@ func askHelper(name, host string) (string, string, error) {
 
 // wrongContent returns the error for registry content that fails digest verification.
 func wrongContent(tried string, n reference.Named) error {
-	return withKind(worker.ErrUnavailable, "%s: registry %s sent content that does not match its digest",
+	return withKind(runtime.ErrUnavailable, "%s: registry %s sent content that does not match its digest",
 		tried, reference.Domain(n))
 }
 
@@ -212,7 +212,7 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 	var untrusted *tls.CertificateVerificationError
 	var notTLS tls.RecordHeaderError
 	unavailable := func(format string, args ...any) error {
-		return withKind(worker.ErrUnavailable, "%s: %s", tried, fmt.Sprintf(format, args...))
+		return withKind(runtime.ErrUnavailable, "%s: %s", tried, fmt.Sprintf(format, args...))
 	}
 	switch {
 	case errors.As(err, &hold) && hold.status == http.StatusTooManyRequests:
@@ -232,9 +232,9 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, &notTLS):
 		return unavailable("registry %s does not use TLS; enable TLS there, or start gitopsd with --plain-http %[1]s", host)
 	case isDenial(err):
-		return withKind(worker.ErrImageDenied, "%s: registry %s denied access: %s", tried, host, r.explainDenial(ctx, err, n))
+		return withKind(runtime.ErrImageDenied, "%s: registry %s denied access: %s", tried, host, r.explainDenial(ctx, err, n))
 	case errdefs.IsNotFound(err) || code == http.StatusNotFound:
-		return withKind(worker.ErrImageMissing, "image %s was not found: its registry has no such image or tag",
+		return withKind(runtime.ErrImageMissing, "image %s was not found: its registry has no such image or tag",
 			reference.FamiliarString(n))
 	case code >= 500:
 		return unavailable("registry %s returned status %d", host, code)

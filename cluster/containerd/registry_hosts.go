@@ -24,7 +24,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/sirupsen/logrus"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
@@ -101,7 +101,7 @@ type registrySession struct {
 
 func (r *Runtime) resolver(ctx context.Context) *registrySession {
 	s := &registrySession{
-		runtime: r, user: worker.Puller(ctx), hosts: map[string][]docker.RegistryHost{}, sent: map[string]login{},
+		runtime: r, user: runtime.Puller(ctx), hosts: map[string][]docker.RegistryHost{}, sent: map[string]login{},
 	}
 	s.Resolver = docker.NewResolver(docker.ResolverOptions{Hosts: s.endpoints})
 	return s
@@ -185,7 +185,7 @@ func (s *registrySession) configure(host, scheme string) ([]docker.RegistryHost,
 		},
 	})(host)
 	if err = cmp.Or(err, invalid.err); err != nil {
-		return nil, withKind(worker.ErrUnavailable, "invalid configuration of registry %s: %v; fix the file", host, err)
+		return nil, withKind(runtime.ErrUnavailable, "invalid configuration of registry %s: %v; fix the file", host, err)
 	}
 	return hosts, nil
 }

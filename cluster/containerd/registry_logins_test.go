@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
 
@@ -67,7 +67,7 @@ func TestRejectedLoginFallsBack(t *testing.T) {
 					}
 					return config(c.source), nil
 				})
-				ctx, ref := worker.PullAs(t.Context(), team.Scope{Source: "apps", Stack: "shop"}), host+"/hostile/image:1"
+				ctx, ref := runtime.PullAs(t.Context(), team.Scope{Source: "apps", Stack: "shop"}), host+"/hostile/image:1"
 				_, pullErr := r.Platforms(ctx, ref)
 				_, listErr := r.Tags(ctx, ref)
 				want := strings.ReplaceAll(c.fails, "FILE", r.creds.files[0])

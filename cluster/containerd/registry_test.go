@@ -19,7 +19,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // registryClient returns a runtime that can query registries and has no containerd.
@@ -35,7 +35,7 @@ func imageProxy(t *testing.T, seed string, size int) (http.Handler, string) {
 
 func wantUnavailable(t *testing.T, err error, text string) {
 	t.Helper()
-	if !errors.Is(err, worker.ErrUnavailable) || !strings.Contains(err.Error(), text) {
+	if !errors.Is(err, runtime.ErrUnavailable) || !strings.Contains(err.Error(), text) {
 		t.Errorf("got %v, want ErrUnavailable with %q", err, text)
 	}
 }
@@ -126,7 +126,7 @@ func TestRegistryDenialNamesItsCause(t *testing.T) {
 	r := registryClient(RegistryOptions{})
 	wantDenied := func(err error, text string) {
 		t.Helper()
-		if !errors.Is(err, worker.ErrImageDenied) || !strings.Contains(err.Error(), text) || strings.Contains(err.Error(), password) {
+		if !errors.Is(err, runtime.ErrImageDenied) || !strings.Contains(err.Error(), text) || strings.Contains(err.Error(), password) {
 			t.Errorf("got %v, want ErrImageDenied with %q", err, text)
 		}
 	}
@@ -208,7 +208,7 @@ func TestStalledPullResumesOrEnds(t *testing.T) {
 }
 
 func TestUnreviewedImagesAvoidLinkLocalAddresses(t *testing.T) {
-	plan := worker.Unreviewed(t.Context())
+	plan := runtime.Unreviewed(t.Context())
 	for address, isRefused := range map[string]bool{"169.254.7.7:443": true, "[fe80::1%eth0]:443": true, "192.0.2.1:443": false} {
 		if err := checkAddress(plan, "tcp", address, nil); (err != nil) != isRefused {
 			t.Errorf("%s: got %v", address, err)

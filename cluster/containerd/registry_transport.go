@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/retryafter"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 const (
@@ -28,10 +28,10 @@ const (
 
 var registryDialer = &net.Dialer{Timeout: 10 * time.Second, KeepAlive: 30 * time.Second, ControlContext: checkAddress}
 
-// checkAddress implements [worker.Unreviewed]. It sees resolved addresses, also those of redirects and token servers.
+// checkAddress implements [runtime.Unreviewed]. It sees resolved addresses, also those of redirects and token servers.
 func checkAddress(ctx context.Context, _, address string, _ syscall.RawConn) error {
 	at, err := netip.ParseAddrPort(address)
-	if worker.IsUnreviewed(ctx) && (err != nil || at.Addr().Unmap().IsLinkLocalUnicast()) {
+	if runtime.IsUnreviewed(ctx) && (err != nil || at.Addr().Unmap().IsLinkLocalUnicast()) {
 		return errors.New("link-local addresses are not allowed")
 	}
 	return nil

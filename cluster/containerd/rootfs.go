@@ -17,7 +17,7 @@ import (
 	securejoin "github.com/cyphar/filepath-securejoin"
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 const mountPrefix = "mount-"
@@ -58,7 +58,7 @@ func unmount(dir string) error {
 // binds of those. The host therefore connects to any file server, whatever the container's networks. The container's
 // bind mounts keep the file systems mounted, so done can unmount them after creation, and no reference counting is
 // needed. After a crash, the next Open cleans up.
-func (r *Runtime) mountVolumes(ctx context.Context, spec *worker.ContainerSpec) (done func(), err error) {
+func (r *Runtime) mountVolumes(ctx context.Context, spec *runtime.ContainerSpec) (done func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, taskTime)
 	defer cancel()
 	var dirs []string
@@ -109,13 +109,13 @@ func (r *Runtime) mountVolumes(ctx context.Context, spec *worker.ContainerSpec) 
 }
 
 // sources returns the device and inode of each mount source that policy has checked, by target.
-func sources(mounts []worker.HostMount) (map[string]fileID, error) {
+func sources(mounts []runtime.HostMount) (map[string]fileID, error) {
 	out := map[string]fileID{}
 	for _, m := range mounts {
 		if !m.Real {
 			continue
 		}
-		f, err := worker.OpenReal(m.Source)
+		f, err := runtime.OpenReal(m.Source)
 		if err != nil {
 			return nil, fmt.Errorf("mount %s: %w", m.Target, err)
 		}
@@ -211,7 +211,7 @@ func (r *Runtime) withImage(ctx context.Context, chain string, fn func(root stri
 
 // prepareFiles changes the container's files before runc starts. It initializes volumes from the image. It also sets
 // the mode of each tmpfs mount point, because runc before 1.2 gives a tmpfs the mode of its mount point.
-func (r *Runtime) prepareFiles(spec *worker.ContainerSpec, rootfs []mount.Mount) error {
+func (r *Runtime) prepareFiles(spec *runtime.ContainerSpec, rootfs []mount.Mount) error {
 	var work []func(root string) error
 	for _, m := range spec.Mounts {
 		if m.CopyUp {
@@ -249,10 +249,10 @@ func (r *Runtime) prepareFiles(spec *worker.ContainerSpec, rootfs []mount.Mount)
 // inVolume calls fn with a path to the volume. For a host directory, the path is that of an open descriptor, so a
 // container cannot swap the directory. Permission errors there are only logged: the directory may be on a file server
 // or a file system without owners, and many programs work regardless.
-func (r *Runtime) inVolume(m worker.HostMount, fn func(volume string) error) error {
+func (r *Runtime) inVolume(m runtime.HostMount, fn func(volume string) error) error {
 	at := m.Source
 	if m.Real {
-		f, err := worker.OpenReal(m.Source)
+		f, err := runtime.OpenReal(m.Source)
 		if err != nil {
 			return fmt.Errorf("volume %s: %w", m.Source, err)
 		}

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // device makes a block device with an ext4 file system, gone with the test.
@@ -43,10 +43,10 @@ func TestVolumeWithAFileSystemOfItsOwn(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	dev := device(t)
-	on := func(id, access string, command ...string) worker.ContainerSpec {
+	on := func(id, access string, command ...string) runtime.ContainerSpec {
 		s := n.spec(id, command...)
-		s.Mounts = []worker.HostMount{{Type: "bind", Source: "sub/dir", Target: "/share", Options: []string{"rbind", access},
-			From: &worker.FileSystem{Type: "ext4", Device: dev, Options: []string{"rw", "noatime"}}}}
+		s.Mounts = []runtime.HostMount{{Type: "bind", Source: "sub/dir", Target: "/share", Options: []string{"rbind", access},
+			From: &runtime.FileSystem{Type: "ext4", Device: dev, Options: []string{"rw", "noatime"}}}}
 		return s
 	}
 	writer := on("writer", "rw", "sh", "-c", "touch /share/mine; sleep 600")
@@ -78,10 +78,10 @@ func TestALinkThatWasPutIntoAMount(t *testing.T) {
 	n.must(os.WriteFile(filepath.Join(secret, "file"), []byte("not yours"), 0o644))
 	n.must(os.Symlink(secret, filepath.Join(dir, "link")))
 	n.must(os.Symlink(secret+"/file", filepath.Join(dir, "filelink")))
-	on := func(id string, sources ...string) worker.ContainerSpec {
+	on := func(id string, sources ...string) runtime.ContainerSpec {
 		s := n.spec(id, "sh", "-c", "cat /0/file; cat /1")
 		for i, source := range sources {
-			s.Mounts = append(s.Mounts, worker.HostMount{Type: "bind", Source: source, Target: fmt.Sprint("/", i), Options: []string{"rbind", "ro"}, Real: true})
+			s.Mounts = append(s.Mounts, runtime.HostMount{Type: "bind", Source: source, Target: fmt.Sprint("/", i), Options: []string{"rbind", "ro"}, Real: true})
 		}
 		return s
 	}
@@ -121,7 +121,7 @@ func TestLinkThatTakesTheSourcesPlace(t *testing.T) {
 	refused := 0
 	for i := range 10 {
 		s := n.spec(fmt.Sprint("app-", i), "sh", "-c", "ls /data")
-		s.Mounts = []worker.HostMount{{Type: "bind", Source: at, Target: "/data", Options: []string{"rbind", "ro"}, Real: true}}
+		s.Mounts = []runtime.HostMount{{Type: "bind", Source: at, Target: "/data", Options: []string{"rbind", "ro"}, Real: true}}
 		if err := n.Create(n.ctx, s); err != nil {
 			if !strings.Contains(err.Error(), "after validation") {
 				t.Fatal(err)
@@ -153,7 +153,7 @@ func TestADirectoryOfAShareIsLookedAt(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := &Runtime{o: Options{StateDir: state, Logger: slog.New(slog.DiscardHandler)}}
-	spec := worker.ContainerSpec{Mounts: []worker.HostMount{{Source: "sub", Target: "/share", From: &worker.FileSystem{Type: "tmpfs", Device: "share"}}}}
+	spec := runtime.ContainerSpec{Mounts: []runtime.HostMount{{Source: "sub", Target: "/share", From: &runtime.FileSystem{Type: "tmpfs", Device: "share"}}}}
 	done, err := r.mountVolumes(t.Context(), &spec)
 	defer done()
 	if err != nil {
@@ -175,19 +175,19 @@ func TestMountErrorsTellTheWayOutAndNoPassword(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	for _, test := range []struct {
-		from      worker.FileSystem
+		from      runtime.FileSystem
 		want      string
 		permanent bool
 	}{
-		{worker.FileSystem{Type: "nosuchfs", Device: "//nas/films", Options: []string{"password=hush"}}, "does not support file system type nosuchfs; install", false},
-		{worker.FileSystem{Type: "ext4", Device: "/no/such/device"}, "mount /no/such/device at /share: no such file", false},
-		{worker.FileSystem{Type: "tmpfs", Device: "x", Options: []string{"password=hush"}}, "rejected the mount options", false},
-		{worker.FileSystem{Type: "fuse3.touch", Device: "/tmp/run-by-a-volume"}, "FUSE file systems are not supported", true},
+		{runtime.FileSystem{Type: "nosuchfs", Device: "//nas/films", Options: []string{"password=hush"}}, "does not support file system type nosuchfs; install", false},
+		{runtime.FileSystem{Type: "ext4", Device: "/no/such/device"}, "mount /no/such/device at /share: no such file", false},
+		{runtime.FileSystem{Type: "tmpfs", Device: "x", Options: []string{"password=hush"}}, "rejected the mount options", false},
+		{runtime.FileSystem{Type: "fuse3.touch", Device: "/tmp/run-by-a-volume"}, "FUSE file systems are not supported", true},
 	} {
 		s := n.spec("app", "info")
-		s.Mounts = []worker.HostMount{{Type: "bind", Target: "/share", Options: []string{"rbind"}, From: &test.from}}
+		s.Mounts = []runtime.HostMount{{Type: "bind", Target: "/share", Options: []string{"rbind"}, From: &test.from}}
 		err := n.Create(n.ctx, s)
-		if text := fmt.Sprint(err); err == nil || !strings.Contains(text, test.want) || strings.Contains(text, "hush") || errors.Is(err, worker.ErrPermanent) != test.permanent {
+		if text := fmt.Sprint(err); err == nil || !strings.Contains(text, test.want) || strings.Contains(text, "hush") || errors.Is(err, runtime.ErrPermanent) != test.permanent {
 			t.Errorf("%+v: got %v, want %q, permanent: %v", test.from, err, test.want, test.permanent)
 		}
 	}

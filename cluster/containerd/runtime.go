@@ -10,7 +10,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"runtime"
+	goruntime "runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,9 +34,9 @@ import (
 	"github.com/opencontainers/selinux/go-selinux"
 	"github.com/sirupsen/logrus"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/lease"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
-	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
 // Options select and configure a containerd. Zero fields mean the defaults.
@@ -98,7 +98,7 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// Runtime is a connection to containerd. It implements [worker.Runtime], [worker.Images] and [worker.Inspector], and it is safe for
+// Runtime is a connection to containerd. It implements [runtime.Runtime], [runtime.Images] and [runtime.Inspector], and it is safe for
 // concurrent use.
 type Runtime struct {
 	o          Options
@@ -130,11 +130,11 @@ type Runtime struct {
 }
 
 var (
-	_ worker.Runtime      = (*Runtime)(nil)
-	_ worker.UserResolver = (*Runtime)(nil)
-	_ worker.Stopper      = (*Runtime)(nil)
-	_ worker.Images       = (*Runtime)(nil)
-	_ worker.Inspector    = (*Runtime)(nil)
+	_ runtime.Runtime      = (*Runtime)(nil)
+	_ runtime.UserResolver = (*Runtime)(nil)
+	_ runtime.Stopper      = (*Runtime)(nil)
+	_ runtime.Images       = (*Runtime)(nil)
+	_ runtime.Inspector    = (*Runtime)(nil)
 )
 
 // maxLookups bounds the concurrent tag lookups in registries.
@@ -158,7 +158,7 @@ func Open(ctx context.Context, o Options) (*Runtime, error) {
 	}
 	store.Store = proxy.NewContentStore(c.Conn())
 	r := &Runtime{o: o, client: c, creds: &credentials{files: o.CredentialFiles, log: o.Logger}, pulls: make(chan struct{}, o.Pulls), lookups: make(chan struct{}, maxLookups),
-		runcSlots: make(chan struct{}, max(4, min(4*runtime.GOMAXPROCS(0), 32))), images: map[imageKey]*imageFacts{},
+		runcSlots: make(chan struct{}, max(4, min(4*goruntime.GOMAXPROCS(0), 32))), images: map[imageKey]*imageFacts{},
 		shims: shims{open: map[string][]*shim{}, of: map[string]*shim{}}}
 	layers.connect(r)
 	r.trust.since = time.Now()
@@ -175,7 +175,7 @@ func OutputDir(stateDir string) string { return filepath.Join(stateDir, "output"
 
 func (r *Runtime) open(ctx context.Context) error {
 	if _, err := os.Stat(r.o.Address); errors.Is(err, fs.ErrNotExist) {
-		return withKind(worker.ErrUnavailable, "connect to containerd: socket %s does not exist; install and start containerd", r.o.Address)
+		return withKind(runtime.ErrUnavailable, "connect to containerd: socket %s does not exist; install and start containerd", r.o.Address)
 	}
 	ctx = r.in(ctx)
 	v, err := r.client.Version(ctx)
@@ -291,9 +291,9 @@ func (r *Runtime) sweep(ctx context.Context) error {
 	return nil
 }
 
-// List implements [worker.Runtime]. It costs two calls to containerd, however many containers run, and reads the limits from the
+// List implements [runtime.Runtime]. It costs two calls to containerd, however many containers run, and reads the limits from the
 // kernel. A container whose process went with the machine's last boot is Lost.
-func (r *Runtime) List(ctx context.Context) ([]worker.Container, error) {
+func (r *Runtime) List(ctx context.Context) ([]runtime.Container, error) {
 	ctx = r.in(ctx)
 	records, err := r.client.ContainerService().List(ctx, `labels."`+managedLabel+`"==true`)
 	if err != nil {
@@ -307,7 +307,7 @@ func (r *Runtime) List(ctx context.Context) ([]worker.Container, error) {
 	for _, t := range running.Tasks {
 		byID[t.ID] = t
 	}
-	out := make([]worker.Container, 0, len(records))
+	out := make([]runtime.Container, 0, len(records))
 	for _, rec := range records {
 		t := byID[rec.ID]
 		if t == nil { // containerd 2 omits tasks whose shim does not respond
@@ -335,44 +335,44 @@ func (r *Runtime) process(ctx context.Context, id string) (*tasktypes.Process, e
 	return t.Process, nil
 }
 
-// Get implements [worker.Runtime].
-func (r *Runtime) Get(ctx context.Context, id string) (worker.Container, error) {
+// Get implements [runtime.Runtime].
+func (r *Runtime) Get(ctx context.Context, id string) (runtime.Container, error) {
 	ctx = r.in(ctx)
 	rec, err := r.client.ContainerService().Get(ctx, id)
 	if err != nil {
-		return worker.Container{}, wrap(err, "inspect container %s", id)
+		return runtime.Container{}, wrap(err, "inspect container %s", id)
 	}
 	t, err := r.process(ctx, id)
 	if err != nil {
-		return worker.Container{}, err
+		return runtime.Container{}, err
 	}
 	return r.container(ctx, rec, t), nil
 }
 
-func (r *Runtime) container(ctx context.Context, rec containers.Container, t *tasktypes.Process) worker.Container {
-	c := worker.Container{ID: rec.ID, Image: rec.Labels[imageLabel], Digest: rec.Labels[digestLabel], Asked: rec.Labels[limitsLabel], Labels: userLabels(rec.Labels)}
+func (r *Runtime) container(ctx context.Context, rec containers.Container, t *tasktypes.Process) runtime.Container {
+	c := runtime.Container{ID: rec.ID, Image: rec.Labels[imageLabel], Digest: rec.Labels[digestLabel], Asked: rec.Labels[limitsLabel], Labels: userLabels(rec.Labels)}
 	c.StartedAt = r.marked(started, rec.ID)
 	if t == nil {
-		c.Phase, c.ExitCode = worker.Lost, client.UnknownExitStatus
+		c.Phase, c.ExitCode = runtime.Lost, client.UnknownExitStatus
 		return c
 	}
 	c.PID = int(t.Pid)
 	switch t.Status {
 	case tasktypes.Status_CREATED:
-		c.Phase, c.StartedAt = worker.Created, time.Time{}
+		c.Phase, c.StartedAt = runtime.Created, time.Time{}
 	case tasktypes.Status_PAUSED, tasktypes.Status_PAUSING:
-		c.Phase = worker.Paused
+		c.Phase = runtime.Paused
 	case tasktypes.Status_RUNNING:
-		c.Phase = worker.Running
+		c.Phase = runtime.Running
 	case tasktypes.Status_UNKNOWN:
 		r.inferPhase(ctx, &c, rec)
 	default:
-		c.Phase, c.PID = worker.Exited, 0
+		c.Phase, c.PID = runtime.Exited, 0
 		c.ExitCode = int(t.ExitStatus)
 		c.ExitedAt = t.ExitedAt.AsTime()
 	}
 	cg := openCgroup(rec.Labels[cgroupLabel], r.host.unified)
-	if c.Phase == worker.Exited {
+	if c.Phase == runtime.Exited {
 		c.OOMKilled = c.ExitCode != 0 && cg.oomKills() > 0
 		return c
 	}
@@ -385,7 +385,7 @@ const shimTime = 10 * time.Second
 
 // inferPhase determines the state of a container whose shim did not respond in time. On a busy machine that does not
 // mean that the container failed, so the cgroup decides. Only the shim knows the exit status.
-func (r *Runtime) inferPhase(ctx context.Context, c *worker.Container, rec containers.Container) {
+func (r *Runtime) inferPhase(ctx context.Context, c *runtime.Container, rec containers.Container) {
 	group := openCgroup(rec.Labels[cgroupLabel], r.host.unified)
 	c.PID = group.first()
 	switch {
@@ -394,16 +394,16 @@ func (r *Runtime) inferPhase(ctx context.Context, c *worker.Container, rec conta
 		defer cancel()
 		end, err := r.client.TaskService().Wait(ctx, &tasks.WaitRequest{ContainerID: rec.ID})
 		if err != nil {
-			c.Phase, c.ExitCode = worker.Lost, client.UnknownExitStatus
+			c.Phase, c.ExitCode = runtime.Lost, client.UnknownExitStatus
 			return
 		}
-		c.Phase, c.ExitCode, c.ExitedAt = worker.Exited, int(end.ExitStatus), end.ExitedAt.AsTime()
+		c.Phase, c.ExitCode, c.ExitedAt = runtime.Exited, int(end.ExitStatus), end.ExitedAt.AsTime()
 	case c.StartedAt.IsZero():
-		c.Phase = worker.Created
+		c.Phase = runtime.Created
 	case group.frozen():
-		c.Phase = worker.Paused
+		c.Phase = runtime.Paused
 	default:
-		c.Phase = worker.Running
+		c.Phase = runtime.Running
 	}
 }
 
@@ -480,8 +480,8 @@ func (r *Runtime) unmark(id string) error {
 	return nil
 }
 
-// Watch implements [worker.Runtime].
-func (r *Runtime) Watch(ctx context.Context, changed func(worker.Event)) error {
+// Watch implements [runtime.Runtime].
+func (r *Runtime) Watch(ctx context.Context, changed func(runtime.Event)) error {
 	ctx, cancel := context.WithCancel(r.in(ctx))
 	defer cancel()
 	const ready = "/gitopsd/ready"
@@ -506,7 +506,7 @@ func (r *Runtime) Watch(ctx context.Context, changed func(worker.Event)) error {
 				return ctx.Err()
 			}
 			if err == nil {
-				return withKind(worker.ErrUnavailable, "watch containers: containerd closed the event stream")
+				return withKind(runtime.ErrUnavailable, "watch containers: containerd closed the event stream")
 			}
 			return wrap(err, "watch containers")
 		case e := <-envelopes:
@@ -517,7 +517,7 @@ func (r *Runtime) Watch(ctx context.Context, changed func(worker.Event)) error {
 				hello.Stop()
 				if !listening {
 					listening = true
-					changed(worker.Event{Kind: worker.EventOther})
+					changed(runtime.Event{Kind: runtime.EventOther})
 				}
 				continue
 			}
@@ -528,25 +528,25 @@ func (r *Runtime) Watch(ctx context.Context, changed func(worker.Event)) error {
 	}
 }
 
-func event(payload typeurl.Any) (worker.Event, bool) {
+func event(payload typeurl.Any) (runtime.Event, bool) {
 	v, err := typeurl.UnmarshalAny(payload)
 	if err != nil {
-		return worker.Event{}, false
+		return runtime.Event{}, false
 	}
 	switch e := v.(type) {
 	case *eventsapi.TaskExit:
 		// An exec process exits with its own ID.
-		return worker.Event{ID: e.ContainerID, Kind: worker.EventExit}, e.ID == e.ContainerID
+		return runtime.Event{ID: e.ContainerID, Kind: runtime.EventExit}, e.ID == e.ContainerID
 	case *eventsapi.TaskOOM:
-		return worker.Event{ID: e.ContainerID, Kind: worker.EventOOM}, true
+		return runtime.Event{ID: e.ContainerID, Kind: runtime.EventOOM}, true
 	case *eventsapi.TaskPaused:
-		return worker.Event{ID: e.ContainerID, Kind: worker.EventOther}, true
+		return runtime.Event{ID: e.ContainerID, Kind: runtime.EventOther}, true
 	case *eventsapi.TaskResumed:
-		return worker.Event{ID: e.ContainerID, Kind: worker.EventOther}, true
+		return runtime.Event{ID: e.ContainerID, Kind: runtime.EventOther}, true
 	case *eventsapi.TaskDelete:
-		return worker.Event{ID: e.ContainerID, Kind: worker.EventOther}, e.ID == "" || e.ID == e.ContainerID
+		return runtime.Event{ID: e.ContainerID, Kind: runtime.EventOther}, e.ID == "" || e.ID == e.ContainerID
 	}
-	return worker.Event{}, false
+	return runtime.Event{}, false
 }
 
 // RemoveAll removes all containers, snapshots, images, leases and content in the namespace, then the namespace, the

@@ -7,14 +7,14 @@ import (
 
 	"github.com/opencontainers/selinux/go-selinux"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // sharedFileLabel is the label of files that any container may use.
 const sharedFileLabel = "system_u:object_r:container_file_t:s0"
 
 // relabel labels the sources of mounts with the option z or Z, on a host with SELinux.
-func (h host) relabel(c *worker.ContainerSpec) error {
+func (h host) relabel(c *runtime.ContainerSpec) error {
 	for _, m := range c.Mounts {
 		label := sharedFileLabel
 		if slices.Contains(m.Options, "Z") {

@@ -16,7 +16,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // This file transfers images between nodes without a registry.
@@ -68,11 +68,11 @@ func (r *Runtime) openBlobFile(ctx context.Context, d digest.Digest, size int64)
 }
 
 // Take is like Ensure, but reads the image's blobs through open instead of from a registry. It verifies their digests.
-func (r *Runtime) Take(ctx context.Context, ref, dgst, platform string, open func(ctx context.Context, digest string) (io.ReadCloser, int64, error)) (worker.Image, error) {
+func (r *Runtime) Take(ctx context.Context, ref, dgst, platform string, open func(ctx context.Context, digest string) (io.ReadCloser, int64, error)) (runtime.Image, error) {
 	return r.ensure(ctx, ref, dgst, platform, origin{
 		resolver: peerResolver{open},
 		failed: func(_ context.Context, err error, tried string, _ reference.Named) error {
-			return withKind(worker.ErrUnavailable, "%s from another node: %s", tried, plain(err))
+			return withKind(runtime.ErrUnavailable, "%s from another node: %s", tried, plain(err))
 		},
 	})
 }

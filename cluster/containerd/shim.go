@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // shimGroupAnnotation names the shim that a container joins. Kubernetes' containers of one pod share theirs in the same way.
@@ -48,7 +48,7 @@ type shim struct {
 // join returns the name of the shim for a new container, or "" if it gets its own. The caller must report through
 // joined whether the container was created; only the first call counts. join may wait for the shim's first container,
 // so the caller must not hold anything that its creation needs.
-func (s *shims) join(ctx context.Context, c *worker.ContainerSpec, now time.Time) (name string, joined func(created bool), err error) {
+func (s *shims) join(ctx context.Context, c *runtime.ContainerSpec, now time.Time) (name string, joined func(created bool), err error) {
 	if c.Stack == "" || firstOf(c.Spec.Runtime, runtimeName) != runtimeName { // a shared shim would run it with the wrong runtime
 		return "", func(bool) {}, nil
 	}
@@ -72,7 +72,7 @@ func (s *shims) join(ctx context.Context, c *worker.ContainerSpec, now time.Time
 }
 
 // enter reserves a container's place in a shim, and reports whether it is the first.
-func (s *shims) enter(c *worker.ContainerSpec, now time.Time) (to *shim, isFirst bool) {
+func (s *shims) enter(c *runtime.ContainerSpec, now time.Time) (to *shim, isFirst bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	open := slices.DeleteFunc(s.open[c.Stack], func(have *shim) bool { return len(have.services) == shimMembers || now.Sub(have.began) > shimOpen })

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // A container whose runtime the node lacks does not quietly run in another one.
@@ -35,7 +35,7 @@ func TestWhoSharesAShim(t *testing.T) {
 	s := shims{open: map[string][]*shim{}, of: map[string]*shim{}}
 	begin := time.Unix(1_000_000, 0)
 	join := func(id, stack, service string, after time.Duration) string {
-		name, joined, err := s.join(t.Context(), &worker.ContainerSpec{ID: id, Stack: stack, Service: service}, begin.Add(after))
+		name, joined, err := s.join(t.Context(), &runtime.ContainerSpec{ID: id, Stack: stack, Service: service}, begin.Add(after))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ func TestWhoSharesAShim(t *testing.T) {
 	if join("alone", "", "db", 0) != "" {
 		t.Error("a container without a stack shares a shim")
 	}
-	sandboxed := worker.ContainerSpec{ID: "s1", Stack: "shop", Service: "sandboxed"}
+	sandboxed := runtime.ContainerSpec{ID: "s1", Stack: "shop", Service: "sandboxed"}
 	sandboxed.Spec.Runtime = "io.containerd.runsc.v1"
 	if name, _, err := s.join(t.Context(), &sandboxed, begin); name != "" || err != nil {
 		t.Errorf("a container of another runtime shares the shim %q: %v", name, err)
@@ -94,7 +94,7 @@ func TestWhoBeginsAShimIsAlone(t *testing.T) {
 		join := func(ctx context.Context, id string) <-chan place {
 			got := make(chan place, 1)
 			go func() {
-				name, joined, err := s.join(ctx, &worker.ContainerSpec{ID: id, Stack: "shop", Service: id}, time.Now())
+				name, joined, err := s.join(ctx, &runtime.ContainerSpec{ID: id, Stack: "shop", Service: id}, time.Now())
 				got <- place{name, joined, err}
 			}()
 			synctest.Wait()
@@ -152,7 +152,7 @@ func TestContainersOfOneShim(t *testing.T) {
 		n.must(err)
 		return pid
 	}
-	start := func(id string) worker.ContainerSpec {
+	start := func(id string) runtime.ContainerSpec {
 		s := n.spec(id, "sleep", "1h")
 		s.Stack, s.Service = "shop", id
 		n.start(s)
@@ -170,20 +170,20 @@ func TestContainersOfOneShim(t *testing.T) {
 	}
 	n.must(n.Remove(n.ctx, "one"))
 	var out bytes.Buffer
-	code, err := n.Exec(n.ctx, "two", worker.ExecRequest{Command: []string{"/app", "info"}, Stdout: &out})
+	code, err := n.Exec(n.ctx, "two", runtime.ExecRequest{Command: []string{"/app", "info"}, Stdout: &out})
 	if err != nil || code != 0 || out.Len() == 0 {
 		t.Errorf("exec after the first has gone: %d, %v, %q", code, err, out.String())
 	}
 	n.must(n.Update(n.ctx, "two", limits))
 	n.must(n.Stop(n.ctx, "two", "SIGKILL", time.Second))
-	if c := n.get("two"); c.Phase != worker.Exited || c.ExitCode != 137 {
+	if c := n.get("two"); c.Phase != runtime.Exited || c.ExitCode != 137 {
 		t.Errorf("a killed container is %+v", c)
 	}
-	if c := n.get("three"); c.Phase != worker.Running {
+	if c := n.get("three"); c.Phase != runtime.Running {
 		t.Errorf("its neighbour is %+v", c)
 	}
 	n.must(n.Remove(n.ctx, "two"))
-	if c := n.get("three"); c.Phase != worker.Running {
+	if c := n.get("three"); c.Phase != runtime.Running {
 		t.Errorf("its neighbour is %+v", c)
 	}
 	n.must(n.Remove(n.ctx, "three"))
@@ -193,7 +193,7 @@ func TestContainersOfOneShim(t *testing.T) {
 	start("five")
 	n.must(syscall.Kill(parent("five"), syscall.SIGKILL))
 	for _, id := range []string{"four", "five"} {
-		n.until(id+" to be told as gone", func() bool { c := n.get(id); return c.Phase == worker.Exited || c.Phase == worker.Lost })
+		n.until(id+" to be told as gone", func() bool { c := n.get(id); return c.Phase == runtime.Exited || c.Phase == runtime.Lost })
 		n.must(n.Remove(n.ctx, id))
 	}
 	start("six")

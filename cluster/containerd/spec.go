@@ -9,7 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"runtime"
+	goruntime "runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,7 +20,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -97,7 +97,7 @@ type process struct {
 	user string
 }
 
-func mergeProcess(c *worker.ContainerSpec, img *worker.ImageConfig) (process, error) {
+func mergeProcess(c *runtime.ContainerSpec, img *runtime.ImageConfig) (process, error) {
 	var p process
 	entrypoint, command := img.ProcessOf(&c.Spec)
 	p.args = slices.Concat(entrypoint, command)
@@ -119,7 +119,7 @@ func firstOf(s ...string) string {
 	return ""
 }
 
-func mergeEnv(c *worker.ContainerSpec, img *worker.ImageConfig) []string {
+func mergeEnv(c *runtime.ContainerSpec, img *runtime.ImageConfig) []string {
 	base := []string{defaultPath, "HOSTNAME=" + c.Hostname}
 	if c.Hostname == "" {
 		base = base[:1]
@@ -153,7 +153,7 @@ func mergeEnv(c *worker.ContainerSpec, img *worker.ImageConfig) []string {
 }
 
 // buildSpec translates a container to an OCI runtime spec. It inspects the host only for the requested device nodes.
-func buildSpec(c *worker.ContainerSpec, img *worker.ImageConfig, users *userFiles, h host) (*specs.Spec, error) {
+func buildSpec(c *runtime.ContainerSpec, img *runtime.ImageConfig, users *userFiles, h host) (*specs.Spec, error) {
 	p, err := mergeProcess(c, img)
 	if err != nil {
 		return nil, err
@@ -249,7 +249,7 @@ func ownProfile(file string, caps []string, h host) (*specs.LinuxSeccomp, error)
 	if err != nil {
 		return nil, permanent("the seccomp profile: %v", err)
 	}
-	f := profile.Filter(manifest.SeccompMachine{Arch: runtime.GOARCH, Kernel: h.kernel, Caps: caps})
+	f := profile.Filter(manifest.SeccompMachine{Arch: goruntime.GOARCH, Kernel: h.kernel, Caps: caps})
 	out := &specs.LinuxSeccomp{DefaultAction: specs.LinuxSeccompAction(f.DefaultAction), DefaultErrnoRet: f.DefaultErrnoRet}
 	for _, a := range f.Architectures {
 		out.Architectures = append(out.Architectures, specs.Arch(a))
@@ -268,7 +268,7 @@ func ownProfile(file string, caps []string, h host) (*specs.LinuxSeccomp, error)
 }
 
 // initArgs are the keeper's arguments inside the container: whether standard input never ends, and the program.
-func initArgs(c *worker.ContainerSpec, args []string) []string {
+func initArgs(c *runtime.ContainerSpec, args []string) []string {
 	if c.Spec.StdinOpen && !c.Spec.TTY {
 		return append([]string{"-stdin", "--"}, args...)
 	}
@@ -426,7 +426,7 @@ func rlimits(list []manifest.Ulimit, h host) ([]specs.POSIXRlimit, error) {
 	return out, nil
 }
 
-func ownNamespaces(c *worker.ContainerSpec, h host) ([]specs.LinuxNamespace, map[string]string) {
+func ownNamespaces(c *runtime.ContainerSpec, h host) ([]specs.LinuxNamespace, map[string]string) {
 	ns := []specs.LinuxNamespace{{Type: specs.MountNamespace}}
 	if c.Spec.UTS != "host" {
 		ns = append(ns, specs.LinuxNamespace{Type: specs.UTSNamespace})

@@ -12,11 +12,11 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 	"tags.cncf.io/container-device-interface/pkg/cdi"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // joinNamespaces points the PID and IPC namespaces at those of other containers.
-func (r *Runtime) joinNamespaces(ctx context.Context, c *worker.ContainerSpec, s *specs.Spec) error {
+func (r *Runtime) joinNamespaces(ctx context.Context, c *runtime.ContainerSpec, s *specs.Spec) error {
 	owners := map[specs.LinuxNamespaceType]string{specs.PIDNamespace: c.PIDFrom, specs.IPCNamespace: c.IPCFrom}
 	for i, ns := range s.Linux.Namespaces {
 		id := owners[ns.Type]
@@ -25,7 +25,7 @@ func (r *Runtime) joinNamespaces(ctx context.Context, c *worker.ContainerSpec, s
 		}
 		now, err := r.client.TaskService().Get(ctx, &tasks.GetRequest{ContainerID: id})
 		if err != nil || now.Process.Status == tasktypes.Status_STOPPED {
-			return withKind(worker.ErrUnavailable, "join the %s namespace: container %s is not running", ns.Type, id)
+			return withKind(runtime.ErrUnavailable, "join the %s namespace: container %s is not running", ns.Type, id)
 		}
 		s.Linux.Namespaces[i].Path = fmt.Sprintf("/proc/%d/ns/%s", now.Process.Pid, ns.Type)
 	}

@@ -16,14 +16,14 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func list(s ...string) *[]string { return &s }
 
 func TestEntrypointAndCommandMergeAsInDocker(t *testing.T) {
-	img := worker.ImageConfig{Entrypoint: []string{"/entry"}, Cmd: []string{"cmd"}}
+	img := runtime.ImageConfig{Entrypoint: []string{"/entry"}, Cmd: []string{"cmd"}}
 	tests := []struct {
 		entrypoint, command *[]string
 		want                string
@@ -38,22 +38,22 @@ func TestEntrypointAndCommandMergeAsInDocker(t *testing.T) {
 		{list(""), list("own"), "[own]"},
 	}
 	for _, test := range tests {
-		c := worker.ContainerSpec{Spec: manifest.Container{Entrypoint: test.entrypoint, Command: test.command}}
+		c := runtime.ContainerSpec{Spec: manifest.Container{Entrypoint: test.entrypoint, Command: test.command}}
 		p, err := mergeProcess(&c, &img)
 		if got := fmt.Sprint(p.args); err != nil || got != test.want {
 			t.Errorf("%v %v: %s, %v, want %s", test.entrypoint, test.command, got, err, test.want)
 		}
 	}
-	if _, err := mergeProcess(&worker.ContainerSpec{Image: "empty:1"}, &worker.ImageConfig{}); !errors.Is(err, worker.ErrPermanent) {
+	if _, err := mergeProcess(&runtime.ContainerSpec{Image: "empty:1"}, &runtime.ImageConfig{}); !errors.Is(err, runtime.ErrPermanent) {
 		t.Errorf("an image without a command: %v", err)
 	}
 }
 
 func TestEnvironmentMergesAsInDocker(t *testing.T) {
-	c := worker.ContainerSpec{Hostname: "h", Spec: manifest.Container{
+	c := runtime.ContainerSpec{Hostname: "h", Spec: manifest.Container{
 		Env: map[string]string{"B": "own", "EMPTY": ""}, EnvUnset: []string{"C", "B"},
 	}}
-	img := worker.ImageConfig{Env: []string{"A=1", "B=image", "C=3", "D=x=y"}}
+	img := runtime.ImageConfig{Env: []string{"A=1", "B=image", "C=3", "D=x=y"}}
 	got := strings.Join(mergeEnv(&c, &img), " ")
 	if want := defaultPath + " HOSTNAME=h A=1 B=own D=x=y EMPTY="; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
@@ -147,13 +147,13 @@ func TestRemovedCPUSharesRestoreTheDefaultWeight(t *testing.T) {
 
 // Since version 1.3.3, runc fails on any sysctl in an LXC guest with an older AppArmor profile.
 func TestOnlyRequestedSysctlsAreInTheSpec(t *testing.T) {
-	if _, got := ownNamespaces(&worker.ContainerSpec{NetNS: "/run/netns/task"}, host{}); len(got) > 0 {
+	if _, got := ownNamespaces(&runtime.ContainerSpec{NetNS: "/run/netns/task"}, host{}); len(got) > 0 {
 		t.Errorf("got the sysctls %v", got)
 	}
 }
 
 func TestMountsAreOrderedAndReplaceTheSystems(t *testing.T) {
-	c := worker.ContainerSpec{Mounts: []worker.HostMount{
+	c := runtime.ContainerSpec{Mounts: []runtime.HostMount{
 		{Type: "bind", Source: "/b", Target: "/a/b/c"}, {Type: "bind", Source: "/a", Target: "/a/b/", Options: []string{"ro", "Z", "rslave"}},
 		{Type: "tmpfs", Target: "/dev/shm", Options: []string{"size=1g", "exec"}},
 	}}
@@ -171,7 +171,7 @@ func TestMountsAreOrderedAndReplaceTheSystems(t *testing.T) {
 	}
 	for ipc, want := range map[string]int{"": 1, "private": 1, "shareable": 1, "host": 1, "none": 0} {
 		n := 0
-		for _, m := range mounts(&worker.ContainerSpec{IPCMode: ipc}, host{}) {
+		for _, m := range mounts(&runtime.ContainerSpec{IPCMode: ipc}, host{}) {
 			if m.Destination == "/dev/shm" {
 				n++
 			}
@@ -185,7 +185,7 @@ func TestMountsAreOrderedAndReplaceTheSystems(t *testing.T) {
 // As in Docker, a privileged container writes to its own part of the groups of cgroup v2, and to no other.
 func TestPrivilegedInControlGroups(t *testing.T) {
 	for _, unified := range []bool{true, false} {
-		c, h := worker.ContainerSpec{Spec: manifest.Container{Privileged: true}}, host{unified: unified}
+		c, h := runtime.ContainerSpec{Spec: manifest.Container{Privileged: true}}, host{unified: unified}
 		ns, _ := ownNamespaces(&c, h)
 		if got := slices.ContainsFunc(ns, func(n specs.LinuxNamespace) bool { return n.Type == specs.CgroupNamespace }); got != unified {
 			t.Errorf("cgroup v2 %v: a cgroup namespace of its own: %v", unified, got)
@@ -232,8 +232,8 @@ func TestReadOnlyBelowOnlyWhereItIsKnown(t *testing.T) {
 		below   bool
 		want    bool
 	}{{host{readOnlyBelow: true}, "", true, true}, {host{}, "", true, false}, {host{readOnlyBelow: true}, "io.containerd.kata.v2", true, false}, {host{readOnlyBelow: true}, "", false, false}} {
-		c := worker.ContainerSpec{Spec: manifest.Container{Runtime: test.runtime},
-			Mounts: []worker.HostMount{{Type: "bind", Source: "/a", Target: "/a", Options: []string{"rbind", "ro"}, ReadOnlyBelow: test.below}}}
+		c := runtime.ContainerSpec{Spec: manifest.Container{Runtime: test.runtime},
+			Mounts: []runtime.HostMount{{Type: "bind", Source: "/a", Target: "/a", Options: []string{"rbind", "ro"}, ReadOnlyBelow: test.below}}}
 		all := mounts(&c, test.h)
 		if got := all[len(all)-1].Options; slices.Contains(got, "rro") != test.want || !slices.Contains(got, "ro") {
 			t.Errorf("%+v: options %q", test, got)
@@ -281,7 +281,7 @@ func TestDeviceRules(t *testing.T) {
 		}
 	}
 	for _, rule := range []string{"", "c", "c 1:2", "d 1:2 r", "c 1-2 r", "c -1:2 r", "c 1:2 x", "c 99999999999:1 r"} {
-		if _, err := deviceRule(rule); !errors.Is(err, worker.ErrPermanent) {
+		if _, err := deviceRule(rule); !errors.Is(err, runtime.ErrPermanent) {
 			t.Errorf("%q: %v", rule, err)
 		}
 	}
@@ -304,7 +304,7 @@ func TestUsersAreLookedUpAsInDocker(t *testing.T) {
 		t.Errorf("with groups: %v, %v", got.AdditionalGids, err)
 	}
 	for _, name := range []string{"nobody", "app:nogroup", "-1", "99999999999"} {
-		if _, err := u.lookup(name, nil); !errors.Is(err, worker.ErrPermanent) {
+		if _, err := u.lookup(name, nil); !errors.Is(err, runtime.ErrPermanent) {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
@@ -343,7 +343,7 @@ func TestNothingOpensTheSandboxUnasked(t *testing.T) {
 		t.Skip("needs root: only what the agent has can be given")
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		c := worker.ContainerSpec{ID: "x", NetNS: "/run/netns/x", Hostname: rapid.StringMatching(`[a-z]{0,5}`).Draw(t, "hostname")}
+		c := runtime.ContainerSpec{ID: "x", NetNS: "/run/netns/x", Hostname: rapid.StringMatching(`[a-z]{0,5}`).Draw(t, "hostname")}
 		c.Spec = manifest.Container{
 			Command: list("x"), User: rapid.SampledFrom([]string{"", "0", "1000", "1:2"}).Draw(t, "user"),
 			Init: rapid.Bool().Draw(t, "init"), TTY: rapid.Bool().Draw(t, "tty"), StdinOpen: rapid.Bool().Draw(t, "stdin"),
@@ -353,7 +353,7 @@ func TestNothingOpensTheSandboxUnasked(t *testing.T) {
 				CPU: manifest.CPU(rapid.IntRange(0, 4e9).Draw(t, "cpu"))},
 		}
 		h := host{unified: rapid.Bool().Draw(t, "unified"), apparmor: "p", keeper: "/keeper", openFiles: 1024}
-		s, err := buildSpec(&c, &worker.ImageConfig{}, &userFiles{}, h)
+		s, err := buildSpec(&c, &runtime.ImageConfig{}, &userFiles{}, h)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 )
 
 // Supervisor runs a private containerd on machines that have none. It has its own root, state and socket below one
@@ -107,7 +107,7 @@ func (s *Supervisor) Ready(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return withKind(worker.ErrUnavailable, "wait for containerd at %s: %v: see %s", s.Address(), err, s.LogFile())
+			return withKind(runtime.ErrUnavailable, "wait for containerd at %s: %v: see %s", s.Address(), err, s.LogFile())
 		case <-tick.C:
 		}
 	}

@@ -99,7 +99,7 @@ func (u *userFiles) lookup(name string, groups []string) (specs.User, error) {
 	return out, nil
 }
 
-// ResolveUser implements [worker.UserResolver].
+// ResolveUser implements [runtime.UserResolver].
 func (r *Runtime) ResolveUser(ctx context.Context, c *manifest.Container, digest string) (uid, gid int, err error) {
 	ctx = r.in(ctx)
 	img, err := r.facts(ctx, c.Image, digest, c.Platform)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,7 +18,7 @@ func (j *job) builtImage(ctx context.Context, c *manifest.Container) (Image, err
 	if digest := build.Value.Digest; digest != "" {
 		img, err = j.cfg.Images.Local(ctx, c.Image+"@"+digest, c.Platform)
 		if errors.Is(err, ErrNotFound) && j.cfg.Peers != nil {
-			beginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
+			runtime.BeginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
 			img, err = j.cfg.Peers.Fetch(ctx, c.Image, digest, c.Platform)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -109,7 +110,7 @@ type stackContent interface {
 }
 
 func (j *job) fetchContent(ctx context.Context, m manifest.Mount) (string, error) {
-	beginCall(ctx, ReasonPreparing, "fetching repository files for %s", m.Target)
+	runtime.BeginCall(ctx, ReasonPreparing, "fetching repository files for %s", m.Target)
 	if content, ok := j.cfg.Content.(stackContent); ok {
 		return content.MaterialiseFor(ctx, j.task.Stack, m.Digest, m.Dir, m.Mode&0o111 != 0)
 	}

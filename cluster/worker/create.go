@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -86,7 +87,7 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 		}
 		var profile string
 		if digest := c.SeccompDigest(); digest != "" {
-			beginCall(ctx, ReasonPreparing, "fetching the seccomp profile of %s", c.Name)
+			runtime.BeginCall(ctx, ReasonPreparing, "fetching the seccomp profile of %s", c.Name)
 			if profile, err = j.cfg.Content.Materialise(ctx, digest, false, false); err != nil {
 				out.err = fmt.Errorf("seccomp profile of %s: %w", c.Name, err)
 				return out
@@ -119,7 +120,7 @@ func (j *job) createContainers(ctx context.Context, ns string, containers []*man
 		if isReplaceable(&t.Spec, c, img) {
 			spec.Stack, spec.Service = t.Stack, t.Service
 		}
-		beginCall(ctx, ReasonPreparing, "creating container %s%s", c.Name, describeDevices(mounts))
+		runtime.BeginCall(ctx, ReasonPreparing, "creating container %s%s", c.Name, describeDevices(mounts))
 		err = j.createContainer(ctx, spec)
 		if errors.Is(err, ErrNotFound) { // an operator or disk pressure removed the image
 			if img, err = j.ensureImage(ctx, c); err == nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -125,7 +126,7 @@ func (j *job) hasRun() bool {
 // prepareData passes on the result of a pull or creation.
 func (j *job) prepareData(ctx context.Context, out actionResult) actionResult {
 	if j.dataKeeper != nil && out.err == nil && !j.hasRun() {
-		beginCall(ctx, ReasonPreparing, "copying its data for a checkpoint")
+		runtime.BeginCall(ctx, ReasonPreparing, "copying its data for a checkpoint")
 		j.dataKeeper.Prepare(ctx, j.task.Task, j.imageDigests(out.images))
 	}
 	return out

@@ -9,20 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-var (
-	// ErrNotFound means that the container or image is not on this node.
-	ErrNotFound = errors.New("not found on this node")
-	// ErrPermanent means that a retry with the same spec fails too, for example because the command does not exist or
-	// the image lacks the platform.
-	ErrPermanent = errors.New("permanent failure")
-	// ErrImageMissing means that the registry has no such image or tag. It may still be pushed.
-	ErrImageMissing = errors.New("image not found in the registry")
-	// ErrImageDenied means that the registry requires other credentials, or hides that it has no such image.
-	ErrImageDenied = errors.New("registry denied access")
-	// ErrUnavailable means that the runtime or a registry does not respond. A retry may succeed.
-	ErrUnavailable = errors.New("not responding")
-)
-
 var errNoSpace = syscall.ENOSPC
 
 // The reasons of failed actions.

@@ -12,6 +12,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -65,7 +66,7 @@ func (j *job) awaitHostPaths(ctx context.Context) error {
 			if m.Kind != manifest.MountBind {
 				continue
 			}
-			beginCall(ctx, ReasonPreparing, "waiting for the file system of host path %s to respond", m.Source)
+			runtime.BeginCall(ctx, ReasonPreparing, "waiting for the file system of host path %s to respond", m.Source)
 			responded := make(chan struct{})
 			go func() {
 				_, _ = os.Stat(m.Source) // an error is a response too
@@ -78,7 +79,7 @@ func (j *job) awaitHostPaths(ctx context.Context) error {
 			}
 		}
 	}
-	beginCall(ctx, "", "")
+	runtime.BeginCall(ctx, "", "")
 	return nil
 }
 

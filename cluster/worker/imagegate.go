@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -91,7 +92,7 @@ func (j *job) admitImage(ctx context.Context, c *manifest.Container, img Image) 
 	if isRestart || !j.hasImageGate() {
 		return nil
 	}
-	beginCall(ctx, ReasonPulling, "checking image %s against policy", c.Image)
+	runtime.BeginCall(ctx, ReasonPulling, "checking image %s against policy", c.Image)
 	refusal := j.cfg.gate.Check(PullAs(ctx, team.Scope{Source: j.source, Stack: j.task.Stack}), GatedImage{
 		Stack: j.task.Stack, Ref: c.Image, Digest: img.Digest, Platform: c.Platform, IsBuilt: c.IsBuilt(),
 	})

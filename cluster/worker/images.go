@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -50,7 +51,7 @@ func (j *job) ensureImage(ctx context.Context, c *manifest.Container) (Image, er
 		if c.PullPolicy != manifest.PullAlways && missing == nil && here.Imported {
 			return here, nil // a registry may have an unrelated image of that name
 		}
-		beginCall(ctx, ReasonPulling, "looking up image %s in its registry", c.Image)
+		runtime.BeginCall(ctx, ReasonPulling, "looking up image %s in its registry", c.Image)
 		var err error
 		if digest, err = j.resolveTag(ctx, c, j.cfg.Images.Resolve); err != nil {
 			// If the registry does not respond, a local image is used, so that a node can reboot without a network.
@@ -63,19 +64,19 @@ func (j *job) ensureImage(ctx context.Context, c *manifest.Container) (Image, er
 			if j.cfg.Peers == nil {
 				return Image{}, err
 			}
-			beginCall(ctx, ReasonPulling, "looking up image %s on other nodes", c.Image)
+			runtime.BeginCall(ctx, ReasonPulling, "looking up image %s on other nodes", c.Image)
 			var perr error
 			if digest, perr = j.resolveTag(ctx, c, j.cfg.Peers.Resolve); perr != nil {
 				return Image{}, err
 			}
 		}
 	}
-	beginCall(ctx, ReasonPulling, "pulling image %s", c.Image)
+	runtime.BeginCall(ctx, ReasonPulling, "pulling image %s", c.Image)
 	img, err := j.cfg.Images.Ensure(ctx, c.Image, digest, c.Platform)
 	if err == nil || j.cfg.Peers == nil || errors.Is(err, ErrPermanent) || ctx.Err() != nil {
 		return img, err
 	}
-	beginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
+	runtime.BeginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
 	img, perr := j.cfg.Peers.Fetch(ctx, c.Image, digest, c.Platform)
 	switch {
 	case perr == nil:
@@ -136,7 +137,7 @@ func (j *job) imageWithoutRegistry(ctx context.Context, c *manifest.Container) (
 	}
 	img, err := j.cfg.Images.Local(ctx, ref, c.Platform)
 	if errors.Is(err, ErrNotFound) && j.cfg.Peers != nil {
-		beginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
+		runtime.BeginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
 		if digest == "" {
 			digest, err = j.resolveTag(ctx, c, j.cfg.Peers.Resolve)
 		}

@@ -7,18 +7,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// LayerSizer is an optional interface of a [Runtime].
-type LayerSizer interface {
-	// LayerSize returns how much a container has written to its root file system.
-	LayerSize(ctx context.Context, id string) (manifest.Bytes, error)
-}
-
-// LayerKeeper is an optional interface of a [Runtime] that honors [ContainerSpec.Layer].
-type LayerKeeper interface {
-	// RemoveLayer deletes a layer that no container has. Removing a missing layer is not an error.
-	RemoveLayer(ctx context.Context, layer string) error
-}
-
 // RunningContainers maps the IDs of the running containers to their tasks. It may be called from any goroutine.
 func (w *Worker) RunningContainers() map[string]string {
 	tasks := map[string]string{}

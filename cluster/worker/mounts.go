@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -178,7 +179,7 @@ func (j *job) resolveMount(ctx context.Context, c *manifest.Container, m manifes
 		}
 		return h, os.MkdirAll(h.Source, 0o755)
 	case manifest.MountBind:
-		beginCall(ctx, ReasonPreparing, "opening host path %s", m.Source)
+		runtime.BeginCall(ctx, ReasonPreparing, "opening host path %s", m.Source)
 		var err error
 		if h.Source, err = j.resolveHostPath(m.Source, m.ReadOnly); err != nil {
 			return h, err

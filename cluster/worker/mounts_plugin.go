@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeplugin"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -25,7 +26,7 @@ func (j *job) openPlugin(ctx context.Context, name string) (volumeplugin.Plugin,
 // mountPluginVolume returns the directory of a plugin's volume. It asks the plugin for each container, because the
 // directory of a plugin that has stopped would be an empty one on this node's disk.
 func (j *job) mountPluginVolume(ctx context.Context, v manifest.Volume) (string, error) {
-	beginCall(ctx, ReasonPreparing, "mounting volume %s with plugin %s", v.PluginName(), v.Driver)
+	runtime.BeginCall(ctx, ReasonPreparing, "mounting volume %s with plugin %s", v.PluginName(), v.Driver)
 	plugin, err := j.openPlugin(ctx, v.Driver)
 	if err != nil {
 		return "", err

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -62,7 +63,7 @@ func (j *job) resolveVolume(
 		}
 	// Never filled from the image, because file servers seldom let root change owners.
 	case kind != "" && kind != "none":
-		beginCall(ctx, ReasonPreparing, "looking up the server of volume %s", v.Name)
+		runtime.BeginCall(ctx, ReasonPreparing, "looking up the server of volume %s", v.Name)
 		opts, err := resolveServerOption(ctx, withServer(kind, v.Options["device"], nonEmpty(opts)))
 		if err != nil {
 			return h, fmt.Errorf("volume %s: %w", v.Name, err)

@@ -8,18 +8,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Origin says what started a process in a container.
-type Origin string
-
-// The origins.
-const (
-	OriginTask        Origin = "the task"
-	OriginHealthCheck Origin = "a health check"
-	OriginHook        Origin = "a hook" // also drain and backup commands
-	OriginOperator    Origin = "an operator's exec"
-	OriginUnknown     Origin = "a process from outside gitopsd"
-)
-
 // Identify returns a container of this node with the ID of its task and its name in that task.
 func (w *Worker) Identify(ctx context.Context, id string) (c Container, task, name string, err error) {
 	if c, err = w.cfg.Runtime.Get(ctx, id); err == nil && !w.ownsContainer(c) {

@@ -3,10 +3,9 @@ package worker
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -17,57 +16,6 @@ const (
 	ReasonPreparing = "task.preparing"
 )
 
-// progress describes the call that an action is blocked in. The action writes it and the loop reads it.
-type progress struct {
-	mu          sync.Mutex
-	call        state.Reason
-	done, total int64
-}
-
-type progressKey struct{}
-
-// ReportProgress records how many bytes an image transfer has received, for the status of the task that waits for
-// it. A total of zero means unknown. Implementations of [Images] and [Peers] call it with the context they were given,
-// from any goroutine and as often as they like. With any other context it does nothing.
-func ReportProgress(ctx context.Context, done, total int64) {
-	if p, ok := ctx.Value(progressKey{}).(*progress); ok {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.done, p.total = done, total
-	}
-}
-
-// beginCall names the call that the action of ctx is about to make.
-func beginCall(ctx context.Context, id, format string, args ...any) {
-	if p, ok := ctx.Value(progressKey{}).(*progress); ok {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.call, p.done, p.total = state.Reason{ID: id, Message: fmt.Sprintf(format, args...)}, 0, 0
-	}
-}
-
-// reason returns the current call with its byte counts.
-func (p *progress) reason() state.Reason {
-	const mib = 1 << 20
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	r := p.call
-	switch {
-	case max(p.done, p.total) < mib/20: // rounds to 0.0, as while another pull fetches a shared layer
-	case p.total > 0:
-		r.Message += fmt.Sprintf(": %.1f of %.1f MiB", float64(p.done)/mib, float64(p.total)/mib)
-	default:
-		r.Message += fmt.Sprintf(": %.1f MiB", float64(p.done)/mib)
-	}
-	return r
-}
-
-func (p *progress) received() int64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.done
-}
-
 // progressInterval is how long an action runs before its progress is reported, and the time between
 // updates. Each update is an entry in the Raft log.
 const progressInterval = 2 * time.Second
@@ -75,7 +23,7 @@ const progressInterval = 2 * time.Second
 // preparation is a pull or create in progress. These actions call other machines, so they report
 // progress and can be canceled.
 type preparation struct {
-	progress progress
+	progress runtime.Progress
 	cancel   context.CancelFunc
 	cause    state.Reason // the task's reason when the action began, such as the error being retried
 	shown    state.Reason
@@ -85,15 +33,15 @@ type preparation struct {
 
 func newPreparation(ctx context.Context, cause state.Reason) (context.Context, *preparation) {
 	p := &preparation{cause: cause, updateAt: time.Now().Add(progressInterval)}
-	ctx, p.cancel = context.WithCancel(context.WithValue(ctx, progressKey{}, &p.progress))
+	ctx, p.cancel = context.WithCancel(runtime.WithProgress(ctx, &p.progress))
 	return ctx, p
 }
 
 // reason returns what the task reports. An earlier failure keeps its ID, because rollouts act on it.
 func (p *preparation) reason(now time.Time) state.Reason {
 	if !now.Before(p.updateAt) {
-		p.shown, p.updateAt = p.progress.reason(), now.Add(progressInterval)
-		received := p.progress.received()
+		p.shown, p.updateAt = p.progress.Reason(), now.Add(progressInterval)
+		received := p.progress.Received()
 		if p.cause.ID == ReasonRegistry && p.received > 0 && received > p.received { // the registry is back
 			p.cause = state.Reason{}
 		}

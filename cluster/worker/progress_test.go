@@ -69,11 +69,3 @@ func TestCanceledLookupDoesNotFailOtherTasks(t *testing.T) {
 		}
 	})
 }
-
-// A pull that waits for another one's layer has fetched only its manifest and configuration.
-func TestProgressOmitsSizesThatRoundToZero(t *testing.T) {
-	p := progress{call: state.Reason{Message: "pulling image web:1"}, done: 2000, total: 2000}
-	if got := p.reason().Message; got != p.call.Message {
-		t.Errorf("got %q", got)
-	}
-}

@@ -16,12 +16,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Signaler is an optional interface of a [Runtime]. Without it, files cannot be reloaded.
-type Signaler interface {
-	// Signal sends a signal to the first process of a running container.
-	Signal(ctx context.Context, id, signal string) error
-}
-
 // loadedMark is the file that holds the digest which a container has loaded from a mount.
 func (j *job) loadedMark(c *manifest.Container, m manifest.Mount) string {
 	return filepath.Join(j.contentDir(), c.Name, manifest.Hash(m.Target))

@@ -107,17 +107,6 @@ func (p *stopPlan) dependsOn(other *stopPlan) bool {
 	return slices.Contains(p.Stacks, other.Stack)
 }
 
-// Stopper is the part of a container runtime that [StopAll] uses. See [Runtime], [Images] and
-// [Inspector] for the first four methods.
-type Stopper interface {
-	List(ctx context.Context) ([]Container, error)
-	Stop(ctx context.Context, id, signal string, grace time.Duration) error
-	Local(ctx context.Context, ref, platform string) (Image, error)
-	Exec(ctx context.Context, id string, req ExecRequest) (int, error)
-	// DiscardExit deletes a stopped container's exit status, so that it is [Lost], as after a reboot.
-	DiscardExit(ctx context.Context, id string) error
-}
-
 // stopCallLimit bounds the runtime calls of [StopAll], in addition to any grace period.
 const stopCallLimit = time.Minute
 

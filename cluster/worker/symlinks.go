@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -142,23 +140,4 @@ func openRoot(dir string) (*os.Root, error) {
 	}
 	defer held.Close()
 	return os.OpenRoot(fmt.Sprintf("/proc/self/fd/%d", held.Fd()))
-}
-
-// OpenReal opens a path that must have no symbolic link. If it has one, a container created it after the path was
-// validated.
-func OpenReal(path string) (*os.File, error) {
-	how := unix.OpenHow{Flags: unix.O_DIRECTORY | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS}
-	fd, err := unix.Openat2(unix.AT_FDCWD, path, &how) // O_PATH would not trigger an automount
-	// A file server may deny root what it allows its users.
-	if errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.EACCES) {
-		how.Flags = unix.O_PATH | unix.O_CLOEXEC
-		fd, err = unix.Openat2(unix.AT_FDCWD, path, &how)
-	}
-	if errors.Is(err, unix.ELOOP) {
-		return nil, fmt.Errorf("%s: path was replaced by a symbolic link after validation", path)
-	}
-	if err != nil {
-		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
-	}
-	return os.NewFile(uintptr(fd), path), nil
 }

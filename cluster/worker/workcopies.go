@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -28,7 +29,7 @@ func workCopyKey(stack string, m manifest.Mount) workcopy.Key {
 func (j *job) acquireWorkCopy(
 	ctx context.Context, c *manifest.Container, img Image, m manifest.Mount, all []HostMount,
 ) (string, error) {
-	beginCall(ctx, ReasonPreparing, "copying repository files for %s", m.Target)
+	runtime.BeginCall(ctx, ReasonPreparing, "copying repository files for %s", m.Target)
 	_, isPreview := state.ParentSource(j.source)
 	isWriter := func(service string) bool {
 		svc, _ := j.view.Services.Get(state.ServiceKey(j.task.Stack, service))

@@ -20,8 +20,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/volume"
-	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -160,7 +160,7 @@ func RemoveData(c *state.Copy) error {
 
 // WithPath calls f with a name for a path whose parents are no symbolic links, and cannot become ones.
 func WithPath(path string, f func(string) error) error {
-	parent, err := worker.OpenReal(filepath.Dir(path))
+	parent, err := runtime.OpenReal(filepath.Dir(path))
 	if err != nil {
 		return err
 	}

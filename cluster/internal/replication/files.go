@@ -25,7 +25,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -42,7 +42,7 @@ type Config struct {
 	Peers       peer.Set
 	Raft        Voters
 	Blobs       *blob.Store
-	LocalImages worker.Images
+	LocalImages runtime.Images
 	Images      ImageShare // nil disables image transfers
 	Logger      *slog.Logger
 }

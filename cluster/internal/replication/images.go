@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
-	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -27,10 +27,10 @@ type ImageShare interface {
 	Content(ctx context.Context, digest string) (content io.ReadCloser, size int64, err error)
 	// Take imports an image from the content that open provides, verifying all digests.
 	Take(ctx context.Context, ref, digest, platform string,
-		open func(ctx context.Context, digest string) (io.ReadCloser, int64, error)) (worker.Image, error)
+		open func(ctx context.Context, digest string) (io.ReadCloser, int64, error)) (runtime.Image, error)
 }
 
-// Images serves local images to peers and fetches images from them. It implements [worker.Peers].
+// Images serves local images to peers and fetches images from them. It implements [runtime.Peers].
 type Images struct {
 	control.State
 	cfg Config
@@ -45,7 +45,7 @@ func (im *Images) Image(ctx context.Context, ref, platform string) (string, erro
 		return "", err
 	}
 	img, err := im.cfg.LocalImages.Local(ctx, ref, platform)
-	if errors.Is(err, worker.ErrNotFound) {
+	if errors.Is(err, runtime.ErrNotFound) {
 		return "", fmt.Errorf("%w: %w", err, fs.ErrNotExist)
 	}
 	return img.Digest, err
@@ -125,7 +125,7 @@ func (im *Images) rank(other string) int {
 func (im *Images) Resolve(ctx context.Context, ref, platform string) (string, error) {
 	have := im.findHolders(ctx, ref, platform)
 	if len(have) == 0 {
-		return "", fmt.Errorf("no other node has the image: %w", worker.ErrNotFound)
+		return "", fmt.Errorf("no other node has the image: %w", runtime.ErrNotFound)
 	}
 	// Peers may have different images under one tag. Choose deterministically, preferring servers.
 	return slices.MinFunc(have, func(a, b holder) int {
@@ -137,12 +137,12 @@ func (im *Images) Resolve(ctx context.Context, ref, platform string) (string, er
 }
 
 // Fetch copies an image from a peer.
-func (im *Images) Fetch(ctx context.Context, ref, digest, platform string) (worker.Image, error) {
+func (im *Images) Fetch(ctx context.Context, ref, digest, platform string) (runtime.Image, error) {
 	pinned := ref
 	if !strings.Contains(ref, "@") {
 		pinned += "@" + digest
 	}
-	errs := []error{fmt.Errorf("no other node has the image: %w", worker.ErrNotFound)}
+	errs := []error{fmt.Errorf("no other node has the image: %w", runtime.ErrNotFound)}
 	for _, h := range im.findHolders(ctx, pinned, platform) {
 		img, err := im.cfg.Images.Take(ctx, ref, digest, platform, h.content)
 		if err == nil {
@@ -152,5 +152,5 @@ func (im *Images) Fetch(ctx context.Context, ref, digest, platform string) (work
 		errs[0] = nil
 		errs = append(errs, fmt.Errorf("from node %s: %w", h.name, err))
 	}
-	return worker.Image{}, errors.Join(errs...)
+	return runtime.Image{}, errors.Join(errs...)
 }

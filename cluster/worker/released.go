@@ -1,0 +1,94 @@
+package worker
+
+import (
+	"context"
+	"os"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/team"
+)
+
+// This file has the released names of what internal packages define.
+
+// The interfaces of a container runtime, and their types.
+type (
+	Runtime           = runtime.Runtime
+	Inspector         = runtime.Inspector
+	Images            = runtime.Images
+	Peers             = runtime.Peers
+	ImageStore        = runtime.ImageStore
+	UserResolver      = runtime.UserResolver
+	LayerSizer        = runtime.LayerSizer
+	LayerKeeper       = runtime.LayerKeeper
+	Signaler          = runtime.Signaler
+	Stopper           = runtime.Stopper
+	CounterReader     = runtime.CounterReader
+	Image             = runtime.Image
+	ImageConfig       = runtime.ImageConfig
+	StoredImage       = runtime.StoredImage
+	ContainerSpec     = runtime.ContainerSpec
+	HostMount         = runtime.HostMount
+	FileSystem        = runtime.FileSystem
+	Phase             = runtime.Phase
+	Container         = runtime.Container
+	Event             = runtime.Event
+	EventKind         = runtime.EventKind
+	ExecRequest       = runtime.ExecRequest
+	Stats             = runtime.Stats
+	Origin            = runtime.Origin
+	Counters          = runtime.Counters
+	InterfaceCounters = runtime.InterfaceCounters
+	DiskCounters      = runtime.DiskCounters
+)
+
+// The phases of a container, the kinds of events, and the origins of a process.
+const (
+	Created           = runtime.Created
+	Running           = runtime.Running
+	Paused            = runtime.Paused
+	Exited            = runtime.Exited
+	Lost              = runtime.Lost
+	EventExit         = runtime.EventExit
+	EventOOM          = runtime.EventOOM
+	EventOther        = runtime.EventOther
+	OriginTask        = runtime.OriginTask
+	OriginHealthCheck = runtime.OriginHealthCheck
+	OriginHook        = runtime.OriginHook
+	OriginOperator    = runtime.OriginOperator
+	OriginUnknown     = runtime.OriginUnknown
+)
+
+// ScratchUser runs a program without an image, unless its container names another. It is nobody.
+const ScratchUser = runtime.ScratchUser
+
+// The errors of a runtime.
+var (
+	ErrNotFound     = runtime.ErrNotFound
+	ErrPermanent    = runtime.ErrPermanent
+	ErrImageMissing = runtime.ErrImageMissing
+	ErrImageDenied  = runtime.ErrImageDenied
+	ErrUnavailable  = runtime.ErrUnavailable
+)
+
+// ReportProgress records how many bytes an image transfer has received. A total of zero means unknown.
+func ReportProgress(ctx context.Context, done, total int64) { runtime.ReportProgress(ctx, done, total) }
+
+// PullAs returns a context in which [Images] prefers the registry logins of a source or stack.
+func PullAs(ctx context.Context, user team.Scope) context.Context { return runtime.PullAs(ctx, user) }
+
+// Puller returns the user that [PullAs] set, or the zero scope.
+func Puller(ctx context.Context) team.Scope { return runtime.Puller(ctx) }
+
+// Unreviewed returns a context for image references that nobody has merged.
+func Unreviewed(ctx context.Context) context.Context { return runtime.Unreviewed(ctx) }
+
+// IsUnreviewed reports whether a context comes from [Unreviewed].
+func IsUnreviewed(ctx context.Context) bool { return runtime.IsUnreviewed(ctx) }
+
+// ScratchImage returns the image of programs without one, and generates it if the node lacks it.
+func ScratchImage(ctx context.Context, images Images) (Image, error) {
+	return runtime.ScratchImage(ctx, images)
+}
+
+// OpenReal opens a path that must have no symbolic link.
+func OpenReal(path string) (*os.File, error) { return runtime.OpenReal(path) }
