@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -84,9 +85,9 @@ func (w *Worker) startAction(
 			}
 			return e.Value, ok
 		}
-		j.ports, j.instances = w.newPorts(view, a), w.instancesFor(view, a)
+		j.ports, j.instances = w.reach.NewPorts(view, a), w.instancesFor(view, a)
 		if a.Last.Attempt == 0 { // afterward they are its own
-			j.ports = append(j.ports, dynamicPorts(a)...)
+			j.ports = append(j.ports, reach.DynamicPorts(a)...)
 		}
 	}
 	if action.Verb == converge.Kill {

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
@@ -184,7 +185,7 @@ func (j *job) attachNetworks(ctx context.Context) (string, error) {
 func (j *job) endpoint() (network.Endpoint, error) {
 	t := &j.task
 	e := network.Endpoint{Task: t.ID, Sysctls: netSysctls(t.Spec.Sysctls)}
-	e.OwnRouting = routingOf(&t.Spec) != names.RoutingManaged
+	e.OwnRouting = reach.RoutingOf(&t.Spec) != names.RoutingManaged
 	for i, at := range t.Spec.Networks {
 		if t.Spec.NetworkMode == "none" {
 			break
@@ -266,6 +267,27 @@ func checkNonRoot(c *manifest.Container, img Image) error {
 	if uid, err := strconv.Atoi(user); c.NonRoot && (err != nil || uid == 0) {
 		return &reasonError{ReasonCreate, true, fmt.Errorf(
 			"container %s has runAsNonRoot, but its user is %q; set runAsUser to a number other than 0", c.Name, user)}
+	}
+	return nil
+}
+
+// addLANs marks the interfaces that are on macvlan networks.
+func (j *job) addLANs(interfaces []network.Interface) error {
+	view := j.cfg.Log.View()
+	for i, in := range interfaces {
+		lan, ok := reach.LANOf(view, in.Network, j.cfg.Node)
+		if !ok {
+			continue
+		}
+		if j.task.Spec.Allow != nil {
+			return fmt.Errorf("x-gitops allow cannot be enforced on macvlan network %s; remove one of them", in.Network)
+		}
+		for _, n := range view.Nodes.All() {
+			if n.Value.Addr == in.Address.String() {
+				return fmt.Errorf("address %s belongs to node %s; choose another", in.Address, n.Value.Name)
+			}
+		}
+		interfaces[i].LAN = lan
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/cluster/network"
 )
 
@@ -95,7 +96,7 @@ func (j *job) publishedAddress() netip.Addr {
 	if len(j.task.Spec.Ports) == 0 {
 		return netip.Addr{}
 	}
-	return backendAddress(&j.task.Task, &j.task.Spec, j.nets)
+	return reach.BackendAddress(&j.task.Task, &j.task.Spec, j.nets)
 }
 
 // exitKilled is the exit code of a command that received SIGKILL.

@@ -3,10 +3,9 @@ package worker
 import (
 	"cmp"
 	"maps"
-	"net/netip"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -68,7 +67,7 @@ func (w *Worker) findInstances(view *state.View, a *converge.Assignment, name st
 	for _, key := range keys {
 		tasks := endpoints.Find(view, endpoints.Observer{Node: w.cfg.Node, Reports: w.lastReports}, key).Tasks
 		if key == a.Key() { // peers need each other to become ready, and a restart must not change the list
-			tasks = headlessTasks(manifest.Frontend{NotReady: true}, tasks)
+			tasks = reach.HeadlessTasks(manifest.Frontend{NotReady: true}, tasks)
 		} else {
 			tasks = endpoints.Ready(tasks)
 		}
@@ -112,29 +111,6 @@ func describeInstance(view *state.View, client *manifest.Service, t endpoints.Ta
 	}
 	if published != 0 || t.Manifest.NetworkMode == "host" {
 		out.Address, out.Port = cmp.Or(node.Value.Addr, "127.0.0.1"), cmp.Or(int(published), out.Port)
-	}
-	return out
-}
-
-func dynamicPorts(a *converge.Assignment) (out []network.Port) {
-	for _, p := range a.Spec.DynamicPorts {
-		for _, protocol := range []network.Protocol{"tcp", "udp"} {
-			out = append(out, network.Port{HostPort: a.Ports[p.Name], Protocol: protocol, Target: cmp.Or(p.Target, a.Ports[p.Name])})
-		}
-	}
-	return out
-}
-
-// dynamicPublications opens the dynamic ports of the running tasks.
-func (w *Worker) dynamicPublications(assigned []converge.Assignment) (out []network.Service) {
-	for i := range assigned {
-		a := &assigned[i]
-		if len(a.Ports) == 0 || a.Desired != state.DesiredRun || w.lastReports[a.ID].Phase != state.PhaseRunning {
-			continue
-		}
-		if addr := backendAddress(&a.Task, &a.Spec, w.networks); addr.IsValid() {
-			out = append(out, network.Service{Key: a.ID, Ports: dynamicPorts(a), Backends: []netip.Addr{addr}})
-		}
 	}
 	return out
 }

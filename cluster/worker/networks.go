@@ -25,10 +25,7 @@ func (w *Worker) adoptNetworks(ctx context.Context) error {
 	for _, e := range have.Endpoints {
 		w.memoryOf(e.Task).Network = true
 	}
-	w.published = []network.Service{} // not nil, so that an empty list is applied too
-	if have.Peers {
-		w.peers = []network.Peer{} // nodes that were removed meanwhile must go, even if none is left
-	}
+	w.reach.Adopt(have)
 	return nil
 }
 
@@ -47,7 +44,7 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 	// and the next pass retries.
 	for id, have := range w.networks {
 		e, _ := view.Networks.Get(id)
-		n, placed := w.bridgeOf(id, e.Value)
+		n, placed := w.reach.BridgeOf(id, e.Value)
 		if placed && n == have || !placed && want[id] {
 			continue
 		}
@@ -63,7 +60,7 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 		if !ok {
 			continue
 		}
-		n, ok := w.bridgeOf(id, e.Value)
+		n, ok := w.reach.BridgeOf(id, e.Value)
 		if !ok || w.networks[id] == n {
 			continue
 		}
@@ -93,19 +90,6 @@ func (w *Worker) checkPeerOverlap(view *state.View, n network.Network) error {
 		}
 	}
 	return nil
-}
-
-// parseNetwork parses a network's subnet and gateway on this node. It returns false if it has no subnet here.
-func parseNetwork(id, subnet, gateway string, internal bool) (network.Network, bool) {
-	p, err := netip.ParsePrefix(subnet)
-	if err != nil {
-		return network.Network{}, false
-	}
-	n := network.Network{ID: id, Subnet: p.Masked(), Internal: internal, Gateway: p.Masked().Addr().Next()}
-	if g, err := netip.ParseAddr(gateway); err == nil {
-		n.Gateway = g
-	}
-	return n, true
 }
 
 func (w *Worker) checkNetwork(ctx context.Context) {

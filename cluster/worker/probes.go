@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -47,7 +47,7 @@ func (w *Worker) newProber(a *converge.Assignment, id string, spec manifest.Heal
 		return func(ctx context.Context) error { return w.checkExec(ctx, a, id, probe.Exec, spec) }
 	}
 	host := "127.0.0.1"
-	if addr := probeAddr(a); addr.IsValid() {
+	if addr := reach.FirstAddr(a); addr.IsValid() {
 		host = addr.String()
 	}
 	at := net.JoinHostPort(host, fmt.Sprint(cmp.Or(probe.Port, a.Ports[probe.PortName])))
@@ -129,15 +129,6 @@ func probeGRPC(ctx context.Context, at, service string) error {
 		err = fmt.Errorf("gRPC health of %s: %s", at, res.GetStatus())
 	}
 	return err
-}
-
-func probeAddr(a *converge.Assignment) netip.Addr {
-	for _, at := range a.Spec.Networks {
-		if addr, err := netip.ParseAddr(a.Addrs[at.Network]); err == nil {
-			return addr
-		}
-	}
-	return netip.Addr{}
 }
 
 func (w *Worker) checkExec(

@@ -26,18 +26,23 @@ type refusing struct {
 // telling is a network layer that keeps what it was told last.
 type telling struct {
 	Network
-	left  network.State // of an earlier run
-	peers []network.Peer
-	calls int
-	ports int // how often it was told what is published
-	names network.Names
-	why   error
-	made  []string // networks, also those that were there
+	left      network.State // of an earlier run
+	peers     []network.Peer
+	calls     int
+	ports     int // how often it was told what is published
+	names     network.Names
+	published []network.Service
+	why       error
+	made      []string // networks, also those that were there
 }
 
-func (n *telling) List(context.Context) (network.State, error)           { return n.left, nil }
-func (n *telling) SetPublished(context.Context, []network.Service) error { n.ports++; return nil }
-func (n *telling) SetNames(_ context.Context, told network.Names) error  { n.names = told; return nil }
+func (n *telling) List(context.Context) (network.State, error) { return n.left, nil }
+func (n *telling) SetPublished(_ context.Context, all []network.Service) error {
+	n.ports++
+	n.published = all
+	return nil
+}
+func (n *telling) SetNames(_ context.Context, told network.Names) error { n.names = told; return nil }
 func (n *telling) EnsureNetwork(_ context.Context, made network.Network) error {
 	n.made = append(n.made, made.ID)
 	return nil
@@ -236,7 +241,7 @@ func TestSubnetOfItsOwnSpansNodes(t *testing.T) {
 	task(3, 3, "n3", "172.30.0.4", state.DesiredRun)
 	task(1, 5, "n2", "172.30.0.2", state.DesiredStop) // its address is led to on this node
 	nets := &telling{}
-	w, _ := reaching(t, log, nets)
+	reaching(t, log, nets)
 	got := map[string]map[string][]netip.Addr{}
 	for _, p := range nets.peers {
 		if _, part := p.Subnets["plan"]; part {
@@ -249,7 +254,7 @@ func TestSubnetOfItsOwnSpansNodes(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("led to %v, want %v", got, want)
 	}
-	if names := listed(w.names, "plan"); !slices.Equal(names, []string{"web.plan: 172.30.0.9 172.30.0.4"}) {
+	if names := listed(nets.names, "plan"); !slices.Equal(names, []string{"web.plan: 172.30.0.9 172.30.0.4"}) {
 		t.Errorf("names: %q", names)
 	}
 }
@@ -310,7 +315,8 @@ func TestPeersLeftFromAnEarlierRun(t *testing.T) {
 // A service that waits to take over the port of another one leaves it to that one, until it has a task to answer there.
 func TestPortIsOfWhoAnswers(t *testing.T) {
 	log, put := onNodes(t)
-	w := New(Config{Node: "n1", Network: &telling{}, Log: log})
+	nets := &telling{}
+	w := New(Config{Node: "n1", Network: nets, Log: log})
 	well := state.Report{Phase: state.PhaseRunning, Health: state.HealthHealthy}
 	task := func(name string, desired state.Desired) {
 		id := "site/" + name + ".1.1"
@@ -335,7 +341,7 @@ func TestPortIsOfWhoAnswers(t *testing.T) {
 		task("front", c.front)
 		task("web", c.web)
 		w.makeReachable(t.Context(), log.View(), nil)
-		got := w.published
+		got := nets.published
 		if len(got) != 1 || got[0].Key != c.want {
 			t.Errorf("published: %+v, want the port of %s", got, c.want)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )
@@ -92,3 +93,16 @@ func ScratchImage(ctx context.Context, images Images) (Image, error) {
 
 // OpenReal opens a path that must have no symbolic link.
 func OpenReal(path string) (*os.File, error) { return runtime.OpenReal(path) }
+
+// Optional extensions of a [Network], and the description of the node's ingress proxy.
+type (
+	Balancer = reach.Balancer
+	Firewall = reach.Firewall
+	Proxy    = reach.Proxy
+)
+
+// The reasons for parts of the network that a node could not configure.
+const (
+	ReasonIPv6Failed   = reach.ReasonIPv6Failed
+	ReasonPolicyFailed = reach.ReasonPolicyFailed
+)

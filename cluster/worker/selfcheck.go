@@ -119,12 +119,8 @@ func (w *Worker) CheckPorts(context.Context) error {
 
 // publishNetworkHealth runs in the loop, after the network was configured.
 func (w *Worker) publishNetworkHealth() {
-	h := &networkHealth{rules: cmp.Or(w.health.prepareErr, w.reach.policyErr, w.reach.balancingErr, w.peersErr)}
-	if len(w.takenPorts) > 0 {
-		h.shared = w.publishErr
-	} else {
-		h.rules = cmp.Or(h.rules, w.publishErr)
-	}
+	rules, heldPorts := w.reach.Errors()
+	h := &networkHealth{rules: cmp.Or(w.health.prepareErr, rules), shared: heldPorts}
 	for _, n := range w.networks {
 		h.gateways = append(h.gateways, n.Gateway)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -60,7 +61,7 @@ func (j *job) stopGrace() time.Duration {
 
 // entranceAddrs returns the listening TCP sockets of the task to which a published port or a route leads.
 func (j *job) entranceAddrs() (addrs []string) {
-	host := probeAddr(&j.task)
+	host := reach.FirstAddr(&j.task)
 	sockets := j.task.Last.Sockets
 	if !host.IsValid() || sockets == nil {
 		return nil

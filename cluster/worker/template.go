@@ -8,6 +8,7 @@ import (
 	"strings"
 	"text/template"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -29,7 +30,7 @@ func (j *job) templateFields() manifest.TemplateFields {
 func (j *job) taskFields() *strings.Replacer {
 	fields, nodeIP := j.templateFields(), cmp.Or(j.node.Addr, j.cfg.Address, j.gateway())
 	taskIP := nodeIP
-	if addr := probeAddr(&j.task); addr.IsValid() {
+	if addr := reach.FirstAddr(&j.task); addr.IsValid() {
 		taskIP = addr.String()
 	}
 	const core = 1e9

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -60,14 +61,8 @@ type Worker struct {
 	reporting      bool
 	networks       map[string]network.Network
 	networkErrors  map[string]error // why a network could not be created; a new map in each pass
-	published      []network.Service
-	takenPorts     []network.PortTaken // published ports that other programs hold
-	names          network.Names
-	peers          []network.Peer // as last applied
-	peersErr       string         // the last error about peers, so that it is logged once
-	publishErr     string         // the same for published ports
 	volumes        volumeState
-	reach          reachState
+	reach          *reach.Manager
 	frontends      frontendIndex
 	edits          editState
 	gates          converge.Gates
@@ -82,9 +77,14 @@ func New(cfg Config) *Worker {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	log := cfg.Logger.With("node", cfg.Node)
 	return &Worker{
 		newSessions: make(chan *session),
-		cfg:         cfg, log: cfg.Logger.With("node", cfg.Node), events: make(chan func(), 256),
+		reach: reach.New(reach.Config{
+			Node: cfg.Node, Cluster: cfg.Cluster, Domain: cfg.Domain, Network: cfg.Network, Hostname: hostnameOf,
+			Relist: cfg.Relist, Logger: log,
+		}),
+		cfg: cfg, log: log, events: make(chan func(), 256),
 		containersByID: map[string]Container{}, memory: map[string]*taskMemory{},
 		lastReports: map[string]state.Report{}, networks: map[string]network.Network{}, dirty: true,
 		workCopies: workcopy.Store{Dir: workcopy.Dir(cfg.DataRoot)},
@@ -125,7 +125,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	group.Go(func() { w.watchRuntime(ctx) })
 	firewall := make(chan struct{}, 1)
 	group.Go(func() { w.watchFirewall(ctx, firewall) })
-	group.Go(func() { w.watchPeers(ctx) })
+	group.Go(func() { w.reach.WatchPeers(ctx, w.cfg.Log, w.post) })
 	group.Go(func() { w.runSessionLoop(ctx) })
 	relist := time.NewTicker(w.cfg.Relist)
 	defer relist.Stop()

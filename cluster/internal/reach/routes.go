@@ -1,7 +1,6 @@
-package worker
+package reach
 
 import (
-	"context"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,41 +12,33 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file connects the ingress proxies of all nodes to this node's tasks.
-
 // Proxy describes the internal routes that this node's ingress proxy is ready to serve.
 type Proxy struct {
 	Port         uint16           // on 127.0.0.1
 	Destinations []netip.AddrPort // ports of virtual IPs
 }
 
-// SetProxy redirects the destinations to the proxy, and returns after the next network update.
-func (w *Worker) SetProxy(ctx context.Context, p Proxy) error {
-	applied := make(chan struct{})
-	w.post(ctx, func() { w.reach.proxy, w.reach.proxyApplied = p, applied })
-	select {
-	case <-applied:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+// SetProxy redirects the destinations to the proxy at the next update, which then closes the channel.
+func (m *Manager) SetProxy(p Proxy, applied chan struct{}) {
+	m.proxy = p
+	m.proxyApplied = applied
 }
 
-func (w *Worker) acknowledgeProxy() {
-	if w.reach.proxyApplied != nil {
-		close(w.reach.proxyApplied)
-		w.reach.proxyApplied = nil
+func (m *Manager) acknowledgeProxy() {
+	if m.proxyApplied != nil {
+		close(m.proxyApplied)
+		m.proxyApplied = nil
 	}
 }
 
 // routedServices returns the local task ports that other nodes' proxies use, and the services whose
 // remote tasks this node's proxy uses.
-func (w *Worker) routedServices(view *state.View) (exposed, remote []network.Service) {
+func (m *Manager) routedServices(view *state.View) (exposed, remote []network.Service) {
 	seen, isRemote := map[netip.AddrPort]bool{}, map[string]bool{}
 	add := func(t endpoints.Task, port uint16) {
-		addr := netip.AddrPortFrom(routes.TaskAddr(view, t, w.cfg.Node), port)
+		addr := netip.AddrPortFrom(routes.TaskAddr(view, t, m.cfg.Node), port)
 		isUsable := addr.IsValid() && port != 0 && t.Manifest.NetworkMode == ""
-		if t.Node != w.cfg.Node {
+		if t.Node != m.cfg.Node {
 			isRemote[t.Key()] = isRemote[t.Key()] || !routes.HasRepeatedAddress(view, t)
 		} else if isUsable && !seen[addr] {
 			seen[addr] = true
@@ -58,7 +49,7 @@ func (w *Worker) routedServices(view *state.View) (exposed, remote []network.Ser
 	if view.Nodes.Len() < 2 {
 		return nil, nil
 	}
-	for _, r := range routes.List(view, endpoints.Observer{}, w.reach.routed.Services(view)) {
+	for _, r := range routes.List(view, endpoints.Observer{}, m.routed.Services(view)) {
 		for _, t := range r.Service.Tasks {
 			add(t, r.On(t).Port)
 		}
@@ -75,8 +66,8 @@ func (w *Worker) routedServices(view *state.View) (exposed, remote []network.Ser
 }
 
 // redirectToProxy marks the ports of virtual IPs that have an internal route.
-func (w *Worker) redirectToProxy(services []endpoints.Service, vips []network.VirtualIP, visible visibility) {
-	for _, destination := range w.reach.proxy.Destinations {
+func (m *Manager) redirectToProxy(services []endpoints.Service, vips []network.VirtualIP, visible visibility) {
+	for _, destination := range m.proxy.Destinations {
 		i := slices.IndexFunc(vips, func(vip network.VirtualIP) bool { return vip.Addr == destination.Addr() })
 		if i < 0 {
 			continue
@@ -84,7 +75,7 @@ func (w *Worker) redirectToProxy(services []endpoints.Service, vips []network.Vi
 		vip, text := &vips[i], destination.Addr().String()
 		for _, s := range services {
 			if slices.Contains(s.VirtualIPs(vip.Network), text) {
-				clients := w.permittedClients(services, targetsOf(s, destination.Port()), vip.Network, visible)
+				clients := m.permittedClients(services, targetsOf(s, destination.Port()), vip.Network, visible)
 				vip.Proxied = append(vip.Proxied, network.ProxiedPort{Port: destination.Port(), Clients: clients})
 			}
 		}
@@ -122,7 +113,7 @@ func targetsOfDestinations(destinations []endpoints.Destination) (all []proxyTar
 
 // permittedClients returns the local tasks that network policy lets reach every target.
 // Other clients bypass the proxy, so the firewall decides about them.
-func (w *Worker) permittedClients(
+func (m *Manager) permittedClients(
 	services []endpoints.Service, targets []proxyTarget, id string, visible visibility,
 ) (clients []netip.Addr) {
 	for _, s := range services {
@@ -131,7 +122,7 @@ func (w *Worker) permittedClients(
 				isSeen := manifest.CanSee(client.Machine, t.Machine, visible.overlays[id])
 				return !isSeen || !endpoints.Permits(client, t.Task, id, "tcp", t.port)
 			}
-			isLocal := client.Node == w.cfg.Node && client.Addr(id).IsValid()
+			isLocal := client.Node == m.cfg.Node && client.Addr(id).IsValid()
 			if isLocal && len(targets) > 0 && !slices.ContainsFunc(targets, isDenied) {
 				clients = append(clients, client.Addr(id))
 			}

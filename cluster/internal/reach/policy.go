@@ -1,17 +1,16 @@
-package worker
+package reach
 
 import (
 	"context"
-	"maps"
-	"net/netip"
-	"reflect"
-	"slices"
-
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
 )
 
 // ReasonPolicyFailed is the reason ID for network policy that a node could not install.
@@ -25,31 +24,31 @@ type Firewall interface {
 var _ Firewall = (*network.Manager)(nil)
 
 // applyPolicy runs before the tasks of the same pass are created or made reachable.
-func (w *Worker) applyPolicy(
+func (m *Manager) applyPolicy(
 	ctx context.Context, view *state.View, all []endpoints.Service, peers []network.Peer, visible visibility,
 ) {
-	firewall, ok := w.cfg.Network.(Firewall)
+	firewall, ok := m.cfg.Network.(Firewall)
 	if !ok {
 		return
 	}
 	var p network.Policy
 	all = withOneOffs(view, all)
 	if slices.ContainsFunc(all, hasNetworkPolicy) {
-		p = compilePolicy(w.cfg.Node, routableAttachments(view, w.cfg.Node, all, peers))
-	} else if w.reach.policy == nil && w.isBehind {
+		p = compilePolicy(m.cfg.Node, routableAttachments(view, m.cfg.Node, all, peers))
+	} else if m.policy == nil && m.pass.IsBehind {
 		return // a replica that is still catching up must not lift the rules of the previous run
 	}
 	if slices.ContainsFunc(all, hasListedTask) {
-		holders := addressHolders(routableAttachments(view, w.cfg.Node, all, peers))
-		p.Separation = w.separation(visible, holders, func(a attachment) netip.Addr { return a.Address })
+		holders := addressHolders(routableAttachments(view, m.cfg.Node, all, peers))
+		p.Separation = m.separation(visible, holders, func(a attachment) netip.Addr { return a.Address })
 	}
-	if w.reach.policyErr != "" || !reflect.DeepEqual(&p, w.reach.policy) {
-		w.reach.policy = &p
+	if m.policyErr != "" || !reflect.DeepEqual(&p, m.policy) {
+		m.policy = &p
 		err := firewall.SetPolicy(ctx, p)
-		if err != nil && w.reach.policyErr == "" {
-			w.reportUnenforced(view, p, err)
+		if err != nil && m.policyErr == "" {
+			m.reportUnenforced(view, p, err)
 		}
-		w.warnOnChange(&w.reach.policyErr, "network policy", err)
+		m.warnOnChange(&m.policyErr, "network policy", err)
 	}
 }
 
@@ -67,13 +66,13 @@ func withOneOffs(view *state.View, all []endpoints.Service) []endpoints.Service 
 }
 
 // reportUnenforced records one event for each stack with a guarded task on this node.
-func (w *Worker) reportUnenforced(view *state.View, p network.Policy, cause error) {
+func (m *Manager) reportUnenforced(view *state.View, p network.Policy, cause error) {
 	why := state.Reason{ID: ReasonPolicyFailed, Message: "is not protected by network policy: " + cause.Error()}
 	reported := map[string]bool{}
 	for _, e := range p.Guarded {
 		if t, _ := view.Tasks.Get(e.Task); !reported[t.Value.Stack] {
 			reported[t.Value.Stack] = true
-			w.pendingEvents = append(w.pendingEvents, state.Event{
+			m.events = append(m.events, state.Event{
 				Kind: converge.EventTrouble, Stack: t.Value.Stack, Service: t.Value.Service, Task: e.Task, Reason: why,
 			})
 		}
@@ -104,7 +103,7 @@ func routableAttachments(view *state.View, self string, all []endpoints.Service,
 				addr, peer := t.Addr(at.Network), byNode[t.Node]
 				hasHostRoute := slices.Contains(peer.Hosts[at.Network], addr) || slices.Contains(peer.MeshHosts, addr)
 				hasRoute := t.Node == self || peer.Block.Contains(addr) || hasHostRoute
-				if _, isMacvlan := lanOf(view, at.Network, t.Node); addr.Is4() && hasRoute && !isMacvlan {
+				if _, isMacvlan := LANOf(view, at.Network, t.Node); addr.Is4() && hasRoute && !isMacvlan {
 					name := t.Manifest.InterfaceName(i)
 					in := network.Interface{Name: name, Network: at.Network, Address: addr, MAC: at.MAC}
 					out = append(out, attachment{in, t})

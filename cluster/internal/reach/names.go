@@ -1,23 +1,20 @@
-package worker
+package reach
 
 import (
-	"net/netip"
-	"slices"
-	"strconv"
-	"strings"
-
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
 )
 
-// This file builds the DNS records and virtual IPs of the networks on this node.
-
 // discovery returns the records and virtual IPs for all services on this node's networks.
-func (w *Worker) discovery(
+func (m *Manager) discovery(
 	view *state.View, services []endpoints.Service, peers []network.Peer, visible visibility,
 ) (map[string][]names.Record, []network.VirtualIP) {
 	byNode := map[string]network.Peer{}
@@ -26,14 +23,14 @@ func (w *Worker) discovery(
 	}
 	records := map[string][]names.Record{}
 	var vips []network.VirtualIP
-	clusterIPs := w.usableClusterIPs(view)
+	clusterIPs := m.usableClusterIPs(view)
 	reachable := map[string][]endpoints.Service{} // by network, each with its routable tasks
 	for _, s := range services {
-		for _, id := range w.localNetworksOf(s) {
-			_, isMacvlan := lanOf(view, id, w.cfg.Node)
+		for _, id := range m.localNetworksOf(s) {
+			_, isMacvlan := LANOf(view, id, m.cfg.Node)
 			routable := endpoints.Filter(s.Tasks, func(t endpoints.Task) bool {
 				addr, peer := t.Addr(id), byNode[t.Node]
-				hasRoute := t.Node == w.cfg.Node || peer.Block.Contains(addr) || slices.Contains(peer.Hosts[id], addr)
+				hasRoute := t.Node == m.cfg.Node || peer.Block.Contains(addr) || slices.Contains(peer.Hosts[id], addr)
 				return addr.IsValid() && (hasRoute || isMacvlan)
 			})
 			if len(clusterIPs) > 0 {
@@ -51,7 +48,7 @@ func (w *Worker) discovery(
 				add(legacyRecords(visible.preferSeen(routable, id), id))
 				continue
 			}
-			vip := network.VirtualIP{Network: id, Addr: w.virtualIP(s.VIPs[id], id)}
+			vip := network.VirtualIP{Network: id, Addr: m.virtualIP(s.VIPs[id], id)}
 			isHandedOver := slices.ContainsFunc(clusterIPs, func(ip state.ClusterIP) bool { return ip.Addr == s.VIPs[id] })
 			if isMacvlan || isHandedOver { // macvlan traffic does not pass through the node
 				vip.Addr = netip.Addr{}
@@ -64,23 +61,23 @@ func (w *Worker) discovery(
 			vip.Canary, vip.Weight = s.CanaryShare(serving, id)
 			for _, addr := range s.VirtualIPs(id) {
 				own := vip
-				own.Addr = w.virtualIP(addr, id)
+				own.Addr = m.virtualIP(addr, id)
 				if own.Addr.IsValid() && vip.Addr.IsValid() {
 					vips = append(vips, own)
 				}
 			}
 			// Task records come first so that a reverse lookup returns a name for that same address.
 			seen, hidden := visible.split(routable, id)
-			add(slotRecords(view, seen, id))
-			add(markElsewhere(slotRecords(view, hidden, id)))
-			add(w.serviceRecords(s, vip))
+			add(m.slotRecords(view, seen, id))
+			add(markElsewhere(m.slotRecords(view, hidden, id)))
+			add(m.serviceRecords(s, vip))
 			add(groupRecords(s, serving, id))
 			add(frontendRecords(s, routable, vip))
 		}
 	}
 	for _, ip := range clusterIPs {
 		backends := endpoints.Behind(ip, reachable[ip.Network])
-		vip := w.clusterVIP(ip, backends, services, visible)
+		vip := m.clusterVIP(ip, backends, services, visible)
 		vips = append(vips, vip)
 		records[ip.Network] = withClusterIP(records[ip.Network], ip.Name, vip)
 	}
@@ -98,11 +95,11 @@ func specsOf(s endpoints.Service) []*manifest.Service {
 	return out
 }
 
-func (w *Worker) localNetworksOf(s endpoints.Service) []string {
+func (m *Manager) localNetworksOf(s endpoints.Service) []string {
 	var out []string
 	for _, spec := range specsOf(s) {
 		for _, at := range spec.Networks {
-			if _, here := w.networks[at.Network]; here && spec.NetworkMode == "" && !slices.Contains(out, at.Network) {
+			if _, here := m.pass.Networks[at.Network]; here && spec.NetworkMode == "" && !slices.Contains(out, at.Network) {
 				out = append(out, at.Network)
 			}
 		}
@@ -112,18 +109,18 @@ func (w *Worker) localNetworksOf(s endpoints.Service) []string {
 
 // virtualIP parses a virtual IP on a network, or returns the zero Addr. One inside an ipam
 // subnet is unusable, because tasks would look for it on their own link.
-func (w *Worker) virtualIP(addr, id string) netip.Addr {
+func (m *Manager) virtualIP(addr, id string) netip.Addr {
 	vip, err := netip.ParseAddr(addr)
-	if _, ok := w.cfg.Network.(Balancer); !ok || err != nil || w.networks[id].Subnet.Contains(vip) {
+	if _, ok := m.cfg.Network.(Balancer); !ok || err != nil || m.pass.Networks[id].Subnet.Contains(vip) {
 		return netip.Addr{}
 	}
 	return vip
 }
 
 // serviceRecords returns the records of the service's names and that of tasks.NAME.
-func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []names.Record {
+func (m *Manager) serviceRecords(s endpoints.Service, vip network.VirtualIP) []names.Record {
 	stack, name, _ := strings.Cut(s.Key, "/")
-	local := endpoints.Filter(s.Tasks, func(t endpoints.Task) bool { return t.Node == w.cfg.Node })
+	local := endpoints.Filter(s.Tasks, func(t endpoints.Task) bool { return t.Node == m.cfg.Node })
 	service := names.Record{
 		Stack:     stack,
 		Names:     []string{name + "." + stack, name},
@@ -155,7 +152,7 @@ func (w *Worker) serviceRecords(s endpoints.Service, vip network.VirtualIP) []na
 		own := service
 		own.Names = []string{alias}
 		own.Derived = nil
-		own.VIP = w.virtualIP(s.NamedVIPs[at].Addr, vip.Network)
+		own.VIP = m.virtualIP(s.NamedVIPs[at].Addr, vip.Network)
 		aliasRecords = append(aliasRecords, own)
 	}
 	return append([]names.Record{service, {
@@ -185,7 +182,7 @@ func groupRecords(s endpoints.Service, serving []endpoints.Task, id string) []na
 }
 
 // slotRecords returns the names of single tasks: their host names and Compose's container names.
-func slotRecords(view *state.View, tasks []endpoints.Task, id string) []names.Record {
+func (m *Manager) slotRecords(view *state.View, tasks []endpoints.Task, id string) []names.Record {
 	slots := map[int][]endpoints.Task{}
 	for _, t := range tasks {
 		if t.Desired == state.DesiredRun && t.Ended.IsZero() {
@@ -211,10 +208,10 @@ func slotRecords(view *state.View, tasks []endpoints.Task, id string) []names.Re
 				r.Names = names.TaskNames(t.Stack, t.Service, slot)
 			}
 			if manifest.Templated(t.Manifest.Hostname) {
-				r.Derived = append(r.Derived, hostnameOf(view, t))
+				r.Derived = append(r.Derived, m.cfg.Hostname(view, t))
 			}
 			if t.Manifest.Domainname != "" {
-				r.Derived = append(r.Derived, hostnameOf(view, t)+"."+t.Manifest.Domainname)
+				r.Derived = append(r.Derived, m.cfg.Hostname(view, t)+"."+t.Manifest.Domainname)
 			}
 			if len(r.Names)+len(r.Derived) > 0 {
 				out = append(out, r)
@@ -222,17 +219,6 @@ func slotRecords(view *state.View, tasks []endpoints.Task, id string) []names.Re
 		}
 	}
 	return out
-}
-
-// hostnameOf returns the host name that the task's own node gives it.
-func hostnameOf(view *state.View, t endpoints.Task) string {
-	node, _ := view.Nodes.Get(t.Node)
-	j := job{
-		Worker: &Worker{cfg: Config{Node: t.Node}},
-		node:   node.Value,
-		task:   converge.Assignment{Task: *t.Task, Spec: *t.Manifest},
-	}
-	return j.hostname()
 }
 
 // legacyRecords returns the records of a service without [state.Service.Balanced]. They are those
@@ -266,7 +252,7 @@ func dnsClients(assigned []converge.Assignment) []names.Client {
 			continue
 		}
 		c := names.Client{
-			Stack: a.Stack, Resolvers: a.Spec.DNS.Servers, Routing: routingOf(&a.Spec),
+			Stack: a.Stack, Resolvers: a.Spec.DNS.Servers, Routing: RoutingOf(&a.Spec),
 			Domain: a.Spec.DNS.Domain, Aliases: a.Spec.DNS.Aliases, Listed: a.Spec.Machine() != "",
 		}
 		for _, at := range a.Spec.Networks {
@@ -286,17 +272,17 @@ func dnsNamespaces(assigned []converge.Assignment) map[netip.Addr]string {
 	for i := range assigned {
 		a := &assigned[i]
 		hasEgressRules := a.Spec.Allow != nil && a.Spec.Allow.Egress != nil
-		isNeeded := routingOf(&a.Spec) != names.RoutingManaged || (len(a.Spec.DNS.Servers) > 0 && !hasEgressRules)
+		isNeeded := RoutingOf(&a.Spec) != names.RoutingManaged || (len(a.Spec.DNS.Servers) > 0 && !hasEgressRules)
 		// Two tasks of a slot can have the same address, but only one of them has started.
-		if addr := probeAddr(a); isNeeded && addr.IsValid() && (out[addr] == "" || a.Last.Attempt > 0) {
+		if addr := FirstAddr(a); isNeeded && addr.IsValid() && (out[addr] == "" || a.Last.Attempt > 0) {
 			out[addr] = a.ID
 		}
 	}
 	return out
 }
 
-// routingOf reports whether a service can change its routes, and whether it looks like a VPN client.
-func routingOf(spec *manifest.Service) names.Routing {
+// RoutingOf reports whether a service can change its routes, and whether it looks like a VPN client.
+func RoutingOf(spec *manifest.Service) names.Routing {
 	canRoute, hasTunnel := false, spec.Sysctls["net.ipv4.conf.all.src_valid_mark"] == "1" // for WireGuard
 	for i := range spec.Containers {
 		c := &spec.Containers[i]

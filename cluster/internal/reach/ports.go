@@ -1,6 +1,7 @@
-package worker
+package reach
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -11,6 +12,39 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
+
+// DynamicPorts returns the host ports that were chosen for a task.
+func DynamicPorts(a *converge.Assignment) (out []network.Port) {
+	for _, p := range a.Spec.DynamicPorts {
+		for _, protocol := range []network.Protocol{"tcp", "udp"} {
+			out = append(out, network.Port{HostPort: a.Ports[p.Name], Protocol: protocol, Target: cmp.Or(p.Target, a.Ports[p.Name])})
+		}
+	}
+	return out
+}
+
+// dynamicPublications opens the dynamic ports of the running tasks.
+func (m *Manager) dynamicPublications(assigned []converge.Assignment) (out []network.Service) {
+	for i := range assigned {
+		a := &assigned[i]
+		if len(a.Ports) == 0 || a.Desired != state.DesiredRun || m.pass.Reports[a.ID].Phase != state.PhaseRunning {
+			continue
+		}
+		if addr := BackendAddress(&a.Task, &a.Spec, m.pass.Networks); addr.IsValid() {
+			out = append(out, network.Service{Key: a.ID, Ports: DynamicPorts(a), Backends: []netip.Addr{addr}})
+		}
+	}
+	return out
+}
+
+func FirstAddr(a *converge.Assignment) netip.Addr {
+	for _, at := range a.Spec.Networks {
+		if addr, err := netip.ParseAddr(a.Addrs[at.Network]); err == nil {
+			return addr
+		}
+	}
+	return netip.Addr{}
+}
 
 // publications returns the ports that this node opens, and the local tasks that the mesh may reach.
 func publications(view *state.View, all []endpoints.Publication) (published, exposed []network.Service) {
@@ -33,14 +67,14 @@ func publications(view *state.View, all []endpoints.Publication) (published, exp
 	return published, exposed
 }
 
-// reportUnpublished adds to the reports of running tasks which of their host ports leads somewhere else.
-func (w *Worker) reportUnpublished(all []endpoints.Publication, assigned []converge.Assignment) {
-	problems := map[string]string{} // by service
+// findUnpublished returns the value of [Result.Unpublished].
+func (m *Manager) findUnpublished(all []endpoints.Publication) map[string]string {
+	problems := map[string]string{}
 	for _, pub := range all {
 		for service, p := range pub.Displaced {
 			problems[service] = fmt.Sprintf("port %d/%s leads to %s; publish a different port", p.Published, p.Proto(), pub.Service)
 		}
-		for _, held := range w.takenPorts {
+		for _, held := range m.takenPorts {
 			isHeld := func(p network.Port) bool {
 				if p.HostIP == netip.IPv4Unspecified() {
 					p.HostIP = netip.Addr{}
@@ -53,18 +87,7 @@ func (w *Worker) reportUnpublished(all []endpoints.Publication, assigned []conve
 			}
 		}
 	}
-	for i := range assigned {
-		a := &assigned[i]
-		report, ok := w.lastReports[a.ID]
-		if !ok {
-			continue
-		}
-		report.Unpublished = state.Reason{}
-		if problem := problems[a.Key()]; problem != "" && report.Running() {
-			report.Unpublished = state.Reason{ID: ReasonPortTaken, Message: problem}
-		}
-		w.lastReports[a.ID] = report
-	}
+	return problems
 }
 
 func hostPorts(ports []manifest.Port) []network.Port {
@@ -77,9 +100,9 @@ func hostPorts(ports []manifest.Port) []network.Port {
 	return out
 }
 
-// newPorts returns the host ports of the task's service that must be checked for conflicts: those that are not
+// NewPorts returns the host ports of the task's service that must be checked for conflicts: those that are not
 // published yet, or that another program holds.
-func (w *Worker) newPorts(view *state.View, a *converge.Assignment) []network.Port {
+func (m *Manager) NewPorts(view *state.View, a *converge.Assignment) []network.Port {
 	key := a.Key()
 	if a.Spec.NetworkMode != "" {
 		return nil
@@ -90,9 +113,9 @@ func (w *Worker) newPorts(view *state.View, a *converge.Assignment) []network.Po
 		spec = &target.Value.Service
 	}
 	ports := hostPorts(endpoints.Ports(&svc.Value, spec))
-	if slices.ContainsFunc(w.published, func(s network.Service) bool { return s.Key == key && len(s.Backends) > 0 }) {
+	if slices.ContainsFunc(m.published, func(s network.Service) bool { return s.Key == key && len(s.Backends) > 0 }) {
 		ports = slices.DeleteFunc(ports, func(p network.Port) bool {
-			return !slices.ContainsFunc(w.takenPorts, func(h network.PortTaken) bool {
+			return !slices.ContainsFunc(m.takenPorts, func(h network.PortTaken) bool {
 				return h.HostPort == p.HostPort && h.Protocol == p.Protocol
 			})
 		})
@@ -100,9 +123,9 @@ func (w *Worker) newPorts(view *state.View, a *converge.Assignment) []network.Po
 	return ports
 }
 
-// backendAddress returns the address at which a task accepts external connections, on its first network that is not
+// BackendAddress returns the address at which a task accepts external connections, on its first network that is not
 // internal.
-func backendAddress(t *state.Task, spec *manifest.Service, nets map[string]network.Network) netip.Addr {
+func BackendAddress(t *state.Task, spec *manifest.Service, nets map[string]network.Network) netip.Addr {
 	for _, at := range spec.Networks {
 		if n, ok := nets[at.Network]; ok && !n.Internal {
 			if a, err := netip.ParseAddr(t.Addrs[at.Network]); err == nil {

@@ -3,13 +3,11 @@ package worker
 import (
 	"context"
 	"net/netip"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // scriptedFlows reports new connections until one time, and an open one until another.
@@ -43,20 +41,5 @@ func TestDrainWaitsForQuiet(t *testing.T) {
 				t.Errorf("%s: waited %s (%v), want %s", name, got, err, c.want)
 			}
 		})
-	}
-}
-
-func TestOnlyLastingProbeFailuresCount(t *testing.T) {
-	log, put := onNodes(t)
-	put(state.Set("new", state.Node{Format: state.ReachabilityFormat}),
-		state.Set("old", state.Node{Format: state.ReachabilityFormat - 1}),
-		state.Set("gone", state.Node{Format: state.ReachabilityFormat, Gone: &state.Gone{}}))
-	all := []string{"gone", "new", "old", "removed"}
-	failures, now := probeFailures{}, time.Now()
-	for i, round := range []struct{ failed, want []string }{{all, nil}, {all, []string{"new"}}, {nil, nil}, {all, nil}} {
-		now = now.Add(unreachableAfter)
-		if got := failures.record(log.View(), round.failed, now); !slices.Equal(got, round.want) {
-			t.Errorf("round %d: got %v, want %v", i, got, round.want)
-		}
 	}
 }

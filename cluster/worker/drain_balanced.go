@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -29,7 +30,7 @@ func (j *job) drainBalanced(ctx context.Context) bool {
 	}
 	view := j.cfg.Log.View()
 	service := endpoints.Find(view, endpoints.Observer{}, j.task.Key())
-	hasSuccessor := len(endpoints.Ready(service.Tasks)) > 0 || hasReadyFrontend(view, &j.task.Spec)
+	hasSuccessor := len(endpoints.Ready(service.Tasks)) > 0 || reach.HasReadyFrontend(view, &j.task.Spec)
 	if !hasSuccessor || j.task.Spec.Job() {
 		return false
 	}

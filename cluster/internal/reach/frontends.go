@@ -1,14 +1,13 @@
-package worker
+package reach
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"slices"
+	"strings"
 )
 
 // This file builds the DNS records and the port translations of frontends.
@@ -25,7 +24,7 @@ func frontendRecords(s endpoints.Service, tasks []endpoints.Task, vip network.Vi
 			r := names.Record{Stack: stack, Names: []string{f.Name}, NoReverse: true, VIP: vip.Addr, Addrs: vip.Backends}
 			if f.Headless {
 				r = names.Record{Stack: stack, Names: r.Names, NoReverse: true}
-				r.Addrs = endpoints.Addrs(headlessTasks(f, tasks), vip.Network)
+				r.Addrs = endpoints.Addrs(HeadlessTasks(f, tasks), vip.Network)
 			}
 			for _, p := range f.Ports {
 				port := names.ServicePort{Name: p.Name, Port: p.Port, Protocol: p.Protocol}
@@ -40,7 +39,8 @@ func frontendRecords(s endpoints.Service, tasks []endpoints.Task, vip network.Vi
 	return out
 }
 
-func headlessTasks(f manifest.Frontend, tasks []endpoints.Task) []endpoints.Task {
+// HeadlessTasks returns the tasks that the name of a headless frontend leads to.
+func HeadlessTasks(f manifest.Frontend, tasks []endpoints.Task) []endpoints.Task {
 	tasks = endpoints.Filter(tasks, func(t endpoints.Task) bool {
 		return t.Desired == state.DesiredRun && t.Ended.IsZero() && (f.Slot == 0 || t.Slot == f.Slot)
 	})

@@ -1,10 +1,9 @@
-package worker
+package reach
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"net/netip"
 	"testing"
-
-	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func TestPublicMeshAddressWaitsForAllNodes(t *testing.T) {

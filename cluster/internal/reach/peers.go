@@ -1,11 +1,10 @@
-package worker
+package reach
 
 import (
 	"context"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"slices"
 	"time"
-
-	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file finds the nodes that traffic should avoid.
@@ -20,21 +19,24 @@ const (
 
 // UnreachablePeers returns the IDs of the live nodes that do not answer through the overlay, sorted.
 // It may be called from any goroutine.
-func (w *Worker) UnreachablePeers() []string {
-	if ids := w.reach.unreachable.Load(); ids != nil {
+func (m *Manager) UnreachablePeers(view *state.View) []string {
+	if ids := m.unreachable.Load(); ids != nil {
 		return slices.Clone(*ids)
 	}
-	self, _ := w.cfg.Log.View().Nodes.Get(w.cfg.Node) // a restart does not clear a fault
+	self, _ := view.Nodes.Get(m.cfg.Node) // a restart does not clear a fault
 	return slices.Clone(self.Value.Unreachable)
 }
 
-// watchPeers tells the loop which nodes to avoid, until ctx ends: those that fail overlay probes,
-// and those that gossip has lost while there is no leader to declare them gone.
-func (w *Worker) watchPeers(ctx context.Context) {
-	balancer, canProbe := w.cfg.Network.(Balancer)
-	gossip, hasGossip := w.cfg.Log.(interface{ Silent() []string })
+// Log is the node's replica of the Raft log.
+type Log interface{ View() *state.View }
+
+// WatchPeers finds the nodes to avoid, until ctx ends: those that fail overlay probes, and those that gossip has lost
+// while there is no leader to declare them gone. It has its own goroutine; post runs a function in the worker's loop.
+func (m *Manager) WatchPeers(ctx context.Context, log Log, post func(context.Context, func())) {
+	balancer, canProbe := m.cfg.Network.(Balancer)
+	gossip, hasGossip := log.(interface{ Silent() []string })
 	failures := probeFailures{}
-	for _, id := range w.UnreachablePeers() {
+	for _, id := range m.UnreachablePeers(log.View()) {
 		failures[id] = time.Time{}
 	}
 	tick := time.NewTicker(peerCheckInterval)
@@ -58,17 +60,17 @@ func (w *Worker) watchPeers(ctx context.Context) {
 				return
 			}
 			if err != nil {
-				w.log.Warn("failed to apply the path MTU to the overlay", "err", err)
+				m.cfg.Logger.Warn("failed to apply the path MTU to the overlay", "err", err)
 			}
 			// The overlay is not at fault for a silent peer, and the report would arrive only after its return.
 			failed = slices.DeleteFunc(slices.Clone(failed), func(id string) bool { return slices.Contains(silent, id) })
-			unreachable := failures.record(w.cfg.Log.View(), failed, probed)
-			w.reach.unreachable.Store(&unreachable)
+			unreachable := failures.record(log.View(), failed, probed)
+			m.unreachable.Store(&unreachable)
 		}
-		avoid := append(w.UnreachablePeers(), silent...)
+		avoid := append(m.UnreachablePeers(log.View()), silent...)
 		if slices.Sort(avoid); !slices.Equal(avoid, avoided) {
 			avoided = avoid
-			w.post(ctx, func() { w.reach.avoid = avoid })
+			post(ctx, func() { m.avoid = avoid })
 		}
 	}
 }

@@ -1,13 +1,12 @@
-package worker
+package reach
 
 import (
 	"fmt"
-	"net/netip"
-	"testing"
-
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"net/netip"
+	"testing"
 )
 
 // The proxy passes the firewall, so it serves only the clients that may reach every destination, even one without tasks.
@@ -31,8 +30,8 @@ func TestSplitRespectsNetworkPolicy(t *testing.T) {
 		client("tester", "10.210.0.2"),
 		client("other", "10.210.0.3"),
 	}
-	w := &Worker{cfg: Config{Node: "n1"}}
-	w.reach.proxy.Destinations = []netip.AddrPort{netip.MustParseAddrPort("10.209.0.1:80")}
+	w := New(Config{Node: "n1"})
+	w.proxy.Destinations = []netip.AddrPort{netip.MustParseAddrPort("10.209.0.1:80")}
 	vip := w.clusterVIP(state.ClusterIP{Name: "api", Network: "pods", Addr: "10.209.0.1"}, nil, all, visibility{})
 	if got := fmt.Sprint(vip.Proxied); got != "[{80 [10.210.0.2]}]" {
 		t.Errorf("the proxied clients are %s", got)

@@ -1,23 +1,22 @@
-package worker
+package reach
 
 import (
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"iter"
 	"maps"
 	"net/netip"
 	"slices"
-
-	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // peersOf lists the other nodes, with their subnets of this node's networks. It includes nodes that gossip has lost,
 // because they may return at any time. A node without an address has never joined.
-func (w *Worker) peersOf(view *state.View) []network.Peer {
+func (m *Manager) peersOf(view *state.View) []network.Peer {
 	var out []network.Peer
-	hosts := w.hostsOf(view, maps.Keys(w.networks))
+	hosts := m.hostsOf(view, maps.Keys(m.pass.Networks))
 	for id, e := range view.Nodes.All() {
 		addr, err := netip.ParseAddr(e.Value.Addr)
-		if id == w.cfg.Node || err != nil {
+		if id == m.cfg.Node || err != nil {
 			continue
 		}
 		block, err := netip.ParsePrefix(e.Value.Block)
@@ -26,9 +25,9 @@ func (w *Worker) peersOf(view *state.View) []network.Peer {
 		}
 		p := network.Peer{Node: id, Addr: addr, Block: block, Key: e.Value.Overlay, Hosts: hosts[id]}
 		p.PublicMesh = network.PublicMeshAddr(block)
-		for here := range w.networks {
+		for here := range m.pass.Networks {
 			n, _ := view.Networks.Get(here)
-			if n.Value.IsSeparateOn(id) || n.Value.IsSeparateOn(w.cfg.Node) {
+			if n.Value.IsSeparateOn(id) || n.Value.IsSeparateOn(m.cfg.Node) {
 				continue
 			}
 			if subnet, err := netip.ParsePrefix(n.Value.Subnets[id]); err == nil && n.Value.Subnet == "" {
@@ -57,18 +56,18 @@ func publicMeshOf(view *state.View, block netip.Prefix) netip.Addr {
 
 // addMeshHosts adds the addresses of forwarded services on ipam networks that are not on this node.
 // They lie outside the peers' blocks, so they need routes of their own.
-func (w *Worker) addMeshHosts(view *state.View, published []network.Service, peers []network.Peer) {
+func (m *Manager) addMeshHosts(view *state.View, published []network.Service, peers []network.Peer) {
 	absent := map[string]bool{}
 	for _, s := range published {
 		for _, t := range view.TasksOf(s.Key) {
 			for id := range t.Value.Addrs {
-				if _, here := w.networks[id]; !here && s.Remote {
+				if _, here := m.pass.Networks[id]; !here && s.Remote {
 					absent[id] = true
 				}
 			}
 		}
 	}
-	hosts := w.hostsOf(view, maps.Keys(absent))
+	hosts := m.hostsOf(view, maps.Keys(absent))
 	for i, p := range peers {
 		for _, id := range state.Keys(hosts[p.Node]) {
 			peers[i].MeshHosts = append(peers[i].MeshHosts, slices.DeleteFunc(hosts[p.Node][id], p.Block.Contains)...)
@@ -79,11 +78,11 @@ func (w *Worker) addMeshHosts(view *state.View, published []network.Service, pee
 // hostsOf returns the addresses of tasks on other nodes, by node and network, for the networks with an ipam subnet,
 // which is the same on all nodes. Two tasks can have one fixed address for a while, as during a replacement. It then
 // routes to the task that should run, or else to the newer one.
-func (w *Worker) hostsOf(view *state.View, networks iter.Seq[string]) map[string]map[string][]netip.Addr {
+func (m *Manager) hostsOf(view *state.View, networks iter.Seq[string]) map[string]map[string][]netip.Addr {
 	own := map[string]state.Network{}
 	for id := range networks {
 		n, _ := view.Networks.Get(id)
-		if n.Value.Subnet != "" && n.Value.Macvlan == nil && !n.Value.IsSeparateOn(w.cfg.Node) {
+		if n.Value.Subnet != "" && n.Value.Macvlan == nil && !n.Value.IsSeparateOn(m.cfg.Node) {
 			own[id] = n.Value
 		}
 	}
@@ -108,7 +107,7 @@ func (w *Worker) hostsOf(view *state.View, networks iter.Seq[string]) map[string
 	out := map[string]map[string][]netip.Addr{}
 	for p, t := range holders {
 		addr, err := netip.ParseAddr(p.addr)
-		if err != nil || t.Node == w.cfg.Node {
+		if err != nil || t.Node == m.cfg.Node {
 			continue
 		}
 		if out[t.Node] == nil {

@@ -1,21 +1,20 @@
-package worker
+package reach
 
 import (
 	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
-	"net/netip"
-	"reflect"
-	"slices"
-	"strings"
-
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
 )
 
 // This file chooses IPv6 addresses. They are derived from the IPv4 addresses, so all nodes agree without allocation.
@@ -30,25 +29,25 @@ type dualStack interface {
 
 var _ dualStack = (*network.Manager)(nil)
 
-func (w *Worker) applyIPv6(ctx context.Context, config network.IPv6) {
-	nets, ok := w.cfg.Network.(dualStack)
-	if !ok || w.reach.ipv6Err == "" && reflect.DeepEqual(&config, w.reach.ipv6) {
+func (m *Manager) applyIPv6(ctx context.Context, config network.IPv6) {
+	nets, ok := m.cfg.Network.(dualStack)
+	if !ok || m.ipv6Err == "" && reflect.DeepEqual(&config, m.ipv6) {
 		return
 	}
-	w.reach.ipv6 = &config
+	m.ipv6 = &config
 	err := nets.SetIPv6(ctx, config)
 	for _, i := range config.Interfaces {
 		cause := err
 		if byNetwork := new(network.IPv6Overlap); errors.As(err, &byNetwork) {
 			cause = byNetwork.Networks[i.Network]
 		}
-		if stack, _, _ := strings.Cut(i.Task, "/"); cause != nil && err.Error() != w.reach.ipv6Err && !i.Optional {
+		if stack, _, _ := strings.Cut(i.Task, "/"); cause != nil && err.Error() != m.ipv6Err && !i.Optional {
 			why := state.Reason{ID: ReasonIPv6Failed, Message: "has no IPv6: " + cause.Error()}
-			w.pendingEvents = append(w.pendingEvents,
+			m.events = append(m.events,
 				state.Event{Kind: converge.EventTrouble, Stack: stack, Task: i.Task, Reason: why})
 		}
 	}
-	w.warnOnChange(&w.reach.ipv6Err, "IPv6", err)
+	m.warnOnChange(&m.ipv6Err, "IPv6", err)
 }
 
 // subnet6 is the IPv6 subnet of a network.
@@ -59,15 +58,15 @@ type subnet6 struct {
 
 // subnets6 returns the subnets of the local networks that may have IPv6. Network policy filters only IPv4, so a
 // network that it guards has none.
-func (w *Worker) subnets6(view *state.View, visible visibility) map[string]subnet6 {
+func (m *Manager) subnets6(view *state.View, visible visibility) map[string]subnet6 {
 	out := map[string]subnet6{}
 	listed := visible.declaringStacks(view)
-	for id := range w.networks {
+	for id := range m.pass.Networks {
 		n, _ := view.Networks.Get(id)
-		if n.Value.On(w.cfg.Node).Macvlan != nil {
+		if n.Value.On(m.cfg.Node).Macvlan != nil {
 			continue
 		}
-		sum := sha256.Sum256([]byte(w.cfg.Cluster + " " + id))
+		sum := sha256.Sum256([]byte(m.cfg.Cluster + " " + id))
 		sum[0] = 0xfd
 		s := subnet6{Prefix: netip.PrefixFrom(netip.AddrFrom16([16]byte(sum[:16])), 64).Masked()}
 		for _, declared := range declaredNetworks(view, cmp.Or(listed[id], n.Value.Stack)) {
@@ -80,8 +79,8 @@ func (w *Worker) subnets6(view *state.View, visible visibility) map[string]subne
 		}
 		out[id] = s
 	}
-	for i := 0; w.reach.policy != nil && i < len(w.reach.policy.Guarded); i++ {
-		delete(out, w.reach.policy.Guarded[i].Interfaces[0].Network)
+	for i := 0; m.policy != nil && i < len(m.policy.Guarded); i++ {
+		delete(out, m.policy.Guarded[i].Interfaces[0].Network)
 	}
 	return out
 }
@@ -104,20 +103,20 @@ func (s subnet6) derive(addr netip.Addr) netip.Addr {
 }
 
 // planIPv6 returns the configuration of this node, and adds the addresses of remote tasks to peers.
-func (w *Worker) planIPv6(
+func (m *Manager) planIPv6(
 	view *state.View, services []endpoints.Service, peers []network.Peer, vips []network.VirtualIP, visible visibility,
 ) network.IPv6 {
-	subnets, config := w.subnets6(view, visible), network.IPv6{Names: map[netip.Addr]netip.Addr{}}
+	subnets, config := m.subnets6(view, visible), network.IPv6{Names: map[netip.Addr]netip.Addr{}}
 	cluster, _ := view.Clusters.Get("cluster")
 	crossesNodes := !strings.HasPrefix(cluster.Value.Overlay, string(network.Routes))
-	all := slices.DeleteFunc(routableAttachments(view, w.cfg.Node, services, peers), func(a attachment) bool {
+	all := slices.DeleteFunc(routableAttachments(view, m.cfg.Node, services, peers), func(a attachment) bool {
 		s, ok := subnets[a.Network]
-		isReachable := a.task.Node == w.cfg.Node || s.declared && crossesNodes
+		isReachable := a.task.Node == m.cfg.Node || s.declared && crossesNodes
 		return !ok || !isReachable || !wantsIPv6(a.task.Manifest, s.declared)
 	})
-	all = w.withoutUnseen(visible, all)
+	all = m.withoutUnseen(visible, all)
 	owners, hasDefault := assignIPv6(all, subnets), map[string]bool{}
-	config.Separation = w.separation(visible, all, func(a attachment) netip.Addr {
+	config.Separation = m.separation(visible, all, func(a attachment) netip.Addr {
 		if addr := address6(a, subnets[a.Network]); owners[addr] == a.task.ID {
 			return addr
 		}
@@ -139,7 +138,7 @@ func (w *Worker) planIPv6(
 			peers[at].IPv6[a.Network] = append(peers[at].IPv6[a.Network], addr)
 			continue
 		}
-		isDefault := !w.networks[a.Network].Internal && !hasDefault[a.task.ID]
+		isDefault := !m.pass.Networks[a.Network].Internal && !hasDefault[a.task.ID]
 		if hasDefault[a.task.ID] = hasDefault[a.task.ID] || isDefault; isDefault || s.declared {
 			config.Interfaces = append(config.Interfaces, network.IPv6Interface{
 				Task: a.task.ID, Name: a.Name, Network: a.Network, Address: netip.PrefixFrom(addr, s.Bits()),
@@ -179,7 +178,7 @@ func wantsIPv6(spec *manifest.Service, declared bool) bool {
 			return false
 		}
 	}
-	return spec.Allow == nil && (declared || routingOf(spec) == names.RoutingManaged)
+	return spec.Allow == nil && (declared || RoutingOf(spec) == names.RoutingManaged)
 }
 
 func fixedIPv6(a attachment) (addr netip.Addr) {

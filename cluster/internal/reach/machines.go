@@ -1,14 +1,13 @@
-package worker
+package reach
 
 import (
-	"net/netip"
-	"slices"
-
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"net/netip"
+	"slices"
 )
 
 // This file keeps the listed tasks of this node from seeing those of other machines.
@@ -19,8 +18,8 @@ type visibility struct {
 	overlays map[string]bool
 }
 
-func (w *Worker) visibilityIn(view *state.View) visibility {
-	return visibility{machine: view.NodeName(w.cfg.Node), overlays: view.OverlayNetworks()}
+func (m *Manager) visibilityIn(view *state.View) visibility {
+	return visibility{machine: view.NodeName(m.cfg.Node), overlays: view.OverlayNetworks()}
 }
 
 func (v visibility) canSee(t endpoints.Task, id string) bool {
@@ -57,15 +56,15 @@ func markElsewhere(records []names.Record) []names.Record {
 }
 
 // separation returns the addresses to keep apart on this node's networks. addrOf gives the address of an attachment.
-func (w *Worker) separation(v visibility, all []attachment, addrOf func(attachment) netip.Addr) network.Separation {
+func (m *Manager) separation(v visibility, all []attachment, addrOf func(attachment) netip.Addr) network.Separation {
 	var s network.Separation
 	for _, a := range all {
-		_, isLocalNetwork := w.networks[a.Network]
+		_, isLocalNetwork := m.pass.Networks[a.Network]
 		switch addr := addrOf(a); {
 		case !isLocalNetwork || !addr.IsValid():
 		case !v.canSee(a.task, a.Network):
 			s.Elsewhere = append(s.Elsewhere, addr)
-		case a.task.Node == w.cfg.Node && a.task.Machine != "":
+		case a.task.Node == m.cfg.Node && a.task.Machine != "":
 			s.Here = append(s.Here, addr)
 		}
 	}
@@ -78,10 +77,10 @@ func (w *Worker) separation(v visibility, all []attachment, addrOf func(attachme
 }
 
 // withoutUnseen removes the attachments that no local task can see. Their fixed IPv6 addresses may repeat local ones.
-func (w *Worker) withoutUnseen(v visibility, all []attachment) []attachment {
+func (m *Manager) withoutUnseen(v visibility, all []attachment) []attachment {
 	hasUnlisted := map[string]bool{} // by network
 	for _, a := range all {
-		if a.task.Node == w.cfg.Node && a.task.Machine == "" {
+		if a.task.Node == m.cfg.Node && a.task.Machine == "" {
 			hasUnlisted[a.Network] = true
 		}
 	}

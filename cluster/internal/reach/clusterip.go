@@ -1,32 +1,31 @@
-package worker
+package reach
 
 import (
-	"net/netip"
-	"slices"
-
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"net/netip"
+	"slices"
 )
 
 // This file builds the virtual IPs and DNS records of Kubernetes Services.
 
-// usableClusterIPs returns the cluster IPs on this node's networks. See also [Worker.virtualIP].
-func (w *Worker) usableClusterIPs(view *state.View) []state.ClusterIP {
-	if _, ok := w.cfg.Network.(Balancer); !ok {
+// usableClusterIPs returns the cluster IPs on this node's networks. See also [Manager.virtualIP].
+func (m *Manager) usableClusterIPs(view *state.View) []state.ClusterIP {
+	if _, ok := m.cfg.Network.(Balancer); !ok {
 		return nil
 	}
 	return slices.DeleteFunc(endpoints.ClusterIPs(view), func(ip state.ClusterIP) bool {
-		local, isHere := w.networks[ip.Network]
+		local, isHere := m.pass.Networks[ip.Network]
 		addr, err := netip.ParseAddr(ip.Addr)
 		return !isHere || err != nil || local.Subnet.Contains(addr)
 	})
 }
 
 // clusterVIP returns the virtual IP that leads to the backends of a usable cluster IP.
-func (w *Worker) clusterVIP(
+func (m *Manager) clusterVIP(
 	ip state.ClusterIP, backends, all []endpoints.Service, visible visibility,
 ) network.VirtualIP {
 	vip := network.VirtualIP{Network: ip.Network, Addr: netip.MustParseAddr(ip.Addr)}
@@ -41,7 +40,7 @@ func (w *Worker) clusterVIP(
 	}
 	vip.Translated = withoutIdentities(vip.Translated, len(vip.Backends))
 	owner, ports := endpoints.RoutedPorts(ip, backends)
-	for _, destination := range w.reach.proxy.Destinations {
+	for _, destination := range m.proxy.Destinations {
 		if destination.Addr() != vip.Addr {
 			continue
 		}
@@ -53,7 +52,7 @@ func (w *Worker) clusterVIP(
 		} else {
 			continue
 		}
-		clients := w.permittedClients(all, targets, ip.Network, visible)
+		clients := m.permittedClients(all, targets, ip.Network, visible)
 		vip.Proxied = append(vip.Proxied, network.ProxiedPort{Port: destination.Port(), Clients: clients})
 	}
 	return vip
@@ -86,8 +85,8 @@ func withClusterIP(records []names.Record, name string, vip network.VirtualIP) [
 	return append(slices.DeleteFunc(records, isFrontend), own)
 }
 
-// hasReadyFrontend reports whether one of a spec's frontends has a cluster IP with a backend, as after a rename.
-func hasReadyFrontend(view *state.View, spec *manifest.Service) bool {
+// HasReadyFrontend reports whether one of a spec's frontends has a cluster IP with a backend, as after a rename.
+func HasReadyFrontend(view *state.View, spec *manifest.Service) bool {
 	return slices.ContainsFunc(endpoints.ClusterIPs(view), func(ip state.ClusterIP) bool {
 		return spec.Frontend(ip.Name) != nil && len(endpoints.Behind(ip, endpoints.Services(view, endpoints.Observer{}))) > 0
 	})
