@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -130,14 +131,14 @@ func (w *Worker) ensureCheck(
 	if k == readinessCheck {
 		spec, probe, has = readinessOf(a)
 	}
-	id := containerID(a.ID, name, a.Spec.Name, c.Attempt)
+	id := taskrun.ContainerID(a.ID, name, a.Spec.Name, c.Attempt)
 	image, pid := m.images[name].Config, w.containersByID[id].PID
 	var pids []int
 	for i := range a.Spec.Containers {
 		own := &a.Spec.Containers[i]
 		isProbed := own.Name == name || k == readinessCheck && own.Readiness != nil
 		if isProbed && converge.RestartsAlone(&a.Spec, own.Name) {
-			pids = append(pids, w.containersByID[containerID(a.ID, own.Name, a.Spec.Name, c.Attempt)].PID)
+			pids = append(pids, w.containersByID[taskrun.ContainerID(a.ID, own.Name, a.Spec.Name, c.Attempt)].PID)
 		}
 	}
 	if was := m.checks[k]; was != nil {

@@ -1,13 +1,10 @@
 package worker
 
 import (
-	"context"
-	"errors"
 	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -52,7 +49,7 @@ func TestChecksOfContainers(t *testing.T) {
 
 // Checks start in different passes. If each retained its pass, memory would grow with the square of the tasks.
 func TestCheckDoesNotRetainItsPass(t *testing.T) {
-	w := New(Config{})
+	w := New(Config{Inspector: &answering{}})
 	w.containers = []converge.Container{{Task: "shop/app.1.1", Name: "app", Attempt: 1, Phase: converge.Running}}
 	health := &manifest.Health{Test: []string{"CMD", "true"}, Interval: manifest.Duration(time.Hour)}
 	view := new([64]byte)
@@ -61,7 +58,6 @@ func TestCheckDoesNotRetainItsPass(t *testing.T) {
 		Spec:       manifest.Service{Name: "app", Containers: []manifest.Container{{Name: "app", Health: health}}},
 		MayMigrate: func() bool { return view[0] == 0 },
 	}}
-	w.cfg.Inspector = &answering{}
 	weakPass, weakView := weak.Make(&assigned[0]), weak.Make(view)
 	var group sync.WaitGroup
 	t.Cleanup(group.Wait)
@@ -72,31 +68,6 @@ func TestCheckDoesNotRetainItsPass(t *testing.T) {
 	runtime.GC()
 	if weakPass.Value() != nil || weakView.Value() != nil {
 		t.Error("the running check retains the assignments or the view of its pass")
-	}
-}
-
-// limiter sets limits as runc does: only on what runs.
-type limiter struct {
-	Inspector
-	ended string
-	set   []string
-}
-
-func (l *limiter) Update(_ context.Context, id string, _ manifest.Resources) error {
-	if id == l.ended {
-		return errors.New("container not running")
-	}
-	l.set = append(l.set, id)
-	return nil
-}
-
-// A changed limit reaches the containers that run. That an init container has ended is no trouble of its task.
-func TestLimitsBesideAnInitContainer(t *testing.T) {
-	l := &limiter{ended: "shop-app.1.1.1.setup"}
-	j := &job{Worker: New(Config{Inspector: l}), action: converge.Action{Attempt: 1, Containers: []string{"shop-app.1.1.1", "shop-app.1.1.1.proxy"}}}
-	j.task = converge.Assignment{Task: state.Task{ID: "shop/app.1.1"}, Spec: manifest.Service{Name: "app", Containers: []manifest.Container{{Name: "app"}, {Name: "proxy"}, {Name: "setup", InitContainer: true}}}}
-	if err := j.updateLimits(t.Context()); err != nil || !slices.Equal(l.set, j.action.Containers) {
-		t.Errorf("limits of %q, %v", l.set, err)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -36,7 +37,6 @@ type Config struct {
 	Behind func(s *manifest.Stack, written, real string, readOnly bool) error
 	// CheckMount evaluates every host path, as [policy.Engine.CheckMount] does. If it is nil, all are allowed.
 	CheckMount func(policy.NodeMount) error
-	gate       ImageGate              // nil unless UseImageGate was called
 	killedFor  func(Container) string // nil unless ExplainKills was called
 
 	DataRoot     string // contains volumes and data paths
@@ -107,9 +107,7 @@ type Leases interface {
 	Changed() <-chan struct{}
 }
 
-func (c Config) owns(ct Container) bool {
-	return ct.Labels[labelCluster] == c.Cluster && ct.Labels[labelNode] == c.Node
-}
+func (c Config) owns(ct Container) bool { return taskrun.Owns(c.Cluster, c.Node, ct) }
 
 // Left lists the containers that this machine ran for another cluster, or as another node. No worker manages them, and
 // they hold resources that this node's tasks would use.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 )
 
 // Sample is a running container with its counters.
@@ -24,20 +26,20 @@ func (w *Worker) publishRunning() {
 			running = append(running, found)
 		}
 	}
-	w.running.Store(&running)
+	w.host.Running.Store(&running)
 }
 
 // Samples reads the counters of the running containers of the selected tasks, sorted by task. It
 // may be called from any goroutine.
 func (w *Worker) Samples(ctx context.Context, selected func(task string) bool) ([]Sample, error) {
 	reader, ok := w.cfg.Inspector.(CounterReader)
-	running := w.running.Load()
+	running := w.host.Running.Load()
 	if !ok || running == nil {
 		return nil, nil
 	}
 	var out []Sample
 	for _, c := range *running {
-		if !selected(c.Labels[labelTask]) {
+		if !selected(c.Labels[taskrun.LabelTask]) {
 			continue
 		}
 		counters, err := reader.Counters(ctx, c)
@@ -47,8 +49,8 @@ func (w *Worker) Samples(ctx context.Context, selected func(task string) bool) (
 		if err != nil {
 			return out, fmt.Errorf("read the counters of container %s: %w", c.ID, err)
 		}
-		o := toObserved(c)
-		out = append(out, Sample{c, counters, o.Task, o.Name, w.cgroup(c.ID), o.Attempt, time.Now()})
+		o := taskrun.ToObserved(c)
+		out = append(out, Sample{c, counters, o.Task, o.Name, w.host.Cgroup(c.ID), o.Attempt, time.Now()})
 	}
 	return out, nil
 }

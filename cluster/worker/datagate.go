@@ -2,13 +2,11 @@ package worker
 
 import (
 	"cmp"
-	"path/filepath"
-	"slices"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // imageVolumes returns the VOLUME paths of a task's images by container, or nil if there are none. For
@@ -19,7 +17,7 @@ func (w *Worker) imageVolumes(a *converge.Assignment) map[string][]string {
 		name := a.Spec.Containers[i].Name
 		paths := a.Last.Volumes[name]
 		if img := w.memoryOf(a.ID).images[name]; img.Digest != "" {
-			paths = volumePaths(img)
+			paths = taskrun.VolumePaths(img)
 		}
 		if len(paths) == 0 || a.Spec.Containers[i].ScratchVolumes {
 			continue
@@ -30,18 +28,6 @@ func (w *Worker) imageVolumes(a *converge.Assignment) map[string][]string {
 		volumes[name] = paths
 	}
 	return volumes
-}
-
-// volumePaths returns an image's absolute VOLUME paths, cleaned and sorted.
-func volumePaths(img Image) []string {
-	var paths []string
-	for _, path := range img.Config.Volumes {
-		if filepath.IsAbs(path) {
-			paths = append(paths, filepath.Clean(path))
-		}
-	}
-	slices.Sort(paths)
-	return slices.Compact(paths)
 }
 
 // gateOnData keeps a task from starting while another task holds its exclusive data. The node enforces
@@ -89,23 +75,8 @@ func (w *Worker) reportImageVolumes(view *state.View, assigned []converge.Assign
 	}
 }
 
-// DataCheck returns an error if a task would start without the data that its volumes have had. It may block.
-type DataCheck func(v *state.View, t state.Task, spec *manifest.Service, stack *manifest.Stack) error
-
 // UseDataCheck sets the check that precedes each creation and start of containers. Call it before Run.
-func (w *Worker) UseDataCheck(check DataCheck) { w.dataCheck = check }
+func (w *Worker) UseDataCheck(check DataCheck) { w.host.DataCheck = check }
 
 // maxDataBackoff limits the failures that count for the backoff, so that a task starts soon after its data is back.
 const maxDataBackoff = 3
-
-// checkData runs the data check if the action would create or mount the task's volumes.
-func (j *job) checkData() error {
-	mounts := j.action.Verb == converge.Create || j.action.Verb == converge.Renew || j.action.Verb == converge.Start
-	if !mounts || j.dataCheck == nil {
-		return nil
-	}
-	if err := j.dataCheck(j.cfg.Log.View(), j.task.Task, &j.task.Spec, &j.stack); err != nil {
-		return &reasonError{ReasonDataMissing, false, err}
-	}
-	return nil
-}

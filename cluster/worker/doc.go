@@ -7,6 +7,7 @@
 // task. No task waits for another task's registry, connections or shutdown; the runtime and the network limit their own
 // concurrency. Reports that changed are proposed to the log in batches.
 //
-// This package defines the interfaces to the container runtime, the network, repository files and secrets, and [Config]
-// supplies them. The labels of the containers are the node's own record, so a restarted agent adopts what runs.
+// The internal packages reach and taskrun update the network and perform the actions, and runtime has the interfaces of
+// a container runtime. [Config] supplies the adapters. The labels of the containers are the node's own record, so a
+// restarted agent adopts what runs.
 package worker

@@ -2,9 +2,8 @@ package worker
 
 import (
 	"cmp"
-	"context"
-	"errors"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -13,32 +12,8 @@ import (
 // maxExposedPorts limits the ports of one image in a report.
 const maxExposedPorts = 64
 
-// DockerAPI is the read-only Docker API. Its methods are safe for concurrent use.
-type DockerAPI interface {
-	// Socket returns the host path of the socket that serves a task.
-	Socket(ctx context.Context, task string) (string, error)
-	// Drain waits, for a limited time, until no proxy routes to a stopping task.
-	Drain(ctx context.Context, task string)
-}
-
 // UseDockerAPI sets the API for mounts of docker.sock. Call it before [Worker.Run].
-func (w *Worker) UseDockerAPI(api DockerAPI) { w.dockerAPI = api }
-
-func (j *job) dockerSocket(ctx context.Context, m manifest.Mount) (HostMount, error) {
-	if j.dockerAPI == nil {
-		return HostMount{}, errors.New("this agent does not serve the Docker API")
-	}
-	path, err := j.dockerAPI.Socket(ctx, j.task.ID)
-	return HostMount{
-		Type: "bind", Source: path, Target: m.Target, Options: []string{"bind", accessOption(m.ReadOnly)},
-	}, err
-}
-
-func (j *job) drainProxies(ctx context.Context) {
-	if j.dockerAPI != nil && len(j.action.Containers) > 0 {
-		j.dockerAPI.Drain(ctx, j.task.ID)
-	}
-}
+func (w *Worker) UseDockerAPI(api DockerAPI) { w.host.DockerAPI = api }
 
 // reportDockerFacts adds the start time and the images' ports to the reports. They change only
 // while a task runs, so they cause no report of their own.
@@ -52,7 +27,7 @@ func (w *Worker) reportDockerFacts(view *state.View, assigned []converge.Assignm
 		report.StartedUnix, report.Exposed = a.Last.StartedUnix, a.Last.Exposed
 		isKnown := a.Last.Running() && a.Last.Attempt == report.Attempt && a.Last.StartedUnix != 0
 		if report.Running() && !isKnown {
-			main := w.containersByID[containerID(a.ID, a.Service, a.Service, report.Attempt)]
+			main := w.containersByID[taskrun.ContainerID(a.ID, a.Service, a.Service, report.Attempt)]
 			report.StartedUnix, report.Exposed = max(main.StartedAt.Unix(), 0), w.imagePorts(a.ID)
 		}
 		w.lastReports[a.ID] = report
@@ -76,7 +51,7 @@ func Hostname(task *state.Task, spec *manifest.Service, node *state.Node) string
 	if spec.Hostname == "" && spec.NetworkMode == "host" {
 		return cmp.Or(node.Hostname, node.Name)
 	}
-	j := job{Worker: &Worker{cfg: Config{Node: task.Node}}, node: *node}
-	j.task.Task, j.task.Spec = *task, *spec
-	return j.hostname()
+	j := taskrun.Job{Host: taskrun.NewHost(taskrun.Config{Node: task.Node}), Node: *node}
+	j.Task.Task, j.Task.Spec = *task, *spec
+	return j.Hostname()
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -58,7 +59,7 @@ func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []Mounted
 			}
 			path := w.PrivateCopy(task.ID, c, m)
 			if m.Checkout {
-				path = w.workCopies.Path(workCopyKey(task.Stack, m), task.ID)
+				path = w.host.WorkCopies.Path(taskrun.WorkCopyKey(task.Stack, m), task.ID)
 			} else if path == "" {
 				path = w.laidOut(task.Stack, m)
 			}

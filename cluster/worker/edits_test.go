@@ -25,7 +25,7 @@ func (o *countedOriginals) Edits(path, _ string, _ bool) ([]blob.Edit, error) {
 }
 
 func TestEditCheckReadsOnlyChangedMounts(t *testing.T) {
-	file, originals := MountedFile{Path: contentTree(t, "a")}, &countedOriginals{}
+	file, originals := MountedFile{Path: t.TempDir()}, &countedOriginals{}
 	var verdicts editVerdicts
 	for i, text := range []string{"a", "edited", "a"} {
 		if err := os.WriteFile(filepath.Join(file.Path, "a"), []byte(text), 0o644); err != nil {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -54,7 +55,7 @@ func TestDrainCommandThatFails(t *testing.T) {
 		told string // part of the event; empty = there is none
 	}{
 		{0, nil, ""},
-		{exitKilled, nil, ""}, // with the task, which ended by itself
+		{taskrun.ExitKilled, nil, ""}, // with the task, which ended by itself
 		{0, ErrNotFound, ""},
 		{3, nil, "exited with 3: 2 jobs are left"},
 		{0, context.DeadlineExceeded, "timed out after 1h"},
@@ -79,7 +80,7 @@ func (w *Worker) removeDrained(ctx context.Context) {
 		Name: "web", NetworkMode: "host", Containers: []manifest.Container{{Name: "web"}}, Drain: manifest.Drain{Command: []string{"/app", "drain"}, Deadline: manifest.Duration(time.Hour)},
 	}}
 	var group sync.WaitGroup
-	id := containerID(a.ID, "web", "web", 1)
+	id := taskrun.ContainerID(a.ID, "web", "web", 1)
 	w.startAction(ctx, &group, w.cfg.Log.View(), a, converge.Action{Verb: converge.Remove, Task: a.ID, Attempt: 1, Containers: []string{id}})
 	group.Wait()
 	w.runPendingEvents()
@@ -96,7 +97,7 @@ func (w *Worker) toldOf() string {
 // An agent that ends in the middle of a drain command leaves it the rest of its time, and not all of it again.
 func TestDrainCommandOutlivesTheAgent(t *testing.T) {
 	dir := t.TempDir()
-	mark := filepath.Join(dir, "tasks", fileName("shop/web.1.1"), "drain")
+	mark := filepath.Join(dir, "tasks", taskrun.FileName("shop/web.1.1"), "drain")
 	for _, c := range []struct {
 		since time.Duration // the command was begun
 		most  time.Duration // that it may take now; 0 = it is not waited for

@@ -8,27 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 )
 
 // This file gives host-network tasks the names of their stack's services, in /etc/hosts. Their resolv.conf stays the
 // host's, because such a task is often the host's DNS server. The host reaches neither virtual IPs nor the tasks of
 // other nodes, so the names lead to local tasks, or else to published ports.
-
-const (
-	hostNamesBegin = "\n# Services of this stack on this node, kept up to date by gitopsd\n"
-	hostNamesEnd   = "# End of services\n"
-	// maxHostsFile bounds what is read of a file that the container can write.
-	maxHostsFile = 16 << 20
-)
-
-// hostNamesSection returns the part of a new task's /etc/hosts that updateHostNames maintains.
-func (j *job) hostNamesSection() string {
-	if j.task.Spec.NetworkMode != "host" {
-		return ""
-	}
-	return hostNamesBegin + j.hostNames + hostNamesEnd
-}
 
 // updateHostNames rewrites the section of each host-network task whose names have changed.
 func (w *Worker) updateHostNames(assigned []converge.Assignment, byTask map[string]string) {
@@ -42,8 +28,8 @@ func (w *Worker) updateHostNames(assigned []converge.Assignment, byTask map[stri
 			continue
 		}
 		m.hostNames = &lines
-		j := job{Worker: w, task: *a}
-		if err := replaceHostNames(filepath.Join(j.taskDir(), "etc", "hosts"), lines); err != nil {
+		j := taskrun.Job{Host: w.host, Task: *a}
+		if err := replaceHostNames(filepath.Join(j.TaskDir(), "etc", "hosts"), lines); err != nil {
 			w.log.Warn("failed to update /etc/hosts", "task", a.ID, "err", err)
 		}
 	}
@@ -59,13 +45,13 @@ func replaceHostNames(path, lines string) error {
 		return err
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxHostsFile))
-	head, rest, _ := strings.Cut(string(data), hostNamesBegin)
-	_, tail, found := strings.Cut(rest, hostNamesEnd)
-	if err != nil || !found || len(data) == maxHostsFile {
+	data, err := io.ReadAll(io.LimitReader(f, taskrun.MaxHostsFile))
+	head, rest, _ := strings.Cut(string(data), taskrun.HostNamesBegin)
+	_, tail, found := strings.Cut(rest, taskrun.HostNamesEnd)
+	if err != nil || !found || len(data) == taskrun.MaxHostsFile {
 		return err
 	}
-	text := head + hostNamesBegin + lines + hostNamesEnd + tail
+	text := head + taskrun.HostNamesBegin + lines + taskrun.HostNamesEnd + tail
 	if _, err := f.WriteAt([]byte(text), 0); err != nil {
 		return err
 	}

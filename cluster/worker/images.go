@@ -2,151 +2,41 @@ package worker
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"strings"
-	"sync"
 
-	"golang.org/x/sync/singleflight"
-
-	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// pull pulls the images of the task. A tag without a digest is resolved now, once.
-func (j *job) pull(ctx context.Context) actionResult {
-	ctx = PullAs(ctx, team.Scope{Source: j.source, Stack: j.task.Stack})
-	out := actionResult{images: map[string]Image{}}
-	for i := range j.task.Spec.Containers {
-		c := &j.task.Spec.Containers[i]
-		img, err := j.ensureImage(ctx, c)
-		if err != nil {
-			if out.err = err; !errors.Is(err, ErrImageMissing) { // that error names the image
-				out.err = fmt.Errorf("image %s: %w", c.Image, err)
-			}
-			return out
-		}
-		if out.err = j.admitImage(ctx, c, img); out.err != nil {
-			return out
-		}
-		out.images[c.Name] = img
-	}
-	return out
+// FetchImage brings an image to this node in the same way as for a task.
+func (w *Worker) FetchImage(ctx context.Context, ref, platform, pullPolicy string) (Image, error) {
+	j := taskrun.Job{Host: taskrun.NewHost(w.hostConfig())} // with no remembered tags
+	return j.EnsureImage(ctx, &manifest.Container{Image: ref, Platform: platform, PullPolicy: pullPolicy})
 }
 
-func (j *job) ensureImage(ctx context.Context, c *manifest.Container) (Image, error) {
-	if c.Image == manifest.ScratchImage {
-		return ScratchImage(ctx, j.cfg.Images)
+// AwaitRunning waits until the worker has adopted the node's networks. It leaves alone the networks
+// that others create afterward.
+func (w *Worker) AwaitRunning(ctx context.Context) error {
+	running := make(chan struct{})
+	w.post(ctx, func() { close(running) })
+	select {
+	case <-running:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	if c.IsBuilt() {
-		return j.builtImage(ctx, c)
-	}
-	if c.PullPolicy == manifest.PullNever {
-		return j.imageWithoutRegistry(ctx, c)
-	}
-	digest := j.digests[c.Name]
-	if digest == "" {
-		here, missing := j.cfg.Images.Local(ctx, c.Image, c.Platform)
-		if c.PullPolicy != manifest.PullAlways && missing == nil && here.Imported {
-			return here, nil // a registry may have an unrelated image of that name
-		}
-		runtime.BeginCall(ctx, ReasonPulling, "looking up image %s in its registry", c.Image)
-		var err error
-		if digest, err = j.resolveTag(ctx, c, j.cfg.Images.Resolve); err != nil {
-			// If the registry does not respond, a local image is used, so that a node can reboot without a network.
-			if c.PullPolicy == manifest.PullAlways || ctx.Err() != nil {
-				return Image{}, err
-			}
-			if missing == nil {
-				return here, nil
-			}
-			if j.cfg.Peers == nil {
-				return Image{}, err
-			}
-			runtime.BeginCall(ctx, ReasonPulling, "looking up image %s on other nodes", c.Image)
-			var perr error
-			if digest, perr = j.resolveTag(ctx, c, j.cfg.Peers.Resolve); perr != nil {
-				return Image{}, err
-			}
-		}
-	}
-	runtime.BeginCall(ctx, ReasonPulling, "pulling image %s", c.Image)
-	img, err := j.cfg.Images.Ensure(ctx, c.Image, digest, c.Platform)
-	if err == nil || j.cfg.Peers == nil || errors.Is(err, ErrPermanent) || ctx.Err() != nil {
-		return img, err
-	}
-	runtime.BeginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
-	img, perr := j.cfg.Peers.Fetch(ctx, c.Image, digest, c.Platform)
-	switch {
-	case perr == nil:
-		return img, nil
-	case errors.Is(perr, ErrNotFound):
-		return img, err
-	}
-	return img, fmt.Errorf("%w; copying it from another node also failed: %w", err, perr)
 }
 
-// tagCache remembers the digests that references were resolved to, so that tasks of a service that start together query
-// the registry once and run the same image. The leader records the digest in the log for later tasks.
-type tagCache struct {
-	lookups singleflight.Group
-	known   sync.Map // spec/commit/container -> digest
-}
-
-// resolveTag returns the digest of a container's image. Concurrent tasks share one lookup.
-func (j *job) resolveTag(ctx context.Context, c *manifest.Container,
-	resolve func(ctx context.Context, ref, platform string) (string, error),
-) (string, error) {
-	key := j.tagKey(c)
-	lookUp := func() (any, error) {
-		if digest, ok := j.tags.known.Load(key); ok {
-			return digest, nil
-		}
-		digest, err := resolve(ctx, c.Image, c.Platform)
-		if err == nil {
-			j.tags.known.Store(key, digest)
-		} else if ctx.Err() != nil {
-			err = errLookupCanceled
-		}
-		return digest, err
+// Prefetch pulls the images of another node's task, ahead of its replacement on this node. It may be
+// called from any goroutine.
+func (w *Worker) Prefetch(ctx context.Context, view *state.View, id string) error {
+	task, _ := view.Tasks.Get(id)
+	spec, _ := view.Specs.Get(task.Value.Spec)
+	report, _ := view.Reports.Get(id)
+	j := taskrun.Job{
+		Host: w.host, Task: converge.Assignment{Task: task.Value, Spec: spec.Value.Service},
+		Digests: report.Value.Images,
 	}
-	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case result := <-j.tags.lookups.DoChan(key, lookUp):
-			if !errors.Is(result.Err, errLookupCanceled) {
-				return result.Val.(string), result.Err
-			}
-		}
-	}
-	return "", ctx.Err()
-}
-
-// errLookupCanceled means that the task that started a shared lookup is no longer wanted.
-var errLookupCanceled = errors.New("image lookup canceled")
-
-// imageWithoutRegistry implements pull_policy: never. The image must be on this node or on another one.
-func (j *job) imageWithoutRegistry(ctx context.Context, c *manifest.Container) (Image, error) {
-	ref, digest := c.Image, j.digests[c.Name]
-	hint := "load it with `gitopsd import`, or change the policy"
-	if digest != "" {
-		name, _, _ := strings.Cut(ref, "@")
-		ref = name + "@" + digest
-		hint += "; to use a different build of the tag, run `gitopsctl refresh " + j.task.Stack + "`"
-	}
-	img, err := j.cfg.Images.Local(ctx, ref, c.Platform)
-	if errors.Is(err, ErrNotFound) && j.cfg.Peers != nil {
-		runtime.BeginCall(ctx, ReasonPulling, "copying image %s from another node", c.Image)
-		if digest == "" {
-			digest, err = j.resolveTag(ctx, c, j.cfg.Peers.Resolve)
-		}
-		if digest != "" {
-			img, err = j.cfg.Peers.Fetch(ctx, c.Image, digest, c.Platform)
-		}
-	}
-	if errors.Is(err, ErrNotFound) {
-		err = &reasonError{ReasonImageMissing, true, fmt.Errorf("%w, and pull_policy is never; %s", ErrNotFound, hint)}
-	}
-	return img, err
+	return j.Pull(ctx).Err
 }

@@ -5,31 +5,18 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 )
 
 // This file finds the tasks that have written to a VOLUME of their image that is only scratch space.
-
-const (
-	// targetSuffix names the file beside such a directory that holds its path in the container.
-	targetSuffix = ".target"
-	// maxScratchEntries limits the search for a written file in one directory.
-	maxScratchEntries = 1000
-)
-
-// markImageScratch records that a scratch directory stands for a VOLUME of the image.
-func markImageScratch(dir, target string) error {
-	if _, err := os.Stat(dir + targetSuffix); err == nil { // its time is that of the task's first start
-		return nil
-	}
-	return os.WriteFile(dir+targetSuffix, []byte(target), 0o600)
-}
 
 // WrittenImageScratch maps each running task that has written to such a directory to its path in the container. It may
 // be called from any goroutine.
 func (w *Worker) WrittenImageScratch() map[string]string {
 	paths := map[string]string{}
-	for _, task := range w.RunningContainers() {
-		if target := writtenScratch(w.taskContent(task)); target != "" {
+	for _, task := range w.host.RunningContainers() {
+		if target := writtenScratch(w.host.TaskContent(task)); target != "" {
 			paths[task] = target
 		}
 	}
@@ -39,14 +26,14 @@ func (w *Worker) WrittenImageScratch() map[string]string {
 func writtenScratch(contentDir string) (target string) {
 	entries, _ := os.ReadDir(contentDir) // most tasks have none
 	for _, e := range entries {
-		dir, isMarker := strings.CutSuffix(filepath.Join(contentDir, e.Name()), targetSuffix)
+		dir, isMarker := strings.CutSuffix(filepath.Join(contentDir, e.Name()), taskrun.TargetSuffix)
 		marker, err := e.Info()
 		if !isMarker || !strings.HasPrefix(e.Name(), ".scratch.") || err != nil {
 			continue
 		}
 		seen, isWritten := 0, false
 		_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error { // what cannot be read is no evidence
-			if seen++; err != nil || seen > maxScratchEntries {
+			if seen++; err != nil || seen > taskrun.MaxScratchEntries {
 				return fs.SkipAll
 			}
 			// Files that were copied from the image keep their older time.
@@ -56,7 +43,7 @@ func writtenScratch(contentDir string) (target string) {
 			}
 			return nil
 		})
-		if text, err := os.ReadFile(dir + targetSuffix); isWritten && err == nil {
+		if text, err := os.ReadFile(dir + taskrun.TargetSuffix); isWritten && err == nil {
 			return string(text)
 		}
 	}

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -31,7 +31,7 @@ func (w *Worker) Drift(ctx context.Context) (map[string][]state.Drift, error) {
 	in := converge.Input{Node: w.cfg.Node, Assigned: w.assignments(w.cfg.Log.View()), Now: time.Now()}
 	for _, c := range all {
 		if w.ownsContainer(c) {
-			in.Containers = append(in.Containers, toObserved(c))
+			in.Containers = append(in.Containers, taskrun.ToObserved(c))
 		}
 	}
 	out := converge.Drifts(in)
@@ -45,35 +45,11 @@ func (w *Worker) Drift(ctx context.Context) (map[string][]state.Drift, error) {
 	return out, nil
 }
 
-// Container returns the newest container of a task with the given name. "" selects the main one.
-func (w *Worker) Container(ctx context.Context, task, name string) (Container, error) {
-	all, err := w.cfg.Runtime.List(ctx)
-	if err != nil {
-		return Container{}, fmt.Errorf("list containers: %w", err)
-	}
-	var best Container
-	attempt := -1
-	for _, c := range all {
-		if !w.ownsContainer(c) || c.Labels[labelTask] != task || name != "" && c.Labels[labelContainer] != name {
-			continue
-		}
-		o := toObserved(c)
-		main := o.ID == containerID(task, o.Name, o.Name, o.Attempt)
-		if o.Attempt > attempt || o.Attempt == attempt && main && name == "" {
-			best, attempt = c, o.Attempt
-		}
-	}
-	if attempt < 0 {
-		return best, fmt.Errorf("task %s has no %s: %w", task, strings.TrimSpace("container "+name), ErrNotFound)
-	}
-	return best, nil
-}
-
 // Exec runs a command in a container.
 func (w *Worker) Exec(ctx context.Context, id string, req ExecRequest) (int, error) {
 	if req.ByOperator {
 		c, _ := w.cfg.Runtime.Get(ctx, id) // the command reports a missing container
-		defer w.BeginAccess(c.Labels[labelTask])()
+		defer w.BeginAccess(c.Labels[taskrun.LabelTask])()
 	}
 	for {
 		began := time.Now()
@@ -87,15 +63,6 @@ func (w *Worker) Exec(ctx context.Context, id string, req ExecRequest) (int, err
 	}
 }
 
-// Signal sends a signal to the first process of a running container.
-func (w *Worker) Signal(ctx context.Context, id, signal string) error {
-	signaler, ok := w.cfg.Runtime.(Signaler)
-	if !ok {
-		return errors.ErrUnsupported
-	}
-	return signaler.Signal(ctx, id, signal)
-}
-
 // Usage returns the resource usage of each container of a task, in the order of its spec. [ErrNotFound] means that one
 // of them is not running.
 func (w *Worker) Usage(ctx context.Context, task string, spec *manifest.Service, attempt int) ([]Stats, error) {
@@ -103,7 +70,7 @@ func (w *Worker) Usage(ctx context.Context, task string, spec *manifest.Service,
 	for i := range out {
 		var err error
 		if out[i], err = w.cfg.Inspector.Stats(ctx,
-			containerID(task, spec.Containers[i].Name, spec.Name, attempt)); err != nil {
+			taskrun.ContainerID(task, spec.Containers[i].Name, spec.Name, attempt)); err != nil {
 			return nil, err
 		}
 	}
@@ -116,10 +83,13 @@ func (w *Worker) Requests(ctx context.Context, task string) (network.Requests, e
 }
 
 // Cgroup returns the cgroup path of a container.
-func (w *Worker) Cgroup(id string) string { return w.cgroup(id) }
+func (w *Worker) Cgroup(id string) string { return w.host.Cgroup(id) }
 
 // ContentPath returns the local read-only copy of the repository files of a mount.
 func (w *Worker) ContentPath(ctx context.Context, m manifest.Mount) (string, error) {
 	w.lentContent.Store(m.Digest, true)
 	return w.cfg.Content.Materialise(ctx, m.Digest, m.Dir, m.Mode&0o111 != 0)
 }
+
+// IsSettled reports whether the node has caught up with the cluster since the agent started.
+func (w *Worker) IsSettled() bool { return w.cfg.Log.Settled() }

@@ -4,25 +4,15 @@ import (
 	"context"
 	"errors"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// RunningContainers maps the IDs of the running containers to their tasks. It may be called from any goroutine.
-func (w *Worker) RunningContainers() map[string]string {
-	tasks := map[string]string{}
-	if running := w.running.Load(); running != nil {
-		for _, c := range *running {
-			tasks[c.ID] = c.Labels[labelTask]
-		}
-	}
-	return tasks
-}
-
 // RunningPIDs returns the main processes of a task's running containers. It may be called from any goroutine.
 func (w *Worker) RunningPIDs(task string) (pids []int) {
-	if running := w.running.Load(); running != nil {
+	if running := w.host.Running.Load(); running != nil {
 		for _, c := range *running {
-			if c.Labels[labelTask] == task {
+			if c.Labels[taskrun.LabelTask] == task {
 				pids = append(pids, c.PID)
 			}
 		}

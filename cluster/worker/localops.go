@@ -129,13 +129,13 @@ func (w *Worker) RestartServices(ctx context.Context, keys []string) error {
 
 // interrupt runs begin in the loop, and waits for the exit of the containers that the services have then.
 func (w *Worker) interrupt(ctx context.Context, keys []string, begin func() error) error {
-	running := w.RunningContainers()
+	running := w.host.RunningContainers()
 	if err := w.call(ctx, begin); err != nil {
 		return err
 	}
 	for id, task := range running {
 		isOwn := slices.ContainsFunc(keys, func(key string) bool { return state.IsTaskOf(task, key) })
-		for isOwn && w.RunningContainers()[id] != "" {
+		for isOwn && w.host.RunningContainers()[id] != "" {
 			if !ctxtime.Sleep(ctx, stopPoll) {
 				return fmt.Errorf("%s has not exited yet: %w", task, ctx.Err())
 			}

@@ -14,12 +14,8 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-func (w *Worker) logDir(task, container string) string {
-	return filepath.Join(w.cfg.LogDir, filepath.FromSlash(task), container)
-}
-
 // LogDir returns the log directory of a task's container, or of the whole task if container is empty.
-func (w *Worker) LogDir(task, container string) string { return w.logDir(task, container) }
+func (w *Worker) LogDir(task, container string) string { return w.host.LogDir(task, container) }
 
 // Logged returns the sorted tasks of a stack that have logs on this node, including removed tasks whose logs are
 // retained.
@@ -112,7 +108,7 @@ func (w *Worker) removeOldLogs(view *state.View) {
 			if _, ok := view.Tasks.Get(id); ok || i < 0 || slices.Contains(failed, id) {
 				continue
 			}
-			if tasklog.HasCursor(w.logDir(id, "")) { // not shipped yet
+			if tasklog.HasCursor(w.host.LogDir(id, "")) { // not shipped yet
 				continue
 			}
 			if gen, err := strconv.Atoi(t.Name()[i+1:]); err == nil {

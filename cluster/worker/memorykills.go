@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -50,7 +51,7 @@ func (w *Worker) reportMemoryKills(
 			w.countMemoryKills(ctx, group, c, kills)
 		}
 		if end := kills.last.Add(killMemory); now.Before(end) {
-			byTask[c.Labels[labelTask]] += kills.count
+			byTask[c.Labels[taskrun.LabelTask]] += kills.count
 			wake = earliest(wake, end)
 		}
 	}
@@ -82,7 +83,7 @@ func (w *Worker) countMemoryKills(ctx context.Context, group *sync.WaitGroup, c 
 			if err != nil || w.memoryKills[c.ID] != kills || int(counters.OOMKills) <= kills.count {
 				return
 			}
-			w.health.countOOMKills(c.Labels[labelTask], int(counters.OOMKills)-kills.count)
+			w.health.countOOMKills(c.Labels[taskrun.LabelTask], int(counters.OOMKills)-kills.count)
 			kills.count, kills.last = int(counters.OOMKills), time.Now()
 		})
 	})

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -125,8 +126,8 @@ func (w *Worker) checkLinks(ctx context.Context, view *state.View) {
 		if m == nil || m.Busy || a.Desired != state.DesiredRun || !w.lastReports[a.ID].Running() || a.Spec.NetworkMode != "" {
 			continue
 		}
-		j := job{Worker: w, task: a}
-		e, err := j.endpoint()
+		j := taskrun.Job{Host: w.host, Task: a}
+		e, err := j.Endpoint()
 		problem := ""
 		if err == nil {
 			problem, err = repairer.RepairLinks(ctx, e)

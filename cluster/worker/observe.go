@@ -1,11 +1,13 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -78,7 +80,7 @@ func (w *Worker) observe(ctx context.Context) error {
 	for _, c := range w.containersByID {
 		if w.ownsContainer(c) {
 			w.containers = append(w.containers, w.withKillCause(c))
-			specs[c.Labels[labelTask]] = c.Labels[labelSpec]
+			specs[c.Labels[taskrun.LabelTask]] = c.Labels[taskrun.LabelSpec]
 		}
 	}
 	slices.SortFunc(w.containers, compareContainers)
@@ -121,9 +123,13 @@ func (w *Worker) assignments(view *state.View) []converge.Assignment {
 func (w *Worker) ExplainKills(killedFor func(Container) string) { w.cfg.killedFor = killedFor }
 
 func (w *Worker) withKillCause(c Container) converge.Container {
-	observed := toObserved(c)
+	observed := taskrun.ToObserved(c)
 	if w.cfg.killedFor != nil && observed.Phase == converge.Exited {
 		observed.KilledFor = w.cfg.killedFor(c)
 	}
 	return observed
+}
+
+func compareContainers(a, b converge.Container) int {
+	return cmp.Or(cmp.Compare(a.Task, b.Task), cmp.Compare(a.Attempt, b.Attempt), cmp.Compare(a.Name, b.Name))
 }

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"sync"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 )
 
 // This file pauses tasks briefly, and keeps that from counting as drift or as a failed health check.
@@ -124,7 +126,7 @@ func (w *Worker) WhilePaused(
 	var ids, groups []string
 	for id, process := range before {
 		if process.phase == Running {
-			ids, groups = append(ids, id), append(groups, w.cgroup(id))
+			ids, groups = append(ids, id), append(groups, w.host.Cgroup(id))
 		}
 	}
 	end := w.pauses.begin(ids)
@@ -155,7 +157,7 @@ func (w *Worker) processesOf(ctx context.Context, selected func(string) bool) (m
 	}
 	found := map[string]containerProcess{}
 	for _, c := range all {
-		if w.ownsContainer(c) && c.Phase != Created && selected(c.Labels[labelTask]) {
+		if w.ownsContainer(c) && c.Phase != Created && selected(c.Labels[taskrun.LabelTask]) {
 			found[c.ID] = containerProcess{c.Phase, c.PID}
 		}
 	}

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -11,8 +10,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,13 +18,11 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
 	"github.com/gitopsd/gitopsd/cluster/internal/reach"
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
-
-// maxProbeBody limits how much of a probe's response or a check's output is read.
-const maxProbeBody = 4096
 
 // newProber returns the function that runs a check once.
 func (w *Worker) newProber(a *converge.Assignment, id string, spec manifest.Health, probe *manifest.Probe,
@@ -55,7 +50,7 @@ func (w *Worker) newProber(a *converge.Assignment, id string, spec manifest.Heal
 	case probe.GRPC != nil:
 		return func(ctx context.Context) error { return probeGRPC(ctx, at, *probe.GRPC) }
 	case probe.HTTP == "":
-		return func(ctx context.Context) error { return probeTCP(ctx, at) }
+		return func(ctx context.Context) error { return taskrun.ProbeTCP(ctx, at) }
 	case probe.HTTPS:
 		return func(ctx context.Context) error { return probeHTTP(ctx, "https://"+at+probe.HTTP, probe.Headers) }
 	}
@@ -67,7 +62,7 @@ func (w *Worker) newProber(a *converge.Assignment, id string, spec manifest.Heal
 func (w *Worker) newPodProber(a *converge.Assignment, c *manifest.Container, probe *manifest.Probe, attempt int,
 	started time.Time, isStarting bool,
 ) func(context.Context) error {
-	id := containerID(a.ID, c.Name, a.Spec.Name, attempt)
+	id := taskrun.ContainerID(a.ID, c.Name, a.Spec.Name, attempt)
 	delayed := func(p *manifest.Probe) func(context.Context) error {
 		timing := p.Timing.WithDefaults(nil)
 		run := w.newProber(a, id, timing, p, nil)
@@ -134,9 +129,9 @@ func probeGRPC(ctx context.Context, at, service string) error {
 func (w *Worker) checkExec(
 	ctx context.Context, a *converge.Assignment, id string, command []string, spec manifest.Health,
 ) error {
-	var out outputTail
+	var out taskrun.OutputTail
 	timeout := spec.Timeout.Std()
-	code, err := w.execSealed(ctx, a, id, ExecRequest{
+	code, err := w.host.ExecSealed(ctx, a, id, ExecRequest{
 		Command: command, Stdout: &out, Stderr: &out, Timeout: timeout, Interval: spec.Interval.Std(),
 	})
 	switch {
@@ -147,48 +142,9 @@ func (w *Worker) checkExec(
 	case err != nil:
 		return err
 	case code != 0:
-		return fmt.Errorf("the health check exited with %d%s", code, out.lastLine())
+		return fmt.Errorf("the health check exited with %d%s", code, out.LastLine())
 	}
 	return nil
-}
-
-// outputTail keeps the end of a command's output.
-type outputTail struct {
-	mu  sync.Mutex
-	buf []byte //inplace:ok a private buffer
-}
-
-func (t *outputTail) Write(p []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.buf = append(t.buf, p...)
-	if over := len(t.buf) - maxProbeBody; over > 0 {
-		t.buf = append(t.buf[:0], t.buf[over:]...)
-	}
-	return len(p), nil
-}
-
-// lastLine returns the last line of the output as a suffix for a message, or "".
-func (t *outputTail) lastLine() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	b := bytes.TrimSpace(t.buf)
-	if i := bytes.LastIndexByte(b, '\n'); i >= 0 {
-		b = b[i+1:]
-	}
-	if len(b) == 0 {
-		return ""
-	}
-	return ": " + strings.ToValidUTF8(string(b[:min(len(b), 200)]), "?")
-}
-
-func probeTCP(ctx context.Context, at string) error {
-	var d net.Dialer
-	c, err := d.DialContext(ctx, "tcp", at)
-	if err != nil {
-		return err
-	}
-	return c.Close()
 }
 
 // probeClient follows no redirects and keeps no connections, so each probe is one new request.
@@ -212,7 +168,7 @@ func probeHTTP(ctx context.Context, url string, headers map[string]string) error
 		return err
 	}
 	defer resp.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxProbeBody))
+	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, taskrun.MaxProbeBody))
 	if resp.StatusCode < 200 || resp.StatusCode >= 400 {
 		return fmt.Errorf("GET %s: status %s", url, resp.Status)
 	}

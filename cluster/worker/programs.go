@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -13,7 +14,7 @@ func (w *Worker) Identify(ctx context.Context, id string) (c Container, task, na
 	if c, err = w.cfg.Runtime.Get(ctx, id); err == nil && !w.ownsContainer(c) {
 		err = ErrNotFound
 	}
-	return c, c.Labels[labelTask], c.Labels[labelContainer], err
+	return c, c.Labels[taskrun.LabelTask], c.Labels[taskrun.LabelContainer], err
 }
 
 // RecordEvent queues an event for the Raft log. It is retried while there is no leader.
@@ -36,5 +37,5 @@ func (w *Worker) MaskCommand(spec *manifest.Service, command string) string {
 			clear(value)
 		}
 	}
-	return manifest.MaskText(r.Redact(w.MaskOutput(spec, command)))
+	return manifest.MaskText(r.Redact(w.host.MaskOutput(spec, command)))
 }

@@ -10,12 +10,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// Reasons that name the call that a task is waiting for. They are progress, not failures.
-const (
-	ReasonPulling   = "image.pulling"
-	ReasonPreparing = "task.preparing"
-)
-
 // progressInterval is how long an action runs before its progress is reported, and the time between
 // updates. Each update is an entry in the Raft log.
 const progressInterval = 2 * time.Second

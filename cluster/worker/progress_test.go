@@ -52,20 +52,3 @@ func TestStalledPullIsReportedAndCanceled(t *testing.T) {
 		})
 	}
 }
-
-func TestCanceledLookupDoesNotFailOtherTasks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		j, c := &job{Worker: New(Config{})}, &manifest.Container{}
-		resolve := func(ctx context.Context, _, _ string) (string, error) {
-			time.Sleep(time.Minute)
-			return "d1", ctx.Err()
-		}
-		unwanted, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		go func() { _, _ = j.resolveTag(unwanted, c, resolve) }()
-		synctest.Wait()
-		if digest, err := j.resolveTag(t.Context(), c, resolve); err != nil || digest != "d1" {
-			t.Errorf("got %q, %v", digest, err)
-		}
-	})
-}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -51,14 +50,3 @@ func (w *Worker) SetProxy(ctx context.Context, p Proxy) error {
 // UnreachablePeers returns the IDs of the live nodes that do not answer through the overlay, sorted.
 // It may be called from any goroutine.
 func (w *Worker) UnreachablePeers() []string { return w.reach.UnreachablePeers(w.cfg.Log.View()) }
-
-// hostnameOf returns the host name that the task's own node gives it.
-func hostnameOf(view *state.View, t endpoints.Task) string {
-	node, _ := view.Nodes.Get(t.Node)
-	j := job{
-		Worker: &Worker{cfg: Config{Node: t.Node}},
-		node:   node.Value,
-		task:   converge.Assignment{Task: *t.Task, Spec: *t.Manifest},
-	}
-	return j.hostname()
-}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -91,8 +92,8 @@ func TestTaskSaysWhyItsNetworkWasRefused(t *testing.T) {
 	task.Spec = manifest.Service{Networks: []manifest.Attachment{{Network: "shop_default"}}}
 	attach := func() error {
 		w.ensureNetworks(t.Context(), log.View(), []converge.Assignment{task})
-		j := job{Worker: w, task: task, nets: w.networks, networkErrs: w.networkErrors}
-		_, err := j.attachNetworks(t.Context())
+		j := taskrun.Job{Host: w.host, Task: task, Nets: w.networks, NetworkErrs: w.networkErrors}
+		_, err := j.AttachNetworks(t.Context())
 		return err
 	}
 	for range 2 { // it is told in each pass

@@ -6,7 +6,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file has the released names of what internal packages define.
@@ -106,3 +108,74 @@ const (
 	ReasonIPv6Failed   = reach.ReasonIPv6Failed
 	ReasonPolicyFailed = reach.ReasonPolicyFailed
 )
+
+// What a task's actions call, and the types of those calls.
+type (
+	DataCheck      = taskrun.DataCheck
+	DataKeeper     = taskrun.DataKeeper
+	DockerAPI      = taskrun.DockerAPI
+	IdentityWriter = taskrun.IdentityWriter
+	ImageGate      = taskrun.ImageGate
+	GatedImage     = taskrun.GatedImage
+	Refusal        = taskrun.Refusal
+	Session        = taskrun.Session
+)
+
+// The reasons of failed actions, and of the calls that a task is waiting for.
+const (
+	ReasonImageMissing  = taskrun.ReasonImageMissing
+	ReasonImageDenied   = taskrun.ReasonImageDenied
+	ReasonRegistry      = taskrun.ReasonRegistry
+	ReasonImage         = taskrun.ReasonImage
+	ReasonPortTaken     = taskrun.ReasonPortTaken
+	ReasonCreate        = taskrun.ReasonCreate
+	ReasonStart         = taskrun.ReasonStart
+	ReasonStop          = taskrun.ReasonStop
+	ReasonDisk          = taskrun.ReasonDisk
+	ReasonVolume        = taskrun.ReasonVolume
+	ReasonDataMissing   = taskrun.ReasonDataMissing
+	ReasonLink          = taskrun.ReasonLink
+	ReasonPrivate       = taskrun.ReasonPrivate
+	ReasonUndrained     = taskrun.ReasonUndrained
+	ReasonIdentity      = taskrun.ReasonIdentity
+	ReasonHook          = taskrun.ReasonHook
+	ReasonReload        = taskrun.ReasonReload
+	ReasonShared        = taskrun.ReasonShared
+	ReasonSecretMissing = taskrun.ReasonSecretMissing
+	ReasonPulling       = taskrun.ReasonPulling
+	ReasonPreparing     = taskrun.ReasonPreparing
+)
+
+// UnmountShm removes the shared memory of a task, or of all tasks if task is "*".
+func UnmountShm(runDir, task string) { taskrun.UnmountShm(runDir, task) }
+
+// IdentityDir returns the directory that a container sees as [manifest.IdentityDir].
+func (w *Worker) IdentityDir(task, container string) string {
+	return w.host.IdentityDir(task, container)
+}
+
+// Container returns the newest container of a task with the given name. "" selects the main one.
+func (w *Worker) Container(ctx context.Context, task, name string) (Container, error) {
+	return w.host.Container(ctx, task, name)
+}
+
+// Signal sends a signal to the first process of a running container.
+func (w *Worker) Signal(ctx context.Context, id, signal string) error {
+	return w.host.Signal(ctx, id, signal)
+}
+
+// RunningContainers maps the IDs of the running containers to their tasks. It may be called from any goroutine.
+func (w *Worker) RunningContainers() map[string]string { return w.host.RunningContainers() }
+
+// Mask hides the secrets of a service in a text.
+func (w *Worker) Mask(spec *manifest.Service, text string) (string, error) {
+	return w.host.Mask(spec, text)
+}
+
+// MaskOutput is [Worker.Mask] for the output of a command. It replaces one that cannot be masked.
+func (w *Worker) MaskOutput(spec *manifest.Service, text string) string {
+	return w.host.MaskOutput(spec, text)
+}
+
+// UseIdentity sets the source of identity tokens. Call it before [Worker.Run].
+func (w *Worker) UseIdentity(write IdentityWriter) { w.host.WriteIdentity = write }

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -34,9 +34,10 @@ const (
 // Sandbox is the main container of a service, with only a loopback interface and its own data root.
 // It is not in the Raft log. If the agent ends, the next one reaps it like any unassigned task.
 type Sandbox struct {
-	job   job
-	id    string
-	check func(context.Context) error // nil without a health check
+	job     taskrun.Job
+	runtime Runtime
+	id      string
+	check   func(context.Context) error // nil without a health check
 }
 
 // StartSandbox runs a task's spec with the volumes below dataRoot. Volumes and writable host paths that are missing
@@ -53,7 +54,8 @@ func (w *Worker) StartSandbox(ctx context.Context, name string, task state.Task,
 	if err := w.AwaitRunning(ctx); err != nil {
 		return nil, err
 	}
-	cfg := w.cfg
+	cfg := w.hostConfig()
+	cfg.OwnView = nil
 	cfg.DataRoot = dataRoot
 	cfg.Behind = func(stack *manifest.Stack, written, real string, readOnly bool) error {
 		if !readOnly { // a restored link must not lead to live data
@@ -65,34 +67,34 @@ func (w *Worker) StartSandbox(ctx context.Context, name string, task state.Task,
 		return w.cfg.Behind(stack, written, real, readOnly)
 	}
 	node, _ := view.Nodes.Get(cfg.Node)
-	s := &Sandbox{job: job{
-		Worker: &Worker{cfg: cfg, log: w.log, workCopies: workcopy.Store{Dir: workcopy.Dir(dataRoot)}},
-		action: converge.Action{Task: task.ID, Attempt: 1},
-		view:   view,
-		task:   converge.Assignment{Task: task, Spec: isolate(withHostPathCopies(spec.Value.Service, dataRoot, task.Stack))},
-		stack:  view.ReleaseOf(&stack.Value, task.Service, task.Spec).Stack,
-		node:   node.Value, source: stack.Value.Source, digests: task.Images, images: map[string]Image{},
-		secret: func(use manifest.SecretUse) (state.Secret, bool) {
+	s := &Sandbox{runtime: w.cfg.Runtime, job: taskrun.Job{
+		Host:   taskrun.NewHost(cfg),
+		Action: converge.Action{Task: task.ID, Attempt: 1},
+		View:   view,
+		Task:   converge.Assignment{Task: task, Spec: isolate(withHostPathCopies(spec.Value.Service, dataRoot, task.Stack))},
+		Stack:  view.ReleaseOf(&stack.Value, task.Service, task.Spec).Stack,
+		Node:   node.Value, Source: stack.Value.Source, Digests: task.Images, Images: map[string]Image{},
+		Secret: func(use manifest.SecretUse) (state.Secret, bool) {
 			_, e, ok := view.SecretOf(use)
 			return e.Value, ok
 		},
 	}}
 	j := &s.job
-	j.stack.DataRoot, j.stack.Volumes = "", nil // every volume is a plain directory below dataRoot
-	main := j.task.Spec.Main()
-	j.task.Spec.ExtraHosts = []string{j.hostname() + "=127.0.0.1", task.Service + "=127.0.0.1"}
-	s.id = containerID(task.ID, main.Name, j.task.Spec.Name, j.action.Attempt)
-	out := j.create(ctx)
-	if out.err == nil {
-		out.err = cfg.Runtime.Start(ctx, s.id)
+	j.Stack.DataRoot, j.Stack.Volumes = "", nil // every volume is a plain directory below dataRoot
+	main := j.Task.Spec.Main()
+	j.Task.Spec.ExtraHosts = []string{j.Hostname() + "=127.0.0.1", task.Service + "=127.0.0.1"}
+	s.id = taskrun.ContainerID(task.ID, main.Name, j.Task.Spec.Name, j.Action.Attempt)
+	out := j.Create(ctx)
+	if out.Err == nil {
+		out.Err = cfg.Runtime.Start(ctx, s.id)
 	}
-	if out.err != nil {
-		return nil, errors.New(w.MaskOutput(&j.task.Spec, out.err.Error()))
+	if out.Err != nil {
+		return nil, errors.New(w.host.MaskOutput(&j.Task.Spec, out.Err.Error()))
 	}
-	if timing, probe, has := w.checkOf(&j.task, &taskMemory{images: out.images}, main.Name); has {
+	if timing, probe, has := w.checkOf(&j.Task, &taskMemory{images: out.Images}, main.Name); has {
 		check := func(ctx context.Context) error { return s.probe(ctx, probe) }
 		if probe == nil {
-			check = w.newProber(&j.task, s.id, timing, nil, out.images[main.Name].Config.Shell)
+			check = w.newProber(&j.Task, s.id, timing, nil, out.Images[main.Name].Config.Shell)
 		}
 		s.check = func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, timing.Timeout.Std())
@@ -128,15 +130,15 @@ func isolate(spec manifest.Service) manifest.Service {
 
 // RemoveSandbox kills and deletes a sandbox if it exists. Its data root is left to the caller.
 func (w *Worker) RemoveSandbox(ctx context.Context, name string) error {
-	j := job{Worker: w, action: converge.Action{Task: sandboxPrefix + name}}
-	c, err := w.Container(ctx, j.action.Task, "")
+	j := taskrun.Job{Host: w.host, Action: converge.Action{Task: sandboxPrefix + name}}
+	c, err := w.host.Container(ctx, j.Action.Task, "")
 	if err == nil {
-		j.action.Containers = []string{c.ID}
+		j.Action.Containers = []string{c.ID}
 	}
 	if err == nil || errors.Is(err, ErrNotFound) {
-		err = errors.Join(j.reap(ctx), os.RemoveAll(w.logDir(j.action.Task, "")))
+		err = errors.Join(j.Reap(ctx), os.RemoveAll(w.host.LogDir(j.Action.Task, "")))
 	}
-	w.post(ctx, func() { w.memoryOf(j.action.Task).Busy, w.dirty = false, true }) // the loop reaps what is left
+	w.post(ctx, func() { w.memoryOf(j.Action.Task).Busy, w.dirty = false, true }) // the loop reaps what is left
 	return err
 }
 
@@ -148,9 +150,9 @@ func (s *Sandbox) HasHealthCheck() bool { return s.check != nil }
 
 // AwaitHealthy waits until the container runs and its health check, if any, passes.
 func (s *Sandbox) AwaitHealthy(ctx context.Context, limit time.Duration) error {
-	spec := &s.job.task.Spec
+	spec := &s.job.Task.Spec
 	for deadline := time.Now().Add(limit); ; {
-		c, err := s.job.cfg.Runtime.Get(ctx, s.id)
+		c, err := s.runtime.Get(ctx, s.id)
 		if err == nil && c.Phase != Running {
 			return fmt.Errorf("the isolated task exited with %d%s", c.ExitCode, s.logTail(ctx))
 		}
@@ -175,9 +177,9 @@ func (s *Sandbox) AwaitHealthy(ctx context.Context, limit time.Duration) error {
 // logTail returns the last lines of the container's log, for an error message.
 func (s *Sandbox) logTail(ctx context.Context) string {
 	const lines = 3
-	task := &s.job.task
+	task := &s.job.Task
 	var text []string
-	_ = tasklog.Read(ctx, s.job.logDir(task.ID, task.Spec.Main().Name), tasklog.Query{Tail: lines},
+	_ = tasklog.Read(ctx, s.job.LogDir(task.ID, task.Spec.Main().Name), tasklog.Query{Tail: lines},
 		func(e tasklog.Entry) error { // an unreadable log only shortens the message
 			text = append(text, fmt.Sprintf("%.200s", s.job.MaskOutput(&task.Spec, string(e.Text))))
 			return nil
@@ -187,7 +189,7 @@ func (s *Sandbox) logTail(ctx context.Context) string {
 
 // probe runs an HTTP or TCP probe inside the sandbox's network namespace.
 func (s *Sandbox) probe(ctx context.Context, probe *manifest.Probe) error {
-	c, err := s.job.cfg.Runtime.Get(ctx, s.id)
+	c, err := s.runtime.Get(ctx, s.id)
 	if err != nil {
 		return err
 	}

@@ -37,16 +37,17 @@ func TestHealthCheckOutputHidesSealedValues(t *testing.T) {
 	}
 	var a converge.Assignment
 	a.Spec.Containers = []manifest.Container{{Name: "web", Secrets: []manifest.SecretUse{use}}}
-	w := New(Config{Log: fixedView{view: s.View()}, Inspector: echoingInspector{}})
+	var w *Worker
 	for value, want := range map[string]string{
 		"canary":                       "1: login ***",
 		"first\ncanary":                "1: ***",
 		strings.Repeat("canary", 100):  "1: login ***",
 		strings.Repeat("canary", 1000): "exited with 1",
 	} {
-		w.cfg.OpenSecret = func(state.Secret) ([]byte, error) {
+		open := func(state.Secret) ([]byte, error) {
 			return manifest.Canonical(manifest.SealedValues{placeholder: value}), nil
 		}
+		w = New(Config{Log: fixedView{view: s.View()}, Inspector: echoingInspector{}, OpenSecret: open})
 		if text := w.MaskOutput(&a.Spec, "login "+value); strings.Contains(text, "canary") {
 			t.Errorf("a value of %d bytes is not masked", len(value))
 		}
@@ -57,7 +58,7 @@ func TestHealthCheckOutputHidesSealedValues(t *testing.T) {
 		}
 	}
 	a.Spec.Containers[0].Secrets[0].Ref = "2"
-	if _, err := w.sealedValues(&a); err == nil {
+	if _, err := w.host.SealedValues(&a); err == nil {
 		t.Error("the values of another version were used")
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile"
 )
@@ -152,9 +153,9 @@ func (h *selfCheck) forget(task string) {
 
 // Listeners returns the TCP addresses on which a running task of this node listens.
 func (w *Worker) Listeners(task string) []netip.AddrPort {
-	if running := w.running.Load(); running != nil {
+	if running := w.host.Running.Load(); running != nil {
 		for _, c := range *running {
-			if c.Labels[labelTask] == task { // its containers share a network namespace
+			if c.Labels[taskrun.LabelTask] == task { // its containers share a network namespace
 				tables := fmt.Sprintf("/proc/%d/net/tcp", c.PID)
 				return append(listeners(tables), listeners(tables+"6")...)
 			}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/console"
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -27,60 +28,32 @@ type processRuntime interface {
 	FindProcess(container, name string) console.Process
 }
 
-// Session is an operator's command.
-type Session struct {
-	ExecRequest
-	// ID names the command and its log. If it equals Task, the command is the first process of that one-off task.
-	ID        string
-	Task      string
-	Container string    // ID of the running container; empty for a one-off task
-	Size      [2]uint16 // of the terminal at the start
-	// Entrypoint replaces that of a one-off task, and Force lets it be a second copy of a service.
-	Entrypoint *[]string
-	Force      bool
-	// Outlives lets the command continue without its client. Detach returns as soon as it has started.
-	Outlives, Detach bool
-}
-
 // ErrNotStarted is matched by the errors of a session whose command has not run.
 var ErrNotStarted = errors.New("the command did not start")
 
 // ErrNoSessions is returned if the runtime has only [Inspector.Exec].
 var ErrNoSessions = fmt.Errorf("%w: this container runtime does not support it", ErrNotStarted)
 
-// session is a [Session] in progress.
-type session struct {
-	Session
-	gone    <-chan struct{}
-	signals chan string
-	results chan console.Result // gets the start of a detached command, and the end of each
-	pipes   console.Pipes
-	// A one-off task's actions receive from offers before they read the session, and send the channel for the result
-	// of their start to starts. Neither succeeds once the client has given up.
-	offers chan struct{}
-	starts chan chan error
-}
-
 // RunSession runs a command and returns its exit code. The end of ctx means that its client has disconnected.
 func (w *Worker) RunSession(ctx context.Context, request Session) (int, error) {
 	if _, ok := w.cfg.Runtime.(processRuntime); !ok {
 		return 0, ErrNoSessions
 	}
-	s := &session{
-		Session: request, gone: ctx.Done(), signals: make(chan string, 1), results: make(chan console.Result, 2),
-		offers: make(chan struct{}), starts: make(chan chan error),
+	s := &taskrun.ActiveSession{
+		Session: request, Gone: ctx.Done(), Signals: make(chan string, 1), Results: make(chan console.Result, 2),
+		Offers: make(chan struct{}), Starts: make(chan chan error),
 	}
-	if _, exists := w.sessions.LoadOrStore(s.ID, s); exists {
+	if _, exists := w.host.Sessions.LoadOrStore(s.ID, s); exists {
 		return 0, fmt.Errorf("%s has a command already", s.ID)
 	}
 	select {
 	case w.newSessions <- s:
 	case <-ctx.Done():
-		w.sessions.Delete(s.ID)
+		w.host.Sessions.Delete(s.ID)
 		return 0, ctx.Err()
 	}
 	select {
-	case res := <-s.results:
+	case res := <-s.Results:
 		return res.Code, res.Err
 	case <-ctx.Done():
 		return 0, ctx.Err()
@@ -89,21 +62,15 @@ func (w *Worker) RunSession(ctx context.Context, request Session) (int, error) {
 
 // SignalSession sends a signal to a command, which is killed after the grace period of its service.
 func (w *Worker) SignalSession(id, signal string) error {
-	s := w.findSession(id)
+	s := w.host.FindSession(id)
 	if s == nil {
 		return fmt.Errorf("command %s: %w", id, ErrNotFound)
 	}
 	select {
-	case s.signals <- signal:
+	case s.Signals <- signal:
 	default: // one is pending
 	}
 	return nil
-}
-
-func (w *Worker) findSession(id string) *session {
-	stored, _ := w.sessions.Load(id)
-	s, _ := stored.(*session)
-	return s
 }
 
 func (w *Worker) consoleDir(name string) string { return filepath.Join(w.cfg.RunDir, "consoles", name) }
@@ -136,31 +103,31 @@ func (w *Worker) runSessionLoop(ctx context.Context) {
 			return
 		case s := <-w.newSessions:
 			serving.Go(func() {
-				defer w.sessions.Delete(s.ID)
+				defer w.host.Sessions.Delete(s.ID)
 				defer w.BeginAccess(s.Task)()
-				s.results <- w.serveSession(ctx, runtime, s)
+				s.Results <- w.serveSession(ctx, runtime, s)
 			})
 		}
 	}
 }
 
-func (w *Worker) serveSession(ctx context.Context, runtime processRuntime, s *session) console.Result {
-	c, err := console.Create(w.consoleDir(fileName(s.ID)), w.commandOf(s))
+func (w *Worker) serveSession(ctx context.Context, runtime processRuntime, s *taskrun.ActiveSession) console.Result {
+	c, err := console.Create(w.consoleDir(taskrun.FileName(s.ID)), w.commandOf(s))
 	if err != nil {
 		return console.Result{Err: fmt.Errorf("create the command's pipes: %w", err)}
 	}
-	s.pipes = c.Pipes()
-	s.pipes.Size = s.Size
+	s.Pipes = c.Pipes()
+	s.Pipes.Size = s.Size
 	process, err := w.startSession(ctx, runtime, s, c)
 	if err != nil {
 		c.Remove()
 		return console.Result{Err: fmt.Errorf("%w: %w", ErrNotStarted, err)}
 	}
-	client := console.Client{Signals: s.signals, OnContinue: func() { s.results <- console.Result{} }}
+	client := console.Client{Signals: s.Signals, OnContinue: func() { s.Results <- console.Result{} }}
 	if !s.Detach {
 		client = console.Client{
-			Stdin: s.Stdin, Stdout: s.Stdout, Stderr: s.Stderr, Resize: s.Resize, Signals: s.signals,
-			Gone: s.gone, StopsCommand: !s.Outlives,
+			Stdin: s.Stdin, Stdout: s.Stdout, Stderr: s.Stderr, Resize: s.Resize, Signals: s.Signals,
+			Gone: s.Gone, StopsCommand: !s.Outlives,
 			OnContinue: func() { w.reportCommand(ctx, c, "the command continues without its client") },
 		}
 	}
@@ -169,14 +136,14 @@ func (w *Worker) serveSession(ctx context.Context, runtime processRuntime, s *se
 	return res
 }
 
-func (w *Worker) commandOf(s *session) console.Command {
+func (w *Worker) commandOf(s *taskrun.ActiveSession) console.Command {
 	view := w.cfg.Log.View()
 	task, _ := view.Tasks.Get(s.Task)
 	service := task.Value.Service
-	j := job{Worker: w, task: converge.Assignment{Task: task.Value, Spec: *view.ServiceSpec(task.Value.Spec)}}
+	j := taskrun.Job{Host: w.host, Task: converge.Assignment{Task: task.Value, Spec: *view.ServiceSpec(task.Value.Spec)}}
 	cmd := console.Command{
-		ID: s.ID, Task: s.Task, Service: service, Container: cmp.Or(s.Container, containerID(s.Task, service, service, 1)),
-		LogDir: w.logDir(s.ID, service), Grace: j.stopGrace(), TTY: s.TTY, HasInput: s.Stdin != nil && !s.Detach,
+		ID: s.ID, Task: s.Task, Service: service, Container: cmp.Or(s.Container, taskrun.ContainerID(s.Task, service, service, 1)),
+		LogDir: w.host.LogDir(s.ID, service), Grace: j.StopGrace(), TTY: s.TTY, HasInput: s.Stdin != nil && !s.Detach,
 	}
 	if s.ID != s.Task {
 		cmd.Exec = path.Base(s.ID)
@@ -185,7 +152,7 @@ func (w *Worker) commandOf(s *session) console.Command {
 }
 
 func (w *Worker) startSession(
-	ctx context.Context, runtime processRuntime, s *session, c *console.Console,
+	ctx context.Context, runtime processRuntime, s *taskrun.ActiveSession, c *console.Console,
 ) (console.Process, error) {
 	if c.Exec == "" {
 		return runtime.FindProcess(c.Container, ""), w.awaitOneOffStart(ctx, s)
@@ -193,7 +160,7 @@ func (w *Worker) startSession(
 	for {
 		began := time.Now()
 		w.pauses.await(ctx, c.Container)
-		process, err := runtime.StartProcess(ctx, c.Container, c.Exec, s.ExecRequest, s.pipes)
+		process, err := runtime.StartProcess(ctx, c.Container, c.Exec, s.ExecRequest, s.Pipes)
 		metPause := errors.Is(err, ErrNotFound) && w.pauses.since(c.Container, began) > 0
 		if !metPause || ctx.Err() != nil {
 			return process, err

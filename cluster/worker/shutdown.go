@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -40,7 +41,7 @@ type stopPlan struct {
 }
 
 func stopPlanFile(runDir, task string) string {
-	return filepath.Join(runDir, "tasks", fileName(task), "stop.json")
+	return filepath.Join(runDir, "tasks", taskrun.FileName(task), "stop.json")
 }
 
 // writeStopPlans updates the stop plans of tasks that have containers, including adopted ones.
@@ -71,7 +72,7 @@ func writeStopPlan(runDir string, a *converge.Assignment, stacks []string) error
 		Stack: a.Stack, Service: a.Service, Stacks: stacks, Signals: map[string]string{},
 		Grace: a.Spec.StopGrace, Drain: a.Spec.Drain, Exclusive: a.Spec.Exclusive,
 		PreStop: map[string][]manifest.LifecycleHook{}, Delays: map[string]manifest.Duration{},
-		Concurrent: concurrentStops(&a.Spec),
+		Concurrent: taskrun.ConcurrentStops(&a.Spec),
 	}
 	for _, dep := range a.Spec.DependsOn {
 		plan.Services = append(plan.Services, dep.Service)
@@ -134,7 +135,7 @@ func StopAll(ctx context.Context, rt Stopper, runDir string) error {
 		if c.Phase != Running && c.Phase != Paused {
 			continue
 		}
-		id := c.Labels[labelTask]
+		id := c.Labels[taskrun.LabelTask]
 		if tasks[id] == nil {
 			tasks[id] = &stoppingTask{plan: readStopPlan(runDir, id)}
 		}
@@ -184,31 +185,31 @@ func (t *stoppingTask) stop(ctx context.Context, rt Stopper) error {
 	ctx, cancel := context.WithTimeout(ctx, shutdownDrainLimit+time.Duration(2*len(t.containers))*grace+stopCallLimit)
 	defer cancel()
 	for _, c := range t.containers {
-		if len(drain.Command) > 0 && c.Labels[labelContainer] == t.plan.Service {
+		if len(drain.Command) > 0 && c.Labels[taskrun.LabelContainer] == t.plan.Service {
 			limit := min(cmp.Or(drain.Deadline.Std(), shutdownDrainLimit), shutdownDrainLimit)
 			_, _ = rt.Exec(ctx, c.ID, ExecRequest{Command: drain.Command, Timeout: limit, Once: "drain"}) // best effort
 		}
 	}
-	position := func(c Container) int { return slices.Index(t.plan.StartOrder, c.Labels[labelContainer]) }
+	position := func(c Container) int { return slices.Index(t.plan.StartOrder, c.Labels[taskrun.LabelContainer]) }
 	t.containers = slices.Clone(t.containers)
 	slices.SortFunc(t.containers, func(a, b Container) int { return position(b) - position(a) })
-	var all []containerStop
+	var all []taskrun.ContainerStop
 	for _, c := range t.containers {
-		container := c.Labels[labelContainer]
+		container := c.Labels[taskrun.LabelContainer]
 		signal := t.plan.Signals[container]
 		if signal == "" {
 			name, _, _ := strings.Cut(c.Image, "@")
 			img, _ := rt.Local(ctx, name+"@"+c.Digest, "") // without the image, the runtime sends SIGTERM
 			signal = img.Config.StopSignal
 		}
-		hooks := hookRun{exec: rt.Exec, kind: "pre_stop", container: c.ID, limit: grace}
-		all = append(all, containerStop{
-			name: container,
-			hook: func() {
-				_ = hooks.run(ctx, t.plan.PreStop[container]) // best effort
+		hooks := taskrun.HookRun{Exec: rt.Exec, Kind: "pre_stop", Container: c.ID, Limit: grace}
+		all = append(all, taskrun.ContainerStop{
+			Name: container,
+			Hook: func() {
+				_ = hooks.Run(ctx, t.plan.PreStop[container]) // best effort
 				_ = ctxtime.Sleep(ctx, t.plan.Delays[container].Std())
 			},
-			stop: func(left time.Duration) error {
+			Stop: func(left time.Duration) error {
 				if err := rt.Stop(ctx, c.ID, signal, left); err != nil {
 					return err
 				}
@@ -216,5 +217,5 @@ func (t *stoppingTask) stop(ctx context.Context, rt Stopper) error {
 			},
 		})
 	}
-	return stopInOrder(all, t.plan.Concurrent, grace)
+	return taskrun.StopInOrder(all, t.plan.Concurrent, grace)
 }

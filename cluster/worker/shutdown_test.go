@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -66,7 +67,7 @@ func TestStopAll(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, c := range spec.Containers {
-				labels := map[string]string{labelTask: name, labelContainer: c.Name}
+				labels := map[string]string{taskrun.LabelTask: name, taskrun.LabelContainer: c.Name}
 				rt.containers = append(rt.containers, Container{ID: c.Name, Phase: Running, Labels: labels})
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -51,7 +52,7 @@ func (w *Worker) reportSockets(ctx context.Context, group *sync.WaitGroup, view 
 			needed = append(needed, e.Port)
 		}
 		slices.Sort(needed)
-		pid := w.containersByID[containerID(a.ID, a.Service, a.Service, report.Attempt)].PID
+		pid := w.containersByID[taskrun.ContainerID(a.ID, a.Service, a.Service, report.Attempt)].PID
 		isShared := a.Spec.NetworkMode != "" // the sockets of other programs would count
 		isWanted := report.Running() && pid != 0 && (len(needed) > 0 || !a.Spec.Job() && !isShared)
 		if watch := m.sockets; watch != nil && (!isWanted || watch.pid != pid || !slices.Equal(watch.needed, needed)) {
@@ -172,8 +173,8 @@ func readSockets(
 	isOpen := func(port string) bool { return slices.Contains(open, port) }
 	return &state.Sockets{
 		Open:     open,
-		Loopback: sortedSet(slices.DeleteFunc(loopback, isOpen)),
-		IPv6Only: sortedSet(slices.DeleteFunc(ipv6, isOpen)),
+		Loopback: taskrun.SortedSet(slices.DeleteFunc(loopback, isOpen)),
+		IPv6Only: taskrun.SortedSet(slices.DeleteFunc(ipv6, isOpen)),
 	}
 }
 
@@ -208,9 +209,6 @@ func countSockets(dir string) map[string]string {
 
 // withSome returns the needed ports and at most maxOtherPorts of the others.
 func withSome(needed, others []string) []string {
-	others = sortedSet(others)
-	return sortedSet(append(needed, others[:min(len(others), maxOtherPorts)]...))
+	others = taskrun.SortedSet(others)
+	return taskrun.SortedSet(append(needed, others[:min(len(others), maxOtherPorts)]...))
 }
-
-// sortedSet returns nil for an empty list, as a stored report has.
-func sortedSet(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }

@@ -3,7 +3,6 @@ package worker
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"sync"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file starts the successors that the leader has authorized, and abandons a backup for them if it is away.
@@ -134,38 +132,4 @@ func (w *Worker) forgetAbandoned(view *state.View) {
 			_ = os.Remove(w.markPath(abandonedDir, backup)) // the next sweep tries again
 		}
 	}
-}
-
-// fetchInputs follows the pull of a listed task. Its containers may be created only once the old ones are gone, and
-// its server may be out of reach by then.
-func (j *job) fetchInputs(ctx context.Context, out actionResult) actionResult {
-	if j.task.Spec.Node == "" || j.task.Desired != state.DesiredReady {
-		return out
-	}
-	for i := 0; out.err == nil && i < len(j.task.Spec.Containers); i++ {
-		if err := j.fetchInputsOf(ctx, &j.task.Spec.Containers[i]); err != nil {
-			t := classify(converge.Create, err)
-			out = actionResult{err: &reasonError{t.Reason.ID, t.Fault, err}}
-		}
-	}
-	return out
-}
-
-func (j *job) fetchInputsOf(ctx context.Context, c *manifest.Container) error {
-	for _, m := range append(slices.Clip(c.Mounts), manifest.Mount{Target: "seccomp", Digest: c.SeccompDigest()}) {
-		if m.Digest == "" {
-			continue
-		}
-		if _, err := j.fetchContent(ctx, m); err != nil {
-			return fmt.Errorf("mount %s: %w", m.Target, err)
-		}
-	}
-	for _, use := range c.Secrets {
-		secret, isSet := j.secret(use)
-		if isSet && secret.Keys[j.cfg.Node] == nil {
-			return &reasonError{ReasonCreate, false, fmt.Errorf("secret %s is not yet sealed to this node", use.Secret)}
-		}
-	}
-	_, err := j.revealed(c)
-	return err
 }

@@ -126,8 +126,8 @@ func (w *Worker) removeVolume(ctx context.Context, key string, e state.Entry[sta
 	}
 	var kept bool
 	var err error
-	if w.dataKeeper != nil {
-		err = w.dataKeeper.KeepVolume(ctx, vol)
+	if w.host.DataKeeper != nil {
+		err = w.host.DataKeeper.KeepVolume(ctx, vol)
 	}
 	if err == nil {
 		kept, err = volume.Remove(w.cfg.DataRoot, vol)

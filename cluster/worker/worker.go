@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/reach"
-	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -21,32 +21,21 @@ type Worker struct {
 	cfg    Config
 	log    *slog.Logger
 	events chan func() // run in order by the loop
-	tags   tagCache
-	// dockerAPI is nil unless UseDockerAPI was called.
-	dockerAPI     DockerAPI
-	writeIdentity IdentityWriter
-	dataCheck     DataCheck
-	dataKeeper    DataKeeper
+	host   *taskrun.Host
 	// observingSince is when the oldest unanswered observation of the containers started, or nil if the last one
 	// succeeded.
 	observingSince atomic.Pointer[time.Time]
-	// running lists the containers that ran at the last observation.
-	running atomic.Pointer[[]Container]
 	// observedSpecs has the spec that each task's containers were created with, at the last observation.
 	observedSpecs atomic.Pointer[map[string]string]
 	lentContent   sync.Map // the digests that ContentPath was called for
 	health        selfCheck
 	pauses        pauses
-	// layerLock keeps a writable layer from being removed while a task claims it.
-	layerLock  sync.Mutex
-	workCopies workcopy.Store
 
 	own     ownView
 	readers backupReaders
 
-	sessions    sync.Map // of *session, by ID
 	accesses    sync.Map // each key points to the ID of a task
-	newSessions chan *session
+	newSessions chan *taskrun.ActiveSession
 
 	// The loop owns the remaining fields.
 	containers     []converge.Container
@@ -78,18 +67,31 @@ func New(cfg Config) *Worker {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	log := cfg.Logger.With("node", cfg.Node)
-	return &Worker{
-		newSessions: make(chan *session),
+	w := &Worker{
+		newSessions: make(chan *taskrun.ActiveSession),
 		reach: reach.New(reach.Config{
-			Node: cfg.Node, Cluster: cfg.Cluster, Domain: cfg.Domain, Network: cfg.Network, Hostname: hostnameOf,
+			Node: cfg.Node, Cluster: cfg.Cluster, Domain: cfg.Domain, Network: cfg.Network, Hostname: taskrun.HostnameOf,
 			Relist: cfg.Relist, Logger: log,
 		}),
 		cfg: cfg, log: log, events: make(chan func(), 256),
 		containersByID: map[string]Container{}, memory: map[string]*taskMemory{},
 		lastReports: map[string]state.Report{}, networks: map[string]network.Network{}, dirty: true,
-		workCopies: workcopy.Store{Dir: workcopy.Dir(cfg.DataRoot)},
-		touched:    map[string]bool{}, memoryKills: map[string]*memoryKills{},
+		touched: map[string]bool{}, memoryKills: map[string]*memoryKills{},
 		volumes: volumeState{removing: map[string]bool{}, retryAt: map[string]time.Time{}},
+	}
+	w.host = taskrun.NewHost(w.hostConfig())
+	return w
+}
+
+func (w *Worker) hostConfig() taskrun.Config {
+	c := &w.cfg
+	return taskrun.Config{
+		Node: c.Node, Address: c.Address, Cluster: c.Cluster,
+		Runtime: c.Runtime, Images: c.Images, Peers: c.Peers, Inspector: c.Inspector,
+		Network: c.Network, Content: c.Content, Log: c.Log, Leases: c.Leases,
+		OpenSecret: c.OpenSecret, Behind: c.Behind, CheckMount: c.CheckMount, OwnView: w.OwnView,
+		DataRoot: c.DataRoot, RunDir: c.RunDir, LogDir: c.LogDir, CgroupParent: c.CgroupParent,
+		PluginDir: c.PluginDir, Domain: c.Domain, Logger: w.log,
 	}
 }
 
@@ -103,7 +105,7 @@ func (w *Worker) post(ctx context.Context, f func()) {
 
 // Run runs the loop until ctx is done. Containers keep running afterward.
 func (w *Worker) Run(ctx context.Context) error {
-	if err := w.prepareDirs(); err != nil {
+	if err := w.host.PrepareDirs(); err != nil {
 		return err
 	}
 	w.loadStops()
@@ -216,7 +218,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 			// The log may not have this report yet, and nothing newer is observed during an action.
 			a.Last = last
 		}
-		if w.hasImageGate() && len(a.Last.Images) == 0 {
+		if w.host.HasImageGate() && len(a.Last.Images) == 0 {
 			a.Images = nil // a pinned image is pulled and checked too, before the task that it replaces stops
 		}
 		a.MayMigrate = func() bool { return reconcile.MayMigrate(view, a.Task) }

@@ -37,6 +37,7 @@ func (m *Manager) dynamicPublications(assigned []converge.Assignment) (out []net
 	return out
 }
 
+// FirstAddr returns a task's address on the first network that gives it one.
 func FirstAddr(a *converge.Assignment) netip.Addr {
 	for _, at := range a.Spec.Networks {
 		if addr, err := netip.ParseAddr(a.Addrs[at.Network]); err == nil {
