@@ -31,7 +31,7 @@ const (
 type shims struct {
 	mu sync.Mutex
 	//inplace:ok only used under mu
-	open map[string][]*shim // the shims that a stack's next containers may join, oldest first
+	open map[string][]*shim // the shims that a group's next containers may join, oldest first
 	of   map[string]*shim   // by container
 }
 

@@ -53,9 +53,9 @@ type ContainerSpec struct {
 	// Pipes, if set, are the streams of the first process, whose output is then not logged.
 	Pipes console.Pipes
 
-	// Containers of one Stack that start together may share the runtime's helper process, so that they start sooner and
-	// use less memory. Two containers of one Service never do, so that one failure cannot stop both. A container
-	// without a Stack shares nothing.
+	// Containers with the same Stack that start together may share the runtime's helper process, so that they start
+	// sooner and use less memory. It may also name a group of stacks. Two containers of one Service never share, so that
+	// one failure cannot stop both. A container without a Stack shares nothing.
 	Stack, Service string
 }
 

@@ -117,9 +117,8 @@ func (j *Job) createContainers(ctx context.Context, ns string, containers []*man
 		if c.InitContainer {
 			spec.Labels[labelInit] = "yes"
 		}
-		if isReplaceable(&t.Spec, c, img) {
-			spec.Stack, spec.Service = t.Stack, t.Service
-		}
+		spec.Stack = j.shimGroup(c, img, mounts)
+		spec.Service = t.Key()
 		runtime.BeginCall(ctx, ReasonPreparing, "creating container %s%s", c.Name, describeDevices(mounts))
 		err = j.createContainer(ctx, spec)
 		if errors.Is(err, runtime.ErrNotFound) { // an operator or disk pressure removed the image
@@ -146,15 +145,6 @@ func (j *Job) createContainer(ctx context.Context, spec runtime.ContainerSpec) (
 		return err
 	}
 	return j.cfg.Runtime.Create(ctx, spec)
-}
-
-// isReplaceable reports whether a container keeps no data that its successor would miss, and mounts nothing that can
-// hang, such as the share of a dead file server.
-func isReplaceable(s *manifest.Service, c *manifest.Container, img runtime.Image) bool {
-	lasting := slices.ContainsFunc(c.Mounts, func(m manifest.Mount) bool {
-		return m.Kind != manifest.MountTmpfs && m.Kind != manifest.MountContent && m.Kind != manifest.MountScratch
-	})
-	return !lasting && len(img.Config.Volumes) == 0 && !s.Exclusive
 }
 
 // Hostname returns the host name of the task.

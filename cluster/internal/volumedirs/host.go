@@ -65,6 +65,38 @@ func LocalDisks(paths []string) (disks []string) {
 	return slices.Compact(disks)
 }
 
+// AreOnDisksOf reports whether each path is on the local disk of one of homes, and has no mount below it. It accesses no
+// other file system.
+func AreOnDisksOf(paths []string, homes ...string) bool {
+	if len(paths) == 0 {
+		return true
+	}
+	mounts, _ := mountinfo.GetMounts(nil) // without the table, no disk is known to be local
+	return areOnDisksOf(mounts, paths, homes)
+}
+
+func areOnDisksOf(mounts []*mountinfo.Info, paths, homes []string) bool {
+	types, devices := map[string]string{}, map[string]string{}
+	for _, m := range mounts {
+		types[m.Mountpoint] = m.FSType // the topmost comes last
+		devices[m.Mountpoint] = m.Source
+	}
+	diskOf := func(name string) string {
+		if at := mountPointOf(name, types, maxLinks); slices.Contains(diskTypes, types[at]) {
+			return devices[at]
+		}
+		return ""
+	}
+	return !slices.ContainsFunc(paths, func(name string) bool {
+		disk := diskOf(name)
+		isOwn := disk != "" && slices.ContainsFunc(homes, func(home string) bool { return diskOf(home) == disk })
+		hasSubmount := slices.ContainsFunc(mounts, func(m *mountinfo.Info) bool {
+			return m.Mountpoint != name && manifest.IsWithin(m.Mountpoint, name)
+		})
+		return !isOwn || hasSubmount
+	})
+}
+
 // mountPointOf returns the mount point of an absolute path's file system, or "" if the way there crosses one that may hang.
 func mountPointOf(name string, types map[string]string, linksLeft int) string {
 	dir := "/"

@@ -39,7 +39,7 @@ func Lacks(v *state.View, stack string, updated []*manifest.Service, parts []sta
 	}
 	for _, c := range parts {
 		key := state.ServiceKey(stack, c.Service)
-		isEssential := c.IsEssentialGap() || c.IsGap() && isDatabase(v, key, specOf(c.Service))
+		isEssential := c.IsEssentialGap() || c.IsGap() && IsDatabase(v, key, specOf(c.Service))
 		if isEssential && !slices.Contains(outside, key) {
 			lacks = append(lacks, c.Volume.Name+" "+c.Skipped)
 		}

@@ -29,12 +29,12 @@ func HasStarted(v *state.View, t state.Task) bool {
 // DatabasesOf returns the keys of the databases that a service depends on or names in a variable. A database of its
 // own stack that no service names counts for all that can reach it.
 func DatabasesOf(v *state.View, stack string, client *manifest.Service) (keys []string) {
-	if isDatabase(v, state.ServiceKey(stack, client.Name), client) {
+	if IsDatabase(v, state.ServiceKey(stack, client.Name), client) {
 		return nil
 	}
 	for key, e := range v.Services.All() {
 		server := v.ServiceSpec(e.Value.Target)
-		if !isDatabase(v, key, server) {
+		if !IsDatabase(v, key, server) {
 			continue
 		}
 		var isUsed bool
@@ -77,7 +77,7 @@ func namesPublishedPort(v *state.View, client, server *manifest.Service) bool {
 // name them: their settings may be in a file, or they may run elsewhere.
 func OtherWriters(v *state.View, database string) string {
 	server := v.ServiceSpec(lookup.Service(v, database).Target)
-	if !isDatabase(v, database, server) {
+	if !IsDatabase(v, database, server) {
 		return ""
 	}
 	if clients := ForeignClients(v, database); len(clients) > 0 {
@@ -104,12 +104,12 @@ func OtherWriters(v *state.View, database string) string {
 
 // ForeignClients returns the keys of the services of other stacks that use a service as their database.
 func ForeignClients(v *state.View, database string) (keys []string) {
-	if !isDatabase(v, database, v.ServiceSpec(lookup.Service(v, database).Target)) {
+	if !IsDatabase(v, database, v.ServiceSpec(lookup.Service(v, database).Target)) {
 		return nil
 	}
 	for key, e := range v.Services.All() {
 		stack, client := lookup.StackName(key), v.ServiceSpec(e.Value.Target)
-		if stack != lookup.StackName(database) && callsAcrossStacks(v, stack, client, database) && !isDatabase(v, key, client) {
+		if stack != lookup.StackName(database) && callsAcrossStacks(v, stack, client, database) && !IsDatabase(v, key, client) {
 			keys = append(keys, key)
 		}
 	}
@@ -147,7 +147,8 @@ func DatabasesOfUndoneImages(v *state.View, s *state.Stack) (keys []string) {
 	return slices.Compact(keys)
 }
 
-func isDatabase(v *state.View, key string, spec *manifest.Service) bool {
+// IsDatabase reports whether a service listens on the port of a database, or has the image of one.
+func IsDatabase(v *state.View, key string, spec *manifest.Service) bool {
 	isDatabasePort := func(port string) bool { return slices.Contains(databasePorts, port) }
 	// A new version that crashes has no ports.
 	if before := lookup.Service(v, key).Baseline; before != nil && slices.ContainsFunc(before.Open, isDatabasePort) {
