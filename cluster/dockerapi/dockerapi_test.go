@@ -219,6 +219,7 @@ func TestControlNeedsAGrant(t *testing.T) {
 
 func TestReplacementAsSeenByAProxy(t *testing.T) {
 	f := newFixture(t)
+	f.client.maxHold = time.Millisecond
 	f.expect("GET /containers/json", 200, "shop-web-1")
 	f.expect("GET /services", 200, "shop_web")
 	f.setTask("shop", 1, state.DesiredStop, state.PhaseStopping) // between the list and the subscription

@@ -23,6 +23,8 @@ const (
 	// eventInterval limits how often a stream compares snapshots. Small ones need less of a pause.
 	eventInterval   = 50 * time.Millisecond
 	intervalPerTask = 250 * time.Microsecond
+	// maxHold is how long an event that changes no route may wait for another. See [request.streamEvents].
+	maxHold = 30 * time.Second
 )
 
 var eventFilters = filters[events.Message]{
@@ -50,6 +52,14 @@ type legacyEvent struct {
 	events.Message
 }
 
+// change is an event of a stream.
+type change struct {
+	events.Message
+	isUnroutable bool // its container was not ready, and still is not
+}
+
+// streamEvents holds back Traefik's events of containers that it cannot route to. Traefik lists all containers after each
+// event, and then ignores changes for two seconds, so those events would delay the one that matters.
 func (r *request) streamEvents() error {
 	matches, err := eventFilters.parse(r)
 	if err != nil {
@@ -68,20 +78,33 @@ func (r *request) streamEvents() error {
 	if err := r.write(nil); err != nil {
 		return err
 	}
+	var held []events.Message
+	var release <-chan time.Time // set while events are held
 	for {
-		after := r.client.next(ctx, before)
+		after, isDue := r.client.next(ctx, before, release)
 		if after == nil {
 			return nil
 		}
 		for _, e := range diff(before, after) {
-			if !matches(e) {
-				continue
+			if matches(e.Message) {
+				held = append(held, e.Message)
+				isDue = isDue || !e.isUnroutable || !hasTraefikAgent(r.Request)
 			}
+		}
+		before = after
+		if !isDue {
+			if len(held) > 0 && release == nil {
+				release = time.After(cmp.Or(r.client.maxHold, maxHold))
+			}
+			continue
+		}
+		for _, e := range held {
 			if err := r.sendEvent(e); err != nil {
 				return err
 			}
 		}
-		before = after
+		held = nil
+		release = nil
 	}
 }
 
@@ -101,17 +124,19 @@ func withOptionalDeadline(ctx context.Context, deadline time.Time) (context.Cont
 	return context.WithDeadline(ctx, deadline)
 }
 
-// next waits for a newer snapshot. It returns nil when ctx ends or the calling task is removed.
-func (c *client) next(ctx context.Context, before *snapshot) *snapshot {
+// next waits for a newer snapshot, or until due receives. It returns nil when ctx ends or the calling task is removed.
+func (c *client) next(ctx context.Context, before *snapshot, due <-chan time.Time) (after *snapshot, isDue bool) {
 	ctxtime.Sleep(ctx, min(eventInterval, time.Duration(len(before.tasks))*intervalPerTask))
 	select {
 	case <-ctx.Done():
-		return nil
+		return nil, false
+	case <-due:
+		isDue = true
 	case <-c.Changed(before.view.Index):
 	case <-before.changed:
 	}
-	after, _ := c.current()
-	return after
+	after, _ = c.current()
+	return after, isDue
 }
 
 // pair calls visit with both versions of each object. A missing version is nil.
@@ -131,23 +156,28 @@ func pair[T identified](before, after []T, visit func(before, after T)) {
 }
 
 // diff returns the events that lead from one snapshot to another.
-func diff(before, after *snapshot) (out []events.Message) {
+func diff(before, after *snapshot) (out []change) {
 	pair(before.services, after.services, func(old, now *service) {
 		switch {
 		case old == nil:
-			out = append(out, now.event(events.ActionCreate))
+			out = append(out, change{Message: now.event(events.ActionCreate)})
 		case now == nil:
-			out = append(out, old.event(events.ActionRemove))
+			out = append(out, change{Message: old.event(events.ActionRemove)})
 		case old.Target != now.Target || old.Step != now.Step || !maps.Equal(old.labels, now.labels):
-			out = append(out, now.event(events.ActionUpdate))
+			out = append(out, change{Message: now.event(events.ActionUpdate)})
 		}
 	})
+	isReady := func(c *instance) bool { return c != nil && c.health() == container.Healthy }
 	pair(before.containers, after.containers, func(old, now *instance) {
+		var all []events.Message
 		isStillRunning := old != nil && now != nil && old.isRunning() && now.isRunning()
 		if isStillRunning && old.task.report.Value.Attempt == now.task.report.Value.Attempt {
-			out = append(out, changeEvents(old, now, !slices.Equal(before.ports(old), after.ports(now)))...)
+			all = changeEvents(old, now, !slices.Equal(before.ports(old), after.ports(now)))
 		} else {
-			out = append(out, lifecycleEvents(old, now)...)
+			all = lifecycleEvents(old, now)
+		}
+		for _, e := range all {
+			out = append(out, change{e, !isReady(old) && !isReady(now)})
 		}
 	})
 	return out

@@ -41,6 +41,7 @@ type client struct {
 	execs    execTable
 	refused  time.Time // when a refusal was last replicated; guarded by refusalMu
 
+	maxHold                    time.Duration // 0 = the constant
 	isKnown, isTraefik         atomic.Bool
 	containerList, serviceList atomic.Pointer[listing] // the latest of each
 }
@@ -174,7 +175,7 @@ func (c *client) handler(lifetime context.Context) http.Handler {
 		w.Header().Set("Api-Version", apiVersion)
 		w.Header().Set("Ostype", "linux")
 		w.Header().Set("Content-Type", "application/json")
-		if strings.HasPrefix(req.UserAgent(), "Traefik") {
+		if hasTraefikAgent(req) {
 			c.isTraefik.Store(true)
 		}
 		c.isKnown.Store(true)
@@ -231,3 +232,5 @@ func (r *request) send(value any) error {
 }
 
 func (r *request) listNothing() error { return r.send([]struct{}{}) }
+
+func hasTraefikAgent(r *http.Request) bool { return strings.HasPrefix(r.UserAgent(), "Traefik") }
