@@ -18,8 +18,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/gitopsd/gitopsd/cluster/internal/filecopy"
 )
 
@@ -80,21 +78,3 @@ func Copy(ctx context.Context, src, dst string) error {
 
 // timestampSlack covers file systems that store whole seconds.
 const timestampSlack = 2 * time.Second
-
-// Flush writes the file system of a directory to disk, and returns a value for [Pass.Settled]. A write
-// through a memory mapping updates timestamps only if its page was clean, which tmpfs never ensures.
-func Flush(dir string) (settled time.Time, err error) {
-	f, err := os.Open(dir)
-	if err != nil {
-		return settled, err
-	}
-	defer f.Close()
-	var info unix.Statfs_t
-	if unix.Fstatfs(int(f.Fd()), &info) == nil && info.Type != unix.TMPFS_MAGIC {
-		settled = time.Now().Add(-timestampSlack)
-	}
-	if info.Type == unix.FUSE_SUPER_MAGIC { // syncfs does not reach the disks of a pool such as mergerfs
-		defer unix.Sync()
-	}
-	return settled, os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd())))
-}
