@@ -6,7 +6,8 @@ GO        ?= go
 VERSION   ?= $(shell .ci/version)
 LDFLAGS   := -s -w -X main.version=$(VERSION)
 # With this entry point, idle health check helpers need almost no memory: see docs/architecture.md.
-ENTRY      = $(shell .ci/keeper-flag $$($(GO) env GOARCH))
+# Before make 4.4, $(shell) does not get the exported PATH.
+ENTRY      = $(shell PATH='$(PATH)'; .ci/keeper-flag $$($(GO) env GOARCH))
 TESTFLAGS ?=
 # Only the command line selects a group: some shells export a GROUP of their own.
 GROUP     :=
@@ -63,12 +64,11 @@ demo-stop: core ## remove every trace of the demo, of either kind
 ##@ Build
 
 build: core ## build gitopsd, gitopsctl and their helper programs into ./bin
-	GOGC=400 $(GO) build -C cmd/gitops-render -trimpath -buildvcs=false -ldflags '-s -w' -o $(CURDIR)/bin/ .
+	@GO=$(GO) .ci/build cmd/gitops-render . -ldflags '-s -w'
 
 # Without Helm and Kustomize, which take minutes to compile.
 core: check
-	GOGC=400 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' \
-		-ldflags './cmd/gitops-keeper=$(LDFLAGS) $(ENTRY)' -o bin/ ./cmd/...
+	@GO=$(GO) .ci/build . ./cmd/... -ldflags '$(LDFLAGS)' -ldflags './cmd/gitops-keeper=$(LDFLAGS) $(ENTRY)'
 
 dist: check ## build release archives and packages into ./dist
 	@VERSION=$(VERSION) .ci/dist

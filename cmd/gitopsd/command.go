@@ -31,7 +31,7 @@ directory is given.`,
 	}
 	o.addGlobalFlags(root.PersistentFlags())
 	root.AddCommand(runCmd(o, version), checkCmd(o), installCmd(o), uninstallCmd(o), importCmd(o),
-		stopTasksCmd(o), teardownCmd(o), recoverCmd(o), restoreCmd(o), completionCmd(), reference.ManCommand())
+		stopTasksCmd(o), teardownCmd(o), recoverCmd(o), restoreCmd(o), versionCmd(o), completionCmd(), reference.ManCommand())
 	root.CompletionOptions.DisableDefaultCmd = true
 	groupAgentFlags(root)
 	usage.Tell(root)

@@ -20,7 +20,7 @@ func Parse(path string, data []byte, formats []string) (*File, []*diag.Fault) {
 	empty := &File{Path: path}
 	root, fault := yamlfile.Parse(data)
 	if fault != nil {
-		return empty, []*diag.Fault{fault}
+		return empty, []*diag.Fault{yamlfile.BlameInvisible(fault, data)}
 	}
 	if root == nil {
 		return empty, nil
@@ -30,6 +30,9 @@ func Parse(path string, data []byte, formats []string) (*File, []*diag.Fault) {
 		choices["formats"] = formats
 	}
 	faults := yamlfile.Check(root, reflect.TypeFor[File](), "", choices)
+	for i, fault := range faults {
+		faults[i] = yamlfile.BlameInvisible(fault, data)
+	}
 	if len(faults) > 0 {
 		return empty, faults
 	}

@@ -2,6 +2,7 @@ package yamlfile
 
 import (
 	"bytes"
+	"cmp"
 	"regexp"
 	"strconv"
 	"strings"
@@ -76,10 +77,8 @@ func Explain(err error, data []byte) *diag.Fault {
 	}
 	// The parser stops on the line with such a character, or on the next one with content.
 	for at := min(line, len(lines)); at > 0; at-- {
-		if m := invisible.FindSubmatch(lines[at-1]); m != nil {
-			r, _ := utf8.DecodeRune(m[1])
-			return diag.Faultf(at, "yaml-syntax", "invalid YAML: the line has the invisible character %U, "+
-				"such as a no-break space from a web page; replace it with a plain space", r)
+		if fault := findInvisible(lines, at); fault != nil {
+			return fault
 		}
 		if content := bytes.TrimSpace(lines[at-1]); at < line && len(content) > 0 && content[0] != '#' {
 			break
@@ -88,5 +87,24 @@ func Explain(err error, data []byte) *diag.Fault {
 	return diag.Faultf(line, "yaml-syntax", "invalid YAML: %s", text)
 }
 
-// invisible matches a character that only looks like a space, in the indentation or after a dash or a key's colon.
-var invisible = regexp.MustCompile(`^ *(?:- *)?(?:[\w./-]+:)?([\x{a0}\x{2000}-\x{200d}\x{202f}\x{205f}\x{2060}\x{3000}])`)
+// BlameInvisible replaces a fault if its line has a character that only looks like a space. Such a line can be valid YAML
+// with another meaning.
+func BlameInvisible(fault *diag.Fault, data []byte) *diag.Fault {
+	return cmp.Or(findInvisible(bytes.Split(data, []byte("\n")), fault.Line), fault)
+}
+
+func findInvisible(lines [][]byte, line int) *diag.Fault {
+	if line < 1 || line > len(lines) {
+		return nil
+	}
+	m := invisible.FindSubmatch(lines[line-1])
+	if m == nil {
+		return nil
+	}
+	r, _ := utf8.DecodeRune(m[1])
+	return diag.Faultf(line, "yaml-syntax", "invalid YAML: the line has the invisible character %U, "+
+		"such as a no-break space from a web page; replace it with a plain space", r)
+}
+
+// invisible matches a character that only looks like a space, in the indentation or after a dash, a key or its colon.
+var invisible = regexp.MustCompile(`^ *(?:- *)?(?:[\w./-]+:?)?([\x{a0}\x{2000}-\x{200d}\x{202f}\x{205f}\x{2060}\x{3000}])`)
