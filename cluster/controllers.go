@@ -29,6 +29,8 @@ func (n *Node) nodeControllers() []control.Controller {
 func (l *leader) leaderControllers() []control.Controller {
 	list := []control.Controller{
 		control.OnLeader("scheduler", l.runDecisionLoop),
+		control.OnLeader("liveness", runLivenessChecks),
+		control.OnLeader("state-collection", l.runGarbageCollection),
 		control.OnLeader("admission", l.admission.Run),
 		control.OnLeader("file-retention", l.admission.RunFileRetention),
 		control.OnLeader("pod-rules", l.restore.After(l.admission.RunPodRules)),

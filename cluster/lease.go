@@ -168,9 +168,6 @@ func (n *Node) runLeaseRenewal(ctx context.Context, _ control.State) error {
 		case <-n.Changed(view.Index):
 		case <-pause.C:
 			due = true
-			if len(tasks) == 0 {
-				pause.Reset(leaseRenewInterval)
-			}
 		}
 	}
 }

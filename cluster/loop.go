@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -26,10 +27,6 @@ func (l *leader) runDecisionLoop(ctx context.Context, _ control.Leader) error {
 	l.decided, l.index = 0, reconcile.Index{}
 	wake := time.NewTimer(0)
 	defer wake.Stop()
-	collect := time.NewTicker(control.GCInterval)
-	defer collect.Stop()
-	reach := time.NewTicker(replicationCheckInterval)
-	defer reach.Stop()
 	for {
 		if err := l.admission.Tick(ctx); err != nil {
 			return err
@@ -58,15 +55,30 @@ func (l *leader) runDecisionLoop(ctx context.Context, _ control.Leader) error {
 		case <-l.Changed(view.Index):
 		case <-wake.C:
 		case <-l.gossipChanged:
-		case <-reach.C:
 		case f := <-l.requests:
 			f(l)
-		case <-collect.C:
-			if err := l.collectGarbage(ctx); err != nil {
-				return err
-			}
 		}
 	}
+}
+
+// runLivenessChecks wakes the decision loop for what no event announces: a node that has stopped replicating, or a step
+// of the wall clock.
+func runLivenessChecks(ctx context.Context, l control.Leader) error {
+	work := periodic.Work{Name: "liveness", Interval: periodic.Sweep, Log: l, WakesOn: periodic.Tables("nodes")}
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (interval time.Duration, _ error) {
+		if v.Nodes.Len() > 1 {
+			interval = replicationCheckInterval
+		}
+		_ = l.Do(ctx, func() error { return nil }) // it fails only when the term ends
+		return interval, nil
+	})
+}
+
+func (l *leader) runGarbageCollection(ctx context.Context, _ control.Leader) error {
+	work := periodic.Work{Name: "state-collection", Interval: control.GCInterval, Delay: control.GCInterval}
+	return work.Run(ctx, func(ctx context.Context, _ *state.View) (time.Duration, error) {
+		return 0, l.Do(ctx, func() error { return l.collectGarbage(ctx) })
+	})
 }
 
 // decide makes one round of decisions and reports whether it proposed anything.

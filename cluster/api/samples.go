@@ -1,6 +1,10 @@
 package api
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+)
 
 // Metric is a metric family that a feature reports. The metrics reference lists all of them.
 type Metric struct {
@@ -34,6 +38,11 @@ func newCounter(name, help string, labels ...string) *Metric {
 	return m
 }
 
+var (
+	periodicRuns    = newCounter("gitopsd_periodic_runs_total", "Passes of the agent's periodic work.", "work")
+	periodicSeconds = newCounter("gitopsd_periodic_seconds_total", "Time that those passes took, including waits.", "work")
+)
+
 // reporterCollector adapts a MetricReporter to [prometheus.Collector].
 type reporterCollector struct{ reporter MetricReporter }
 
@@ -44,11 +53,16 @@ func (reporterCollector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 func (c reporterCollector) Collect(ch chan<- prometheus.Metric) {
-	c.reporter.Metrics(func(m *Metric, value float64, labels ...string) {
+	emit := func(m *Metric, value float64, labels ...string) {
 		sample, err := prometheus.NewConstMetric(m.desc, m.kind, value, labels...)
 		if err != nil {
 			sample = prometheus.NewInvalidMetric(m.desc, err)
 		}
 		ch <- sample
-	})
+	}
+	c.reporter.Metrics(emit)
+	for name, total := range periodic.Totals() {
+		emit(periodicRuns, float64(total.Runs), name)
+		emit(periodicSeconds, total.Time.Seconds(), name)
+	}
 }

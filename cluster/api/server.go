@@ -96,7 +96,14 @@ func (s *Server) Run(ctx context.Context) error {
 		return fmt.Errorf("listen on %s: %w", s.cfg.Socket, err)
 	}
 	defer unlock()
-	return s.Serve(ctx, l, s.local)
+	mux := http.NewServeMux()
+	mux.Handle("/", s.mux)
+	mux.HandleFunc("GET /debug/pprof/{name}", func(w http.ResponseWriter, r *http.Request) {
+		if err := serveProfile(w, r); err != nil {
+			s.fail(&recorder{ResponseWriter: w, writeTimeout: s.writeTimeout}, r, err)
+		}
+	})
+	return s.serve(ctx, l, s.local, mux)
 }
 
 // Connection limits for listeners whose callers send a token with each request. Any client can open such connections,

@@ -12,12 +12,15 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // Supervisor runs a private containerd on machines that have none. It has its own root, state and socket below one
@@ -225,20 +228,21 @@ func (s *Supervisor) attachOrStart() (<-chan struct{}, error) {
 
 // limitLogUntil limits the log every minute, until containerd exits or ctx ends.
 func (s *Supervisor) limitLogUntil(ctx context.Context, ended <-chan struct{}, logger *slog.Logger) {
-	tick := time.NewTicker(time.Minute)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ended:
-			return
-		case <-tick.C:
-		}
-		if err := s.limitLog(); err != nil {
-			logger.Warn("failed to truncate containerd's log", "error", err)
-		}
+	ctx, cancel := context.WithCancel(ctx)
+	var limiting sync.WaitGroup
+	limiting.Go(func() {
+		periodic.Work{Name: "containerd-log", Interval: periodic.Sweep}.Do(ctx, func(*state.View) {
+			if err := s.limitLog(); err != nil {
+				logger.Warn("failed to truncate containerd's log", "error", err)
+			}
+		})
+	})
+	select {
+	case <-ctx.Done():
+	case <-ended:
 	}
+	cancel()
+	limiting.Wait()
 }
 
 // limitLog empties a log that is too large. containerd appends, so it continues at the new end.

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 )
 
 // Controller is a named background loop. Create one with [OnNode] or [OnLeader].
@@ -31,6 +32,9 @@ func OnNode(name string, run func(context.Context, State) error) Controller {
 func OnLeader(name string, run func(context.Context, Leader) error) Controller {
 	return Controller{name: name, leader: run}
 }
+
+// Periodic says when periodic work runs. It is for programs that cannot import the internal package.
+type Periodic = periodic.Work
 
 // LeaderLoop is the function of a controller that runs on the leader.
 type LeaderLoop = func(context.Context, Leader) error

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -56,12 +57,7 @@ const (
 
 // TablesChanged reports whether any of the tables may have changed after an index.
 func TablesChanged(v *state.View, after uint64, tables ...string) bool {
-	for _, t := range tables {
-		if keys, whole := v.Since(after, t); after == 0 || !whole || len(keys) > 0 {
-			return true
-		}
-	}
-	return false
+	return periodic.Tables(tables...)(v, after)
 }
 
 // Keys returns the keys of a table in order.

@@ -51,6 +51,37 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 	}
 }
 
+// WatchLinks calls changed once it has subscribed, and again whenever a link, an address or a route changes, until ctx
+// ends. That includes the namespaces of tasks, because each has a link to the host.
+func (m *Manager) WatchLinks(ctx context.Context, changed func()) error {
+	const groups = unix.RTMGRP_LINK | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV6_IFADDR |
+		unix.RTMGRP_IPV6_ROUTE
+	conn, err := rawnetlink.Dial(unix.NETLINK_ROUTE, &rawnetlink.Config{Groups: groups})
+	if err != nil {
+		return fmt.Errorf("watch links: %w", err)
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if err := conn.SetOption(rawnetlink.ListenAllNSID, true); err != nil {
+		return fmt.Errorf("watch the links of tasks: %w", err)
+	}
+	raw, err := conn.SyscallConn()
+	for err == nil || errors.Is(err, unix.ENOBUFS) { // lost events count as a change
+		changed()
+		// The content is not needed, and Receive would wait for the end of a message that claims to have more parts.
+		if waitErr := raw.Read(func(fd uintptr) bool {
+			_, err = unix.Read(int(fd), make([]byte, 1))
+			return !errors.Is(err, unix.EAGAIN)
+		}); waitErr != nil {
+			err = waitErr
+		}
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return fmt.Errorf("watch links: %w", err)
+}
+
 // processNameOf returns the name of the process that committed a ruleset generation. The PID would be that of the
 // host's namespace, which a process in a container does not know.
 func processNameOf(data []byte) string {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -21,10 +22,8 @@ const (
 // runHeartbeats calls the heartbeat URLs for as long as this node is the leader. It writes to the log only when one
 // begins or ceases to fail.
 func runHeartbeats(ctx context.Context, s control.State, call func(context.Context, destination) error) error {
-	tick := time.NewTicker(heartbeatInterval)
-	defer tick.Stop()
 	missed := map[string]int{}
-	for {
+	periodic.Work{Name: "heartbeats", Interval: heartbeatInterval}.Do(ctx, func(*state.View) {
 		var items []state.Item
 		for name, err := range callHeartbeats(ctx, s.View(), call) {
 			last, _ := deliveries.Get(s.View(), name)
@@ -40,12 +39,8 @@ func runHeartbeats(ctx context.Context, s control.State, call func(context.Conte
 			}
 		}
 		_ = control.ProposeAll(ctx, s, actor, items) // the next round repeats them
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
-	}
+	})
+	return nil
 }
 
 // callHeartbeats calls all of them at once, and returns their results by name.

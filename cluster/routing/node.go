@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/certs"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
@@ -54,29 +55,27 @@ func (r *router) runNode(ctx context.Context, _ control.State) error {
 	n := &nodeLoop{router: r, redirected: &worker.Proxy{}}
 	defer func() { n.ui.close() }()
 	var index routes.Index
-	var seen <-chan struct{}
-	for isIdle := false; ; {
-		logged := r.View()
+	var changedLocally <-chan struct{}
+	var isIdle bool
+	work := periodic.Work{Name: "ingress", Log: r, WakesOn: periodic.AnyChange}
+	work.Event = func() <-chan struct{} {
+		_, next := r.Worker.OwnView(r.View())
+		n.isOutdated = n.isOutdated || next != changedLocally
+		changedLocally = next
+		return next
+	}
+	return work.Run(ctx, func(ctx context.Context, logged *state.View) (time.Duration, error) {
 		services := index.Services(logged)
-		view, changedLocally := r.Worker.OwnView(logged)
-		n.isOutdated = n.isOutdated || changedLocally != seen
-		seen = changedLocally
+		view, _ := r.Worker.OwnView(logged)
 		isUsed := len(services) > 0 || routes.SettingsOf(view).Value.UIHost != ""
 		r.isUsed.Store(isUsed)
-		var check <-chan time.Time
 		// An empty replica must not stop a proxy that an earlier agent started.
-		if isLoaded := view.Nodes.Len() > 0; isLoaded && (!isIdle || isUsed) {
-			isIdle = n.report(ctx, n.apply(ctx, view, services)) && !isUsed
-			check = time.After(checkInterval)
+		if isLoaded := view.Nodes.Len() > 0; !isLoaded || isIdle && !isUsed {
+			return 0, nil
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-r.Changed(view.Index):
-		case <-changedLocally:
-		case <-check:
-		}
-	}
+		isIdle = n.report(ctx, n.apply(ctx, view, services)) && !isUsed
+		return checkInterval, nil
+	})
 }
 
 func (n *nodeLoop) apply(ctx context.Context, v *state.View, services []string) proxyStatus {

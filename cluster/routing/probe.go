@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -84,7 +85,7 @@ func (r *router) runProbes(ctx context.Context, _ control.State) error {
 		}
 		wake = nil
 		if !isStored || len(p.ports) > 0 {
-			wake = time.After(checkInterval)
+			wake = time.After(periodic.Until(checkInterval))
 		}
 	}
 }

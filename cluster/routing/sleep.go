@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
@@ -146,19 +147,14 @@ type sleeper struct {
 
 func (r *router) runSleeper(ctx context.Context, leader control.Leader) error {
 	s := sleeper{router: r, leader: leader}
-	for {
-		v := leader.View()
-		if err := s.check(ctx, v); err != nil {
-			return err
-		}
-		var tick <-chan time.Time
+	work := periodic.Work{Name: "scale-to-zero", Log: leader, WakesOn: periodic.Tables("services")}
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (interval time.Duration, _ error) {
+		err := s.check(ctx, v)
 		if len(sleepers(v, &s.index)) > 0 {
-			tick = time.After(minIdleCheck)
+			interval = minIdleCheck
 		}
-		if !awaitChange(ctx, leader, v, tick, "services") {
-			return nil
-		}
-	}
+		return interval, err
+	})
 }
 
 // check puts to sleep the services that have been ready, and unused on every node, for their idle time.

@@ -16,6 +16,9 @@ import (
 	"sync"
 	"time"
 	"unicode"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // protocolVersion is the version of the protocol of Registrar, Join and Renew.
@@ -478,11 +481,13 @@ func (r *Renewer) Run(ctx context.Context) error {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	tick := time.NewTicker(renewCheckInterval)
-	defer tick.Stop()
 	var lastAttempt, lastWarning time.Time
 	saved := r.Port.Identity().peer.Serial // the serial number of the certificate on disk
-	for {
+	work := periodic.Work{Name: "node-certificate", Interval: renewCheckInterval, Event: r.Port.rootsChanged.Event}
+	work.Do(ctx, func(*state.View) {
+		if r.Port.hasNewRoots.Swap(false) {
+			lastAttempt = time.Time{}
+		}
 		id, now := r.Port.Identity(), r.Port.opts.Now()
 		due := id.RenewAfter(now) == 0
 		if (due || id.peer.Serial != saved) && (time.Since(lastAttempt) >= renewRetryDelay || id.peer.checkTime(now, 0) != nil) {
@@ -502,14 +507,8 @@ func (r *Renewer) Run(ctx context.Context) error {
 				lastWarning = time.Now()
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		case <-r.Port.rootsChanged:
-			lastAttempt = time.Time{}
-		}
-	}
+	})
+	return nil
 }
 
 func (r *Renewer) once(ctx context.Context) error {

@@ -12,9 +12,12 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // Route is one of the protocols that a port serves.
@@ -57,7 +60,8 @@ type Port struct {
 	log    *refusalLog
 	routes map[string]*listener
 
-	rootsChanged chan struct{} // signals the Renewer that the roots have changed
+	rootsChanged periodic.Signal // wakes the Renewer
+	hasNewRoots  atomic.Bool
 
 	handshakes *Crowd     // limits concurrent handshakes
 	swap       sync.Mutex // held while a new identity is derived from the current one and installed
@@ -90,7 +94,7 @@ func NewPort(opts Options, routes ...Route) (*Port, error) {
 	opts.PerAddress = cmp.Or(opts.PerAddress, 64)
 	p := &Port{
 		opts: opts, log: &refusalLog{log: opts.Logger}, routes: map[string]*listener{},
-		handshakes: NewCrowd(opts.Handshakes, opts.PerAddress), conns: map[*conn]bool{}, rootsChanged: make(chan struct{}, 1),
+		handshakes: NewCrowd(opts.Handshakes, opts.PerAddress), conns: map[*conn]bool{}, rootsChanged: periodic.NewSignal(),
 	}
 	for _, r := range routes {
 		if p.routes[r.Proto] != nil || r.Proto == "" {
@@ -134,10 +138,8 @@ func (p *Port) UseRoots(roots *Roots) error {
 		return err
 	}
 	p.Use(id)
-	select {
-	case p.rootsChanged <- struct{}{}:
-	default: // a signal is already pending
-	}
+	p.hasNewRoots.Store(true)
+	p.rootsChanged.Set()
 	return nil
 }
 
@@ -398,16 +400,7 @@ const sweepEvery = time.Minute
 // sweep closes connections whose peer certificate has expired. Renewal leaves connections open, so some get that old. A
 // peer with a renewed certificate reconnects at once.
 func (p *Port) sweep(ctx context.Context) {
-	tick := time.NewTicker(sweepEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			p.closeExpired()
-		}
-	}
+	periodic.Work{Name: "expired-connections", Interval: sweepEvery}.Do(ctx, func(*state.View) { p.closeExpired() })
 }
 
 func (p *Port) closeExpired() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -30,23 +31,16 @@ const (
 )
 
 func (k *keeper) runSweeper(ctx context.Context, _ control.State) error {
-	for ctx.Err() == nil {
-		v := k.View()
-		if v.Format >= state.CopiesFormat {
-			k.dropWatches(v)
-			if err := k.publish(ctx, k.sweep(v)...); err != nil {
-				k.Logger.Debug("failed to report the copies of data; retrying", "err", err)
-			}
+	work := periodic.Work{Name: "checkpoints", Interval: sweepInterval, Log: k.State, WakesOn: state.Copies.OnNode(k.ID).Changed}
+	work.Do(ctx, func(v *state.View) {
+		if v.Format < state.CopiesFormat {
+			return
 		}
-		waiting, cancel := context.WithTimeout(ctx, sweepInterval)
-		seen := v.Index
-		control.Until(waiting, k.State, func(next *state.View) bool {
-			hasChanged := next.Index > seen && state.Copies.OnNode(k.ID).Changed(next, seen)
-			seen = next.Index
-			return hasChanged
-		})
-		cancel()
-	}
+		k.dropWatches(v)
+		if err := k.publish(ctx, k.sweep(v)...); err != nil {
+			k.Logger.Debug("failed to report the copies of data; retrying", "err", err)
+		}
+	})
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
@@ -26,7 +27,20 @@ func (w *Worker) publishRunning() {
 			running = append(running, found)
 		}
 	}
-	w.host.Running.Store(&running)
+	before := w.host.Running.Swap(&running)
+	if before != nil && slices.EqualFunc(*before, running, func(a, b Container) bool { return a.ID == b.ID }) {
+		return
+	}
+	for changed := range w.runningWatchers.Range {
+		(*changed.(*func()))()
+	}
+}
+
+// WatchRunning calls changed whenever containers have started or stopped, until ctx ends. changed must not block.
+func (w *Worker) WatchRunning(ctx context.Context, changed func()) {
+	w.runningWatchers.Store(&changed, nil)
+	defer w.runningWatchers.Delete(&changed)
+	<-ctx.Done()
 }
 
 // Samples reads the counters of the running containers of the selected tasks, sorted by task. It

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -105,6 +107,7 @@ func (w *Worker) checkNetwork(ctx context.Context) {
 func (w *Worker) checkBridges(ctx context.Context) {
 	for _, id := range slices.Sorted(maps.Keys(w.networks)) {
 		if err := w.cfg.Network.EnsureNetwork(ctx, w.networks[id]); err != nil && ctx.Err() == nil {
+			w.links.hasChanged.Store(true)
 			w.log.Error("failed to repair a network", "network", id, "err", err)
 		}
 	}
@@ -123,6 +126,9 @@ func (w *Worker) checkLinks(ctx context.Context, view *state.View) {
 	}
 	for _, a := range w.assignments(view) {
 		m := w.memory[a.ID]
+		if m != nil && m.Busy {
+			w.links.hasChanged.Store(true) // for the next check
+		}
 		if m == nil || m.Busy || a.Desired != state.DesiredRun || !w.lastReports[a.ID].Running() || a.Spec.NetworkMode != "" {
 			continue
 		}
@@ -133,6 +139,7 @@ func (w *Worker) checkLinks(ctx context.Context, view *state.View) {
 			problem, err = repairer.RepairLinks(ctx, e)
 		}
 		if err != nil && ctx.Err() == nil {
+			w.links.hasChanged.Store(true)
 			w.log.Error("failed to check the links of a task", "task", a.ID, "err", err)
 		}
 		if problem != "" && err == nil {
@@ -146,30 +153,19 @@ func (w *Worker) checkLinks(ctx context.Context, view *state.View) {
 
 // watchFirewall signals that another program changed the firewall. It coalesces changes, because programs write their
 // rules in many steps. Without it, the next periodic check finds the change.
-func (w *Worker) watchFirewall(ctx context.Context, changed chan<- struct{}) {
+func (w *Worker) watchFirewall(ctx context.Context, changed periodic.Signal) {
 	const pause = 500 * time.Millisecond
-	notified := make(chan struct{}, 1)
+	notified := periodic.NewSignal()
 	go func() {
 		defer close(notified)
-		err := w.cfg.Network.Watch(ctx, func() {
-			select {
-			case notified <- struct{}{}:
-			default:
-			}
-		})
-		if err != nil {
+		if err := w.cfg.Network.Watch(ctx, notified.Set); err != nil {
 			w.log.Warn("failed to watch the firewall; falling back to periodic checks", "err", err)
 		}
 	}()
 	for range notified {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !ctxtime.Sleep(ctx, pause) {
 			return
 		}
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
+		changed.Set()
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
@@ -31,8 +32,10 @@ type Worker struct {
 	health        selfCheck
 	pauses        pauses
 
-	own     ownView
-	readers backupReaders
+	links           linkEvents
+	runningWatchers sync.Map // each key is a *func()
+	own             ownView
+	readers         backupReaders
 
 	accesses    sync.Map // each key points to the ID of a task
 	newSessions chan *taskrun.ActiveSession
@@ -125,12 +128,17 @@ func (w *Worker) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	group.Go(func() { w.watchRuntime(ctx) })
-	firewall := make(chan struct{}, 1)
+	firewall := periodic.NewSignal()
 	group.Go(func() { w.watchFirewall(ctx, firewall) })
 	group.Go(func() { w.reach.WatchPeers(ctx, w.cfg.Log, w.post) })
 	group.Go(func() { w.runSessionLoop(ctx) })
-	relist := time.NewTicker(w.cfg.Relist)
-	defer relist.Stop()
+	group.Go(func() { w.watchLinks(ctx) })
+	group.Go(func() {
+		w.repeat(ctx, "drift-check", w.cfg.Relist, func(v *state.View) { w.checkDrift(ctx, group, v) })
+	})
+	group.Go(func() {
+		w.repeat(ctx, "task-cleanup", 2*w.cfg.Relist, func(v *state.View) { w.cleanUp(ctx, group, v) })
+	})
 	wake := time.NewTimer(0)
 	defer wake.Stop()
 	var repair <-chan time.Time // set while the network cannot be configured
@@ -157,16 +165,6 @@ func (w *Worker) Run(ctx context.Context) error {
 		case <-w.cfg.Log.Changed(view.Index):
 		case <-leased:
 		case <-wake.C:
-		case <-relist.C:
-			w.dirty = true
-			w.removeOldLogs(view)
-			w.removeStaleContent()
-			w.forgetAbandoned(view)
-			w.sweepLayers(ctx, group, view)
-			w.checkEdits(ctx, group, view)
-			w.checkNetwork(ctx)
-			w.checkBridges(ctx)
-			w.checkLinks(ctx, w.cfg.Log.View())
 		case <-firewall:
 			w.checkNetwork(ctx)
 		case <-repair:

@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -163,23 +164,14 @@ type job struct {
 }
 
 func (c *controller) run(ctx context.Context) error {
-	for {
-		loaded, v := c.repos.Loaded(), c.View()
+	work := periodic.Work{Name: "image-updates", Log: c, Event: c.repos.Loaded}
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (interval time.Duration, _ error) {
 		hasRules, err := c.pass(ctx, v)
-		if err != nil {
-			return err
-		}
-		var tick <-chan time.Time
 		if hasRules {
-			tick = time.After(tickInterval)
+			interval = tickInterval
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-loaded:
-		case <-tick:
-		}
-	}
+		return interval, err
+	})
 }
 
 // pass advances every rule, and reports whether there are any rules or records.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature/datasafety"
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -81,20 +82,15 @@ var errOutbid = errors.New("a clone of this node has taken its place, and is gon
 // watchIncarnation returns errOutbid once the cluster has declared a later run of this node gone. The other nodes ignore
 // this run from then on.
 func (d *daemon) watchIncarnation(ctx context.Context) error {
-	tick := time.NewTicker(addressCheckInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	work := control.Periodic{Name: "incarnation", Interval: addressCheckInterval, Delay: addressCheckInterval}
+	return work.Run(ctx, func(context.Context, *state.View) (time.Duration, error) {
 		e, _ := d.config.Store.View().Nodes.Get(d.config.ID)
 		gone := e.Value.Gone
 		if gone != nil && gone.Incarnation > d.config.Member.Incarnation && gone.Incarnation < uint64(max(0, time.Now().Unix())) {
-			return errOutbid
+			return 0, errOutbid
 		}
-	}
+		return 0, nil
+	})
 }
 
 func dialServer(port *trust.Port, id string, server state.Node) *api.Client {

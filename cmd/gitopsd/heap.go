@@ -1,9 +1,11 @@
 package main
 
 import (
+	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"strings"
 	"sync"
 	"time"
 )
@@ -29,7 +31,9 @@ type heap struct {
 
 // keepHeap begins to set it, for the life of the process.
 func keepHeap(work time.Duration) {
-	runtime.MemProfileRate = 0 // nothing reads the profile, and its records are never freed
+	if !strings.Contains(os.Getenv("GODEBUG"), "memprofilerate=") {
+		runtime.MemProfileRate = 0 // the records of the heap profile are never freed
+	}
 	debug.SetGCPercent(restPercent)
 	h := &heap{work: work}
 	h.rest = time.AfterFunc(work, h.atRest)

@@ -97,7 +97,8 @@ func (w *policyWatcher) notices(*state.View) []api.Notice {
 func (w *policyWatcher) run(ctx context.Context, _ control.State) error {
 	var seen, handled string
 	var retryAt time.Time
-	for {
+	work := control.Periodic{Name: "policy-directory", Pause: policySettle}
+	return work.Run(ctx, func(ctx context.Context, _ *state.View) (time.Duration, error) {
 		src, err := w.opts.readPolicyDir()
 		content := manifest.Hash(src) + fmt.Sprint(err)
 		isDue := content != handled || w.refusal.Load() != nil && time.Now().After(retryAt)
@@ -114,12 +115,8 @@ func (w *policyWatcher) run(ctx context.Context, _ control.State) error {
 			retryAt = time.Now().Add(policyRetry)
 		}
 		seen = content
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(wait):
-		}
-	}
+		return wait, nil
+	})
 }
 
 func (w *policyWatcher) activate(ctx context.Context, src policy.Source) error {

@@ -9,10 +9,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 const addressCheckInterval = 5 * time.Second
@@ -20,22 +23,37 @@ const addressCheckInterval = 5 * time.Second
 // errAddressChanged ends the agent so that it starts again. A node announces its address only at its start.
 var errAddressChanged = errors.New("the address of this machine has changed")
 
-// watchAddress returns errAddressChanged once replacement has returned the same address twice in a row.
-func watchAddress(ctx context.Context, replacement func() string) error {
-	tick := time.NewTicker(addressCheckInterval)
-	defer tick.Stop()
-	for previous := ""; ; {
+// watchAddress returns errAddressChanged once it has found the same replacement twice in a row.
+func (d *daemon) watchAddress(ctx context.Context) error {
+	changed := make(chan struct{}, 1)
+	var isUnwatched atomic.Bool
+	wake := func() {
 		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
+		case changed <- struct{}{}:
+		default:
 		}
-		next := replacement()
+	}
+	d.group.Go(func() error {
+		isUnwatched.Store(d.nets.WatchLinks(ctx, wake) != nil) // the worker logs the cause
+		wake()
+		return nil
+	})
+	var previous string
+	work := control.Periodic{
+		Name: "own-address", Interval: time.Minute, Event: func() <-chan struct{} { return changed },
+		Delay: addressCheckInterval, Pause: addressCheckInterval,
+	}
+	return work.Run(ctx, func(context.Context, *state.View) (interval time.Duration, _ error) {
+		next := d.replacementAddress()
 		if next != "" && next == previous {
-			return fmt.Errorf("%w to %s", errAddressChanged, next)
+			return 0, fmt.Errorf("%w to %s", errAddressChanged, next)
 		}
 		previous = next
-	}
+		if next != "" || isUnwatched.Load() {
+			interval = addressCheckInterval
+		}
+		return interval, nil
+	})
 }
 
 // replacementAddress returns the address to announce if the machine has lost the announced one, or if that was only a

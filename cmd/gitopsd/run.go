@@ -179,7 +179,7 @@ func (d *daemon) serve(ctx context.Context, node *cluster.Node, server *api.Serv
 	for _, keeper := range d.opts.lastingKeepers(d.nets, d.log) {
 		parts = append(parts, keeper.Run)
 	}
-	parts = append(parts, func(ctx context.Context) error { return watchAddress(ctx, d.replacementAddress) })
+	parts = append(parts, d.watchAddress)
 	if d.metrics != nil {
 		parts = append(parts, d.serveMetrics)
 	}

@@ -37,6 +37,7 @@ func New(host feature.Host) feature.Feature {
 func NewIdentities(host feature.Host, dataRoot string) feature.Feature {
 	watch := newIdentityWatch(host.ID, volumeid.Dir(dataRoot), host.Logger)
 	watch.processes = host.Worker.RunningPIDs
+	watch.watchRunning = host.Worker.WatchRunning
 	watch.forgetDisk = host.Worker.ForgetDisk
 	host.Worker.UseDataCheck(watch.checkTask)
 	return feature.Feature{

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -28,19 +28,16 @@ const (
 // FoundVolumes returns the controller that lists the unrecorded volumes below a node's data root.
 func FoundVolumes(node, dataRoot string) control.Controller {
 	return control.OnNode("found-volumes", func(ctx context.Context, s control.State) error {
-		for {
-			items := make(chan []state.Item, 1)
-			go func() { items <- surveyDirectories(s.View(), node, dataRoot) }() // the disk may hang
-			select {
-			case <-ctx.Done():
-				return nil
-			case changes := <-items:
-				_ = control.ProposeAll(ctx, s, "node/"+node, changes) // the next survey repeats them
-			}
-			if !ctxtime.Sleep(ctx, foundInterval) {
-				return nil
-			}
+		work := periodic.Work{
+			Name: "found-volumes", Interval: periodic.Sweep, Log: s, WakesOn: periodic.Tables("nodes"), MayHang: true,
 		}
+		return work.Run(ctx, func(ctx context.Context, v *state.View) (interval time.Duration, _ error) {
+			_ = control.ProposeAll(ctx, s, "node/"+node, surveyDirectories(v, node, dataRoot)) // the next pass repeats them
+			if v.Nodes.Len() > 1 {
+				interval = foundInterval
+			}
+			return interval, nil
+		})
 	})
 }
 

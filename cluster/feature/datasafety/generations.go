@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -15,8 +16,8 @@ import (
 // This file records which copy of a volume is the newest, while tasks use it. A volume without a running task keeps
 // its generation, so that a copy of it stays valid.
 
-// surveysPerScan is how many surveys pass between two searches for changed files.
-const surveysPerScan = int(time.Minute / identityInterval)
+// scanInterval is the least time between two searches for changed files. Each sweep has one.
+const scanInterval = periodic.Sweep - identityInterval
 
 // usage is what a node remembers of a volume between surveys.
 type usage struct {
@@ -25,9 +26,9 @@ type usage struct {
 	// events changes with each start, standby pass and backup. advancedFor is its value at the last advance.
 	events, advancedFor string
 	written             volumeid.Generation // by the last advance
-	surveys             int
-	isReleased          bool   // its marker says that no task uses it
-	checkedMounts       string // the directory and the processes that were last found to agree
+	scanned             time.Time           // the last search; zero until a task was seen to run
+	isReleased          bool                // its marker says that no task uses it
+	checkedMounts       string              // the directory and the processes that were last found to agree
 }
 
 func (u *usage) update(v *state.View, vol state.Volume) {
@@ -74,15 +75,18 @@ func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry
 		id.Problem = w.disk.Verify(vol, id)
 		return id
 	}
-	if isObserved := u.surveys > 0 || len(u.tasks) == 0; isObserved && !isRunning { // a new agent knows no processes yet
+	if isObserved := !u.scanned.IsZero() || len(u.tasks) == 0; isObserved && !isRunning { // a new agent knows no processes yet
 		w.release(u, vol, id)
 	}
 	if !isRunning {
 		return id
 	}
-	u.surveys++
+	isScanDue := time.Since(u.scanned) >= scanInterval
+	if isScanDue {
+		u.scanned = time.Now()
+	}
 	isDue := u.events != u.advancedFor || u.written != id.Generation || u.isReleased
-	if !isDue && (u.surveys%surveysPerScan != 0 || !disk.HasChanged(vol, id)) {
+	if !isDue && (!isScanDue || !disk.HasChanged(vol, id)) {
 		return id
 	}
 	next := volumeid.NextGeneration(e)

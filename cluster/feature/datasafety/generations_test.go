@@ -3,6 +3,7 @@ package datasafety
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -18,9 +19,10 @@ func (s *site) restartTask() {
 func (s *site) restartAgent() { clear(s.watch.usages) }
 
 func (s *site) surveyForAMinute() {
-	for range surveysPerScan {
-		s.survey()
+	for _, u := range s.watch.usages {
+		u.scanned = u.scanned.Add(-time.Minute)
 	}
+	s.survey()
 }
 
 func TestOlderCopyIsNotTheData(t *testing.T) {

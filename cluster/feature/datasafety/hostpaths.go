@@ -22,7 +22,7 @@ const searchTimeout = time.Second
 
 // runHostPaths has a loop of its own, because a host path may be on a file server that hangs.
 func (w identityWatch) runHostPaths(ctx context.Context, s control.State) error {
-	return w.repeat(ctx, s, func(v *state.View) []state.Item { return w.surveyHostPaths(ctx, v) })
+	return w.repeat(ctx, s, "host-paths", func(v *state.View) []state.Item { return w.surveyHostPaths(ctx, v) })
 }
 
 func (w identityWatch) surveyHostPaths(ctx context.Context, v *state.View) (items []state.Item) {

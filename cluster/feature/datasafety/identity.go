@@ -8,10 +8,13 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -21,8 +24,13 @@ import (
 
 // This file keeps the identities of a node's volumes, and keeps tasks from starting without their data.
 
-// identityInterval is how often a node looks at its volumes. Starts, passes and backups check the disk themselves.
-const identityInterval = 2 * time.Second
+// A node looks at its volumes after each change of the state, of its mounts or of its running containers, and once a
+// minute. Starts, passes and backups check the disk themselves.
+const (
+	// identityInterval applies for afterStart after a container has started or stopped, and while data is missing.
+	identityInterval = 2 * time.Second
+	afterStart       = time.Minute
+)
 
 // identityWatch compares the volumes of one node with their identities.
 type identityWatch struct {
@@ -32,8 +40,10 @@ type identityWatch struct {
 	// processes returns the PIDs of a task's running containers. It is nil without real containers.
 	processes  func(task string) []int
 	forgetDisk func(hostPath string) // also nil without real containers
-	usages     map[string]*usage     // by volume key; only surveys use it
-	wasMissing map[string]bool       // by host path; only their survey uses it
+	// watchRunning calls changed whenever containers have started or stopped. Only the controllers need it.
+	watchRunning func(ctx context.Context, changed func())
+	usages       map[string]*usage // by volume key; only surveys use it
+	wasMissing   map[string]bool   // by host path; only their survey uses it
 }
 
 func newIdentityWatch(node string, disk volumeid.Disk, log *slog.Logger) identityWatch {
@@ -41,29 +51,46 @@ func newIdentityWatch(node string, disk volumeid.Disk, log *slog.Logger) identit
 }
 
 func (w identityWatch) run(ctx context.Context, s control.State) error {
-	return w.repeat(ctx, s, w.survey)
+	return w.repeat(ctx, s, "volume-identities", w.survey)
 }
 
-func (w identityWatch) repeat(ctx context.Context, s control.State, survey func(*state.View) []state.Item) error {
-	tick := time.NewTicker(identityInterval)
-	defer tick.Stop()
-	for {
-		found := make(chan []state.Item, 1)
-		go func() { found <- survey(s.View()) }() // a disk that hangs must not keep the agent from exiting
-		select {
-		case <-ctx.Done():
-			return nil
-		case items := <-found:
-			if err := control.ProposeAll(ctx, s, "node/"+w.node, items); err != nil {
-				w.log.Debug("failed to report the identities of volumes; retrying", "err", err)
-			}
+func (w identityWatch) repeat(ctx context.Context, s control.State, name string, survey func(*state.View) []state.Item) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	wake := periodic.NewSignal()
+	var started atomic.Pointer[time.Time]
+	started.Store(new(time.Now()))
+	watching.Go(func() { hostpath.WatchMounts(ctx, wake.Set) })
+	watching.Go(func() {
+		w.watchRunning(ctx, func() {
+			started.Store(new(time.Now()))
+			wake.Set()
+		})
+	})
+	work := periodic.Work{
+		Name: name, Interval: periodic.Sweep, Log: s, WakesOn: periodic.AnyChange, Event: wake.Event,
+		Pause: identityInterval, MayHang: true,
+	}
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (interval time.Duration, _ error) {
+		err := control.ProposeAll(ctx, s, "node/"+w.node, survey(v))
+		if err != nil {
+			w.log.Debug("failed to report the identities of volumes; retrying", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
+		if err != nil || time.Since(*started.Load()) < afterStart || w.hasProblem(v) {
+			interval = identityInterval
+		}
+		return interval, nil
+	})
+}
+
+// hasProblem reports whether the data of one of the node's volumes is missing.
+func (w identityWatch) hasProblem(v *state.View) bool {
+	for _, e := range v.Volumes.Below(w.node + "/") {
+		if id, _ := volumeid.Get(v, e.Value); id.Value.Problem != "" {
+			return true
 		}
 	}
+	return false
 }
 
 // survey reads the disk, and returns the changes that bring the node's identities up to date.

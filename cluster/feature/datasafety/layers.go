@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -53,19 +54,12 @@ type layerWatch struct {
 }
 
 func (w *layerWatch) run(ctx context.Context, s control.State) error {
-	tick := time.NewTicker(tickInterval)
-	defer tick.Stop()
 	records := largeLayers.OnNode(w.node)
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	periodic.Work{Name: "writable-layers", Interval: tickInterval, Delay: tickInterval}.Do(ctx, func(*state.View) {
 		tasks, view := w.findLarge(ctx, time.Now()), s.View()
 		stored, _ := records.Get(view, recordName)
 		if slices.Equal(tasks, stored.Value) || view.Format < state.RecordsFormat {
-			continue
+			return
 		}
 		change := records.Put(recordName, stored.Version, tasks)
 		if len(tasks) == 0 {
@@ -74,7 +68,8 @@ func (w *layerWatch) run(ctx context.Context, s control.State) error {
 		if _, err := s.Propose(ctx, state.Command{Actor: "node/" + w.node, Items: []state.Item{{change}}}); err != nil {
 			w.log.Debug("failed to report large writable layers; retrying", "err", err)
 		}
-	}
+	})
+	return nil
 }
 
 // findLarge returns the sorted tasks with a large layer. A container that cannot be measured keeps its last size.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -24,29 +25,24 @@ const recordInterval = 2 * time.Second
 type recorder struct{ unrecorded []string }
 
 func runRecorder(ctx context.Context, l control.Leader) error {
-	tick := time.NewTicker(recordInterval)
-	defer tick.Stop()
 	var r recorder
-	for seen := uint64(0); ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
-		v := l.View()
-		isDue := len(r.unrecorded) > 0 || control.TablesChanged(v, seen, "volumes", "nodes", "reports")
-		seen = v.Index
-		if !isDue || len(r.step(v)) == 0 {
-			continue
-		}
-		again := recorder{r.unrecorded}
-		if err := l.Do(ctx, func() error {
-			v := l.View()
-			return l.ProposePlan(ctx, &reconcile.Plan{Items: again.step(v)}, v)
-		}); err != nil {
-			return err
-		}
+	work := periodic.Work{
+		Name: "volume-records", Log: l, WakesOn: periodic.Tables("volumes", "nodes", "reports"),
+		Delay: recordInterval, Pause: recordInterval,
 	}
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (interval time.Duration, err error) {
+		if len(r.step(v)) > 0 {
+			again := recorder{r.unrecorded}
+			err = l.Do(ctx, func() error {
+				v := l.View()
+				return l.ProposePlan(ctx, &reconcile.Plan{Items: again.step(v)}, v)
+			})
+		}
+		if len(r.unrecorded) > 0 {
+			interval = recordInterval
+		}
+		return interval, err
+	})
 }
 
 // step records the volumes that had no record at the last step either, and deletes the identities on removed nodes.

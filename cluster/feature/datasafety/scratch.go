@@ -8,7 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -27,22 +27,20 @@ func watchPaths(
 	node string, kind state.Records[map[string]string], interval time.Duration, find func(*state.View) map[string]string,
 ) control.Controller {
 	return control.OnNode(string(kind), func(ctx context.Context, s control.State) error {
-		for records := kind.OnNode(node); ; {
-			if !ctxtime.Sleep(ctx, interval) {
-				return nil
-			}
-			view := s.View()
+		records := kind.OnNode(node)
+		periodic.Work{Name: string(kind), Interval: interval, Delay: interval, Log: s}.Do(ctx, func(view *state.View) {
 			paths := find(view)
 			stored, _ := records.Get(view, recordName)
 			if maps.Equal(paths, stored.Value) || view.Format < state.CausesFormat {
-				continue
+				return
 			}
 			change := records.Set(recordName, paths)
 			if len(paths) == 0 {
 				change = records.Delete(recordName, stored.Version)
 			}
-			_ = control.ProposeAll(ctx, s, "node/"+node, []state.Item{{change}}) // the next tick repeats it
-		}
+			_ = control.ProposeAll(ctx, s, "node/"+node, []state.Item{{change}}) // the next pass repeats it
+		})
+		return nil
 	})
 }
 

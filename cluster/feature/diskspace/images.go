@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -156,15 +157,9 @@ func (n *node) clean(ctx context.Context, isSettled bool, isUnderPressure func()
 }
 
 func (n *node) run(ctx context.Context, _ control.State) error {
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
 	pressure := func() bool { return isUnderPressure(n.Store.ImageDir()) }
-	for cleaned := (time.Time{}); ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	var cleaned time.Time
+	periodic.Work{Name: "image-cleanup", Interval: checkInterval, Delay: checkInterval}.Do(ctx, func(*state.View) {
 		// A full disk can keep the node from settling, so pressure does not wait for that.
 		isSettled, since := n.Worker.IsSettled(), time.Since(cleaned)
 		if (isSettled && since >= cleanupInterval) || (since >= pressureInterval && n.View().Index > 0 && pressure()) {
@@ -177,7 +172,8 @@ func (n *node) run(ctx context.Context, _ control.State) error {
 			}
 			cleaned = time.Now()
 		}
-	}
+	})
+	return nil
 }
 
 func isUnderPressure(dir string) bool {

@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature/address"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/cmdline"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/notify"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -186,30 +187,17 @@ type sender struct {
 
 func (s service) run(ctx context.Context, leader control.Leader) error {
 	d := &sender{service: s, leader: leader}
-	var seen uint64
-	var checkedAt time.Time
-	for isDue := true; ; {
-		v := leader.View()
-		var due <-chan time.Time
-		if hook, isSet := definitions.Get(v, singleton); isSet {
-			if isDue || control.TablesChanged(v, seen, "nodes", "records") {
-				if err := d.step(ctx, v, hook); err != nil && !errors.Is(err, control.ErrConflict) {
-					return err
-				}
-				checkedAt = time.Now()
-			}
-			due = time.After(checkInterval - time.Since(checkedAt))
+	work := periodic.Work{Name: "capacity-hook", Log: leader, WakesOn: periodic.Tables("nodes", "records")}
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
+		hook, isSet := definitions.Get(v, singleton)
+		if !isSet {
+			return 0, nil
 		}
-		seen = v.Index
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-leader.Changed(v.Index):
-			isDue = time.Since(checkedAt) >= checkInterval
-		case <-due:
-			isDue = true
+		if err := d.step(ctx, v, hook); err != nil && !errors.Is(err, control.ErrConflict) {
+			return 0, err
 		}
-	}
+		return checkInterval, nil
+	})
 }
 
 // step logs a new message, or makes one attempt to deliver the logged one.

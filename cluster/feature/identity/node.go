@@ -17,6 +17,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -121,26 +122,21 @@ func (s service) renewAll(ctx context.Context, v *state.View) (failure error) {
 func (s service) run(ctx context.Context, _ control.State) error {
 	var d discovery
 	defer d.close()
-	for {
-		v := s.View()
+	var isUsed bool
+	work := periodic.Work{Name: "identity-tokens", Log: s, WakesOn: func(*state.View, uint64) bool { return !isUsed }}
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
 		issuer, isSet := issuers.Get(v, singleton)
 		address := issuer.Value.Listen
 		if !s.isServer(v) {
 			address = ""
 		}
 		failure := d.listen(address, s.State)
-		changed, due := s.Changed(v.Index), (<-chan time.Time)(nil)
-		if isSet {
-			s.report(ctx, cmp.Or(s.renewAll(ctx, v), failure))
-			changed, due = nil, time.After(checkInterval)
+		if isUsed = isSet; !isUsed {
+			return 0, nil
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-due:
-		}
-	}
+		s.report(ctx, cmp.Or(s.renewAll(ctx, v), failure))
+		return checkInterval, nil
+	})
 }
 
 // report records the start and the end of a failure. The next check repeats a report that is lost.

@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -102,26 +103,13 @@ func hasSignatures(rules policy.NodeRules) bool { return len(rules.Signatures) >
 func (g *gate) repeat(
 	ctx context.Context, needs func(policy.NodeRules) bool, step func(context.Context, *state.View) error,
 ) error {
-	for seen := uint64(0); ctx.Err() == nil; {
-		v, isOn := g.View(), needs(g.rules())
-		if isOn || admission.NodeRules.Changed(v, seen) {
-			if err := step(ctx, v); err != nil {
-				return err
-			}
+	work := periodic.Work{Name: "image-policy", Log: g, WakesOn: admission.NodeRules.Changed}
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (interval time.Duration, _ error) {
+		if needs(g.rules()) {
+			interval = stepInterval
 		}
-		var tick <-chan time.Time
-		changed := g.Changed(v.Index)
-		seen = v.Index
-		if isOn {
-			tick, changed = time.After(stepInterval), nil
-		}
-		select {
-		case <-ctx.Done():
-		case <-tick:
-		case <-changed:
-		}
-	}
-	return nil
+		return interval, step(ctx, v)
+	})
 }
 
 // IsActive implements [worker.ImageGate].

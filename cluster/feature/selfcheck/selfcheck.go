@@ -16,7 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumedirs"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -115,22 +115,20 @@ func New(host feature.Host, cfg Config) feature.Feature {
 
 func (c *checker) run(ctx context.Context, _ control.State) error {
 	c.failingSince = map[string]time.Time{}
-	for wait := retryInterval; ; {
-		if !ctxtime.Sleep(ctx, wait) {
-			return nil
-		}
+	work := periodic.Work{Name: "self-check", Interval: interval, Delay: retryInterval}
+	return work.Run(ctx, func(ctx context.Context, _ *state.View) (time.Duration, error) {
 		faults := c.runChecks(ctx)
 		if ctx.Err() != nil {
-			return nil
+			return 0, nil
 		}
 		c.mu.Lock()
 		c.faults = faults
 		c.mu.Unlock()
-		wait = interval
 		if !c.store(ctx, faults) || len(c.failingSince) > 0 {
-			wait = retryInterval
+			return retryInterval, nil
 		}
-	}
+		return 0, nil
+	})
 }
 
 // runChecks returns the failures to report.

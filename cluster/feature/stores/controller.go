@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -88,14 +88,11 @@ func retryLimit(d definition, ttl time.Duration) time.Duration {
 }
 
 func (k *keeper) run(ctx context.Context) {
-	for {
+	periodic.Work{Name: "secret-stores", Interval: checkInterval}.Do(ctx, func(*state.View) {
 		if err := k.step(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrConflict) {
 			k.Logger.Warn("failed to update secret store", "store", k.store, "err", err)
 		}
-		if !ctxtime.Sleep(ctx, checkInterval) {
-			return
-		}
-	}
+	})
 }
 
 func (k *keeper) step(ctx context.Context) (err error) {

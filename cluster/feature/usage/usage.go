@@ -11,8 +11,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -39,12 +39,10 @@ func New(host feature.Host, dataDir string) feature.Feature {
 
 // run takes a sample at the start of each minute, so that the points of all nodes line up.
 func (n *node) run(ctx context.Context, _ control.State) error {
-	for {
+	periodic.Work{Name: "usage-history", Interval: time.Minute}.Do(ctx, func(*state.View) {
 		n.history.record(time.Now(), n.read(ctx))
-		if !ctxtime.Sleep(ctx, time.Until(time.Now().Truncate(time.Minute).Add(time.Minute))) {
-			return nil
-		}
-	}
+	})
+	return nil
 }
 
 // read omits what it cannot measure completely, which leaves a gap.

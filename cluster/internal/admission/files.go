@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // blobBatch is the number of bytes written with one fsync.
@@ -59,18 +60,12 @@ func (rv *Reviewer) storeBlobs(loaded *Loaded) error {
 // RunFileRetention is the controller that protects the files of blocked revisions from garbage
 // collection. No release refers to them yet.
 func (p *Pipeline) RunFileRetention(ctx context.Context, _ control.Leader) error {
-	retry := time.NewTicker(control.GCInterval)
-	defer retry.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-retry.C:
-			if err := p.RetainPendingFiles(ctx); err != nil && ctx.Err() == nil {
-				p.cfg.Logger.Warn("failed to retain files of pending revisions", "err", err)
-			}
+	periodic.Work{Name: "file-retention", Interval: control.GCInterval, Delay: control.GCInterval}.Do(ctx, func(*state.View) {
+		if err := p.RetainPendingFiles(ctx); err != nil && ctx.Err() == nil {
+			p.cfg.Logger.Warn("failed to retain files of pending revisions", "err", err)
 		}
-	}
+	})
+	return ctx.Err()
 }
 
 // RetainPendingFiles stores unreferenced files of cached revisions again on a majority of the

@@ -7,7 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -37,7 +37,7 @@ func (rv *Reviewer) RetryLateImages(
 ) func(context.Context, control.Leader) error {
 	return func(ctx context.Context, leader control.Leader) error {
 		used := map[string]imageRetry{} // by stack
-		for ctxtime.Sleep(ctx, lateImageInterval) {
+		periodic.Work{Name: "late-images", Interval: lateImageInterval, Delay: lateImageInterval}.Do(ctx, func(*state.View) {
 			for name := range rv.View().Stacks.All() {
 				retry, images := findImageRetry(rv.View(), name, leader.Now().Log)
 				if len(images) == 0 || used[name] == retry {
@@ -65,7 +65,7 @@ func (rv *Reviewer) RetryLateImages(
 				}
 				used[name] = retry
 			}
-		}
+		})
 		return nil
 	}
 }

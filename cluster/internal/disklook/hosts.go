@@ -16,8 +16,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -101,19 +101,19 @@ func answerLooks(ctx context.Context, host feature.Host, v *state.View, renews b
 func runSurvey(ctx context.Context, host feature.Host, l control.Leader) error {
 	var survey reconcile.HostSurvey
 	var rechecked time.Time
-	for seen := uint64(0); ctxtime.Sleep(ctx, surveyInterval); {
-		v := l.View()
-		rechecks := time.Since(rechecked) >= recheckInterval
+	work := periodic.Work{Name: "host-survey", Interval: recheckInterval, Log: l, Delay: surveyInterval, Pause: surveyInterval}
+	work.WakesOn = func(v *state.View, seen uint64) bool {
+		return control.TablesChanged(v, seen, "tasks", "nodes", "stacks") || state.Residences.Changed(v, seen)
+	}
+	work.Do(ctx, func(v *state.View) {
+		rechecks := time.Since(rechecked) >= recheckInterval-surveyInterval
 		if rechecks {
 			rechecked = time.Now()
 		}
-		if rechecks || control.TablesChanged(v, seen, "tasks", "nodes", "stacks") || state.Residences.Changed(v, seen) {
-			if err := control.ProposeAll(ctx, l, "scheduler", survey.Next(v, rechecks, AskHosts(ctx, host))); err != nil {
-				survey = reconcile.HostSurvey{}
-			}
+		if err := control.ProposeAll(ctx, l, "scheduler", survey.Next(v, rechecks, AskHosts(ctx, host))); err != nil {
+			survey = reconcile.HostSurvey{}
 		}
-		seen = v.Index
-	}
+	})
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -79,17 +80,11 @@ func (h *history) used() autoscale.Used {
 
 // RunUsage is the controller that samples local containers.
 func (mt *Meter) RunUsage(ctx context.Context, _ control.State) error {
-	tick := time.NewTicker(usageInterval)
-	defer tick.Stop()
 	total := map[string]counter{} // CPU time by task and container
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-			total = mt.sampleUsage(ctx, mt.View(), total)
-		}
-	}
+	periodic.Work{Name: "usage", Interval: usageInterval, Delay: usageInterval, Pause: usageInterval / 2}.Do(ctx, func(*state.View) {
+		total = mt.sampleUsage(ctx, mt.View(), total)
+	})
+	return ctx.Err()
 }
 
 // sampleUsage records the usage since the previous CPU counters and returns the current ones.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/trust"
@@ -125,58 +126,56 @@ func (m *Manager) wasCutOff() bool {
 // RunRegistration is the controller that keeps this node's record up to date. Its first write acts
 // as a barrier: once the replica has applied it, the node has caught up and may start tasks.
 func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
-	alone := time.NewTimer(CatchUpTimeout)
-	defer alone.Stop()
-	retry := time.NewTicker(retryInterval)
-	defer retry.Stop()
-	warned := false
-	var checkedAt time.Time // last eviction check
-	var last state.Item
-	var seen uint64
-	for {
-		view := m.View()
+	var (
+		checkedAt  time.Time // last eviction check
+		last       state.Item
+		seen       uint64
+		err        error // of the last pass
+		hasWarned  bool
+		advancedAt = time.Now() // zero once the lack of progress was handled
+	)
+	work := periodic.Work{Name: "registration", Interval: retryInterval, Log: m}
+	work.WakesOn = func(*state.View, uint64) bool { return err == nil }
+	work.Do(ctx, func(view *state.View) {
 		if view.Index > seen { // still catching up
 			seen = view.Index
-			alone.Reset(CatchUpTimeout)
+			advancedAt = time.Now()
 		}
-		err := m.proposeNodeRecord(ctx, view, &last)
-		switch {
+		if !advancedAt.IsZero() && time.Since(advancedAt) >= CatchUpTimeout {
+			advancedAt = time.Time{}
+			m.continueAlone(ctx, view)
+		}
+		switch err = m.proposeNodeRecord(ctx, view, &last); {
 		case err == nil:
-			warned = false
+			hasWarned = false
 			m.eviction.Store(nil)
 		case ctx.Err() == nil && m.IsCaughtUp():
-			if !warned {
+			if !hasWarned {
 				m.cfg.Logger.Warn("failed to register node", "err", err)
-				warned = true
+				hasWarned = true
 			}
 			if m.eviction.Load() == nil && time.Since(checkedAt) >= CatchUpTimeout { // repeat after a partition
 				m.checkEviction(ctx)
 				checkedAt = time.Now()
 			}
 		}
-		var moved <-chan struct{}
-		if err == nil {
-			moved = m.Changed(view.Index)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-moved:
-		case <-retry.C:
-		case <-alone.C:
-			switch now := m.View(); {
-			case now.Index != seen || m.IsCaughtUp():
-			case now.Nodes.Len() > 0:
-				m.MarkCaughtUp()
-				m.cfg.Logger.Warn("no leader found; running tasks from local state", "after", CatchUpTimeout.String())
-				m.checkEviction(ctx)
-			case m.Port() != nil:
-				m.cfg.Logger.Error("node joined, but no server can reach it; "+
-					"open the cluster ports in the firewall, or if the address is wrong, run `gitopsctl node rm` "+
-					"on another node, follow the steps of `gitopsd teardown`, and join with --advertise", "others_reach_it_at",
-					m.cfg.Record.Port)
-			}
-		}
+	})
+	return nil
+}
+
+// continueAlone handles a replica that has received nothing for [CatchUpTimeout].
+func (m *Manager) continueAlone(ctx context.Context, view *state.View) {
+	switch {
+	case m.IsCaughtUp():
+	case view.Nodes.Len() > 0:
+		m.MarkCaughtUp()
+		m.cfg.Logger.Warn("no leader found; running tasks from local state", "after", CatchUpTimeout.String())
+		m.checkEviction(ctx)
+	case m.Port() != nil:
+		m.cfg.Logger.Error("node joined, but no server can reach it; "+
+			"open the cluster ports in the firewall, or if the address is wrong, run `gitopsctl node rm` "+
+			"on another node, follow the steps of `gitopsd teardown`, and join with --advertise", "others_reach_it_at",
+			m.cfg.Record.Port)
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -76,43 +78,31 @@ func (l *Leader) rotateOverlayKeys(v *state.View) state.Item {
 // RunKeys is the controller that advances rotations, reseals secrets and retires old roots.
 func (l *Leader) RunKeys(ctx context.Context, _ control.Leader) error {
 	var seen uint64
-	gc := time.NewTicker(control.GCInterval)
-	defer gc.Stop()
-	prune := false
-	for {
-		view := l.View()
-		var wait time.Duration
-		var err error
-		if prune || control.TablesChanged(view, seen, "nodes", "secrets", "clusters") ||
-			l.cfg.Secrets.HasMissingRecipient(view, seen) {
-			wait, err = l.reconcileKeys(ctx, view, prune)
-			if err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrConflict) {
-				l.cfg.Logger.Warn("failed to update cluster keys", "err", err)
-				wait = retryInterval
-			}
-			if wait == 0 && err == nil {
-				seen, prune = view.Index, false
-			}
-		} else {
-			seen = view.Index
-		}
-		var retry <-chan time.Time
-		if wait > 0 {
-			retry = time.After(wait)
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-retry:
-		case <-gc.C:
-			prune = true
-		case <-l.Changed(view.Index):
-			select {
-			case <-ctx.Done():
-			case <-time.After(time.Duration(view.Nodes.Len()) * resealDelayPerNode):
-			}
-		}
+	pruned := time.Now()
+	work := periodic.Work{Name: "keys", Interval: control.GCInterval, Log: l}
+	work.WakesOn = func(v *state.View, _ uint64) bool {
+		return ctxtime.Sleep(ctx, time.Duration(v.Nodes.Len())*resealDelayPerNode) // joins then share a pass
 	}
+	return work.Run(ctx, func(ctx context.Context, view *state.View) (time.Duration, error) {
+		prune := time.Since(pruned) >= control.GCInterval-periodic.Sweep
+		if !prune && !control.TablesChanged(view, seen, "nodes", "secrets", "clusters") &&
+			!l.cfg.Secrets.HasMissingRecipient(view, seen) {
+			seen = view.Index
+			return 0, nil
+		}
+		wait, err := l.reconcileKeys(ctx, view, prune)
+		if err != nil && ctx.Err() == nil && !errors.Is(err, control.ErrConflict) {
+			l.cfg.Logger.Warn("failed to update cluster keys", "err", err)
+			return retryInterval, nil
+		}
+		if wait == 0 && err == nil {
+			seen = view.Index
+			if prune {
+				pruned = time.Now()
+			}
+		}
+		return min(wait, control.GCInterval), nil
+	})
 }
 
 // resealDelayPerNode batches joins before resealing. Each reseal rewrites one wrapped key per node,

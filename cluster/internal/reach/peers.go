@@ -2,9 +2,11 @@ package reach
 
 import (
 	"context"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"slices"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file finds the nodes that traffic should avoid.
@@ -27,37 +29,30 @@ func (m *Manager) UnreachablePeers(view *state.View) []string {
 	return slices.Clone(self.Value.Unreachable)
 }
 
-// Log is the node's replica of the Raft log.
-type Log interface{ View() *state.View }
-
 // WatchPeers finds the nodes to avoid, until ctx ends: those that fail overlay probes, and those that gossip has lost
 // while there is no leader to declare them gone. It has its own goroutine; post runs a function in the worker's loop.
-func (m *Manager) WatchPeers(ctx context.Context, log Log, post func(context.Context, func())) {
+func (m *Manager) WatchPeers(ctx context.Context, log periodic.Log, post func(context.Context, func())) {
 	balancer, canProbe := m.cfg.Network.(Balancer)
 	gossip, hasGossip := log.(interface{ Silent() []string })
 	failures := probeFailures{}
 	for _, id := range m.UnreachablePeers(log.View()) {
 		failures[id] = time.Time{}
 	}
-	tick := time.NewTicker(peerCheckInterval)
-	defer tick.Stop()
 	var avoided []string
 	var probed time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	work := periodic.Work{
+		Name: "peers", Log: log, WakesOn: periodic.Tables("nodes"), Delay: peerCheckInterval, Pause: peerCheckInterval / 2,
+	}
+	_ = work.Run(ctx, func(ctx context.Context, view *state.View) (interval time.Duration, _ error) { // no pass fails
 		var silent []string
 		if hasGossip {
 			silent = gossip.Silent()
 		}
-		if canProbe && (len(failures) > 0 || time.Since(probed) >= probeInterval) {
+		if canProbe && (len(failures) > 0 || time.Since(probed) >= probeInterval-peerCheckInterval/2) {
 			probed = time.Now()
 			failed, err := balancer.ProbePeers(ctx)
 			if ctx.Err() != nil {
-				return
+				return 0, nil
 			}
 			if err != nil {
 				m.cfg.Logger.Warn("failed to apply the path MTU to the overlay", "err", err)
@@ -72,7 +67,11 @@ func (m *Manager) WatchPeers(ctx context.Context, log Log, post func(context.Con
 			avoided = avoid
 			post(ctx, func() { m.avoid = avoid })
 		}
-	}
+		if view.Nodes.Len() > 1 || len(avoided)+len(failures) > 0 {
+			interval = peerCheckInterval
+		}
+		return interval, nil
+	})
 }
 
 // probeFailures maps each failing peer to the time of its first consecutive failure.

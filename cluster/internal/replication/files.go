@@ -25,6 +25,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -69,34 +70,33 @@ const blobGrace = time.Hour
 // Run is the controller that fetches the files of retained releases on servers and deletes
 // unreferenced files on all nodes.
 func (f *Files) Run(ctx context.Context, _ control.State) error {
-	gc := time.NewTicker(control.GCInterval)
-	defer gc.Stop()
+	var collecting sync.WaitGroup
+	defer collecting.Wait()
+	collecting.Go(func() {
+		periodic.Work{Name: "file-collection", Interval: control.GCInterval, Delay: control.GCInterval}.Do(ctx, f.collect)
+	})
 	var seen uint64
-	for {
-		view := f.View()
-		var retry <-chan time.Time
+	work := periodic.Work{Name: "file-replication", Log: f, WakesOn: periodic.AnyChange}
+	return work.Run(ctx, func(ctx context.Context, view *state.View) (time.Duration, error) {
 		self, _ := view.Nodes.Get(f.cfg.ID)
 		hasPeers := !f.cfg.Peers.IsStandalone() && view.Nodes.Len() > 1
-		if hasPeers && self.Value.Role != state.RoleWorker && control.TablesChanged(view, seen, "specs") {
-			if err := f.FetchSpecs(ctx, view, seen); err == nil {
-				seen = view.Index
-			} else if ctx.Err() == nil {
-				f.cfg.Logger.Warn("failed to fetch repository files", "err", err)
-				retry = time.After(fetchRetryInterval)
-			}
+		if !hasPeers || self.Value.Role == state.RoleWorker || !control.TablesChanged(view, seen, "specs") {
+			return 0, nil
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-retry:
-		case <-f.Changed(view.Index):
-		case <-gc.C:
-			if removed, err := f.cfg.Blobs.GC(f.Expand(reconcile.Blobs(f.View())), blobGrace); err != nil {
-				f.cfg.Logger.Warn("failed to remove unused repository files", "err", err)
-			} else if removed > 0 {
-				f.cfg.Logger.Debug("removed unused repository files", "count", removed)
-			}
+		if err := f.FetchSpecs(ctx, view, seen); err != nil && ctx.Err() == nil {
+			f.cfg.Logger.Warn("failed to fetch repository files", "err", err)
+			return fetchRetryInterval, nil
 		}
+		seen = view.Index
+		return 0, nil
+	})
+}
+
+func (f *Files) collect(*state.View) {
+	if removed, err := f.cfg.Blobs.GC(f.Expand(reconcile.Blobs(f.View())), blobGrace); err != nil {
+		f.cfg.Logger.Warn("failed to remove unused repository files", "err", err)
+	} else if removed > 0 {
+		f.cfg.Logger.Debug("removed unused repository files", "count", removed)
 	}
 }
 

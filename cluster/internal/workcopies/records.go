@@ -12,7 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/feature/diff"
-	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -33,16 +33,14 @@ const (
 type recorder struct{ feature.Host }
 
 func (r recorder) run(ctx context.Context, _ control.State) error {
-	for pause := sweepInterval; ; {
-		if !ctxtime.Sleep(ctx, pause) {
-			return nil
-		}
+	work := periodic.Work{Name: "written-files", Delay: sweepInterval}
+	return work.Run(ctx, func(ctx context.Context, _ *state.View) (time.Duration, error) {
 		took, err := r.record(ctx)
-		pause = min(max(sweepInterval, sweepPause*took), maxSweepPause)
 		if err != nil && !errors.Is(err, worker.ErrUnavailable) && ctx.Err() == nil {
 			r.Logger.Warn("failed to check written repository files; retrying", "err", err)
 		}
-	}
+		return min(max(sweepInterval, sweepPause*took), maxSweepPause).Truncate(sweepInterval), nil
+	})
 }
 
 // record sweeps the node's work copies and proposes the result. It returns the duration of the sweep.

@@ -70,11 +70,13 @@ func Serve(ctx context.Context, cfg Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer s.stop()
 	defer cancel()
-	retry := time.NewTicker(time.Second)
-	defer retry.Stop()
 	s.load()
 	s.reconcile(ctx)
 	for {
+		var retry <-chan time.Time
+		if len(s.failed) > 0 {
+			retry = time.After(time.Second)
+		}
 		select {
 		case <-ctx.Done():
 			return nil
@@ -88,10 +90,8 @@ func Serve(ctx context.Context, cfg Config) error {
 			s.log.Warn("failed to watch the DNS table; reloading it", "error", err)
 			s.load()
 			s.reconcile(ctx)
-		case <-retry.C:
-			if len(s.failed) > 0 {
-				s.reconcile(ctx)
-			}
+		case <-retry:
+			s.reconcile(ctx)
 		}
 	}
 }

@@ -20,10 +20,16 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// checkInterval is how often a keeper is checked and, if needed, restarted.
-const checkInterval = 2 * time.Second
+const (
+	// restartPause is the least time between two starts of a keeper.
+	restartPause = time.Second
+	// checkInterval is how often a keeper is checked if no event would say that it must be started.
+	checkInterval = 2 * time.Second
+)
 
 // Keeper supervises one process of `gitops-keeper JOB INPUT`.
 type Keeper struct {
@@ -48,20 +54,23 @@ func (k *Keeper) Run(ctx context.Context) error {
 			k.Logger.Warn("failed to replace gitops-keeper", "work", k.Job, "err", err)
 		}
 	}
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
-	for {
-		if _, alive := k.alive(); !alive && k.needed() {
+	events := newEvents()
+	defer events.stop()
+	return events.work(k.Job).Run(ctx, func(context.Context, *state.View) (time.Duration, error) {
+		_, isAlive := k.alive()
+		if !isAlive && !k.needed() {
+			err := events.awaitFile(k.Input)
+			if !k.needed() { // it may have appeared before the watch
+				return intervalAfter(err), nil
+			}
+		}
+		if !isAlive {
 			if err := k.start(nil); err != nil {
 				k.Logger.Error("failed to start gitops-keeper; retrying", "work", k.Job, "err", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
-	}
+		return intervalAfter(events.awaitExit(k)), nil
+	})
 }
 
 // sameProgram reports whether two files have the same content. Unreadable files count as equal.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/gossip/vouch"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // CrashHelper runs the keeper that vouches for this machine after an agent crash. It implements
@@ -17,7 +18,7 @@ type CrashHelper struct {
 	keeper *Keeper
 	grace  time.Duration
 	plan   atomic.Pointer[vouch.Plan]
-	armed  chan struct{}
+	events *events
 
 	// Owned by Run.
 	pipe *os.File    // the keeper's standard input; nil if it has to be started
@@ -26,7 +27,7 @@ type CrashHelper struct {
 
 // NewCrashHelper returns a CrashHelper whose keeper vouches for the duration of grace.
 func NewCrashHelper(keeper *Keeper, grace time.Duration) *CrashHelper {
-	return &CrashHelper{keeper: keeper, grace: grace, armed: make(chan struct{}, 1)}
+	return &CrashHelper{keeper: keeper, grace: grace, events: newEvents()}
 }
 
 // Grace returns how long the keeper vouches.
@@ -35,33 +36,31 @@ func (h *CrashHelper) Grace() time.Duration { return h.grace }
 // Arm replaces the plan. It does not block.
 func (h *CrashHelper) Arm(plan vouch.Plan) {
 	h.plan.Store(&plan)
-	select {
-	case h.armed <- struct{}{}:
-	default:
-	}
+	h.events.wake()
 }
 
 // Run keeps the keeper running with the newest plan. It stops the keeper when ctx ends, because an
 // agent that shuts down announces that itself.
 func (h *CrashHelper) Run(ctx context.Context) error {
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			if h.pipe == nil {
-				return nil // a keeper of the previous run may still be needed; it exits by itself
-			}
-			return h.stop(context.WithoutCancel(ctx))
-		case <-h.armed:
-		case <-tick.C:
-		}
+	defer h.events.stop()
+	work := h.events.work(h.keeper.Job)
+	work.Pause = restartPause / 10 // a new plan must not wait
+	err := work.Run(ctx, func(ctx context.Context, _ *state.View) (time.Duration, error) {
 		if err := h.sync(ctx); err != nil && ctx.Err() == nil {
 			h.keeper.Logger.Error("failed to start gitops-keeper; an agent crash would move this node's tasks",
 				"work", h.keeper.Job, "err", err)
 			_ = h.stop(ctx) // the next attempt stops it again and reports a failure
+			return checkInterval, nil
 		}
+		if h.pipe == nil {
+			return 0, nil
+		}
+		return intervalAfter(h.events.awaitExit(h.keeper)), nil
+	})
+	if h.pipe == nil {
+		return err // a keeper of the previous run may still be needed; it exits by itself
 	}
+	return h.stop(context.WithoutCancel(ctx))
 }
 
 func (h *CrashHelper) sync(ctx context.Context) error {
