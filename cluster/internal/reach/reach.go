@@ -117,9 +117,10 @@ func (m *Manager) Update(ctx context.Context, pass Pass) Result {
 	ports := endpoints.Publish(view, services, m.cfg.Node)
 	published, exposed := publications(view, ports)
 	routed, routedRemote := m.routedServices(view)
-	exposed = m.exposures.update(append(exposed, routed...), assigned, time.Now())
+	scraped, scrapedRemote := scrapedServices(view, services, m.cfg.Node)
+	exposed = m.exposures.update(slices.Concat(exposed, routed, scraped), assigned, time.Now())
 	m.redirectToProxy(services, vips, visible)
-	m.addMeshHosts(view, append(routedRemote, published...), peers)
+	m.addMeshHosts(view, slices.Concat(routedRemote, scrapedRemote, published), peers)
 	self, _ := view.Nodes.Get(m.cfg.Node)
 	block, _ := netip.ParsePrefix(self.Value.Block) // invalid until the node has registered
 
