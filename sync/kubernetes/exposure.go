@@ -74,8 +74,8 @@ func (c *converter) ingressExposures(o *object) (out []exposure) {
 const traefikEntryPoints = "traefik.ingress.kubernetes.io/router.entrypoints"
 
 // gatewayExposures returns the exposures of an HTTPRoute. One without a parent has only the default one.
-func gatewayExposures(parents node) (out []exposure) {
-	for _, parent := range parents.whole().items() {
+func gatewayExposures(parents []node) (out []exposure) {
+	for _, parent := range parents {
 		name := parent.get("name").str()
 		if section := parent.get("sectionName").str(); privateName.MatchString(section) && !privateName.MatchString(name) {
 			name += "/" + section

@@ -5,20 +5,16 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // readHTTPRoute converts an HTTPRoute or a GRPCRoute to the routes of x-gitops.
 func (c *converter) readHTTPRoute(o *object) {
 	spec := o.top().get("spec")
-	exposures := gatewayExposures(spec.get("parentRefs"))
-	hosts := spec.get("hostnames").strings()
-	if len(hosts) == 0 {
-		hosts = []string{c.entry.Host}
-	}
-	if slices.ContainsFunc(hosts, func(host string) bool { return strings.HasPrefix(host, "*.") }) {
-		spec.get("hostnames").notice("has a wildcard, which matches only one label here; list deeper names too")
-	}
+	listeners := c.readParents(spec)
 	for _, rule := range spec.get("rules").items() {
 		base, backends := readFilters(rule), rule.get("backendRefs").items()
 		if len(backends) > 0 {
@@ -52,25 +48,72 @@ func (c *converter) readHTTPRoute(o *object) {
 		if len(matches) == 0 {
 			matches = []node{{obj: o}}
 		}
-		for _, host := range hosts {
+		for _, l := range listeners {
 			for _, match := range matches {
-				r := maps.Clone(base)
-				r["host"] = host
+				r := maps.Clone(l.keys)
+				maps.Copy(r, base)
 				readMatch(r, match)
 				if isRedirect {
 					r["redirect"] = completeRedirect(redirect, r)
 				}
-				if len(backends) == 1 {
-					c.addRoute(r, exposures, rule, backends[0].get("name"), backends[0].get("port").str())
+				if len(backends) == 1 && l.port == 0 {
+					c.addRoute(r, l.exposures, rule, backends[0].get("name"), backends[0].get("port").str())
 				} else {
-					c.addSplit(r, exposures, rule, c.readBackends(backends))
+					c.addSplit(r, l.exposures, rule, c.readBackends(backends))
 				}
 			}
 		}
 	}
 }
 
-// readBackends converts the backendRefs of a rule that has several. A missing one is an error, because the others would
+// readParents returns where a route applies: at its hosts for each Gateway, and at the ports of each Service.
+func (c *converter) readParents(spec node) (all []listener) {
+	var gateways []node
+	parents := spec.get("parentRefs").whole().items()
+	for _, parent := range parents {
+		if parent.get("kind").str() == "Service" {
+			all = append(all, c.readParentService(parent)...)
+		} else {
+			gateways = append(gateways, parent)
+		}
+	}
+	if len(gateways) == 0 && len(parents) > 0 {
+		spec.get("hostnames").whole() // Gateway API ignores them at a Service
+		return all
+	}
+	hosts := spec.get("hostnames").strings()
+	if len(hosts) == 0 {
+		hosts = []string{c.entry.Host}
+	}
+	if slices.ContainsFunc(hosts, func(host string) bool { return strings.HasPrefix(host, "*.") }) {
+		spec.get("hostnames").notice("has a wildcard, which matches only one label here; list deeper names too")
+	}
+	for _, host := range hosts {
+		all = append(all, listener{keys: route{"host": host}, exposures: gatewayExposures(gateways)})
+	}
+	return all
+}
+
+func (c *converter) readParentService(parent node) []listener {
+	name := parent.get("name")
+	s := c.services[parent.obj.ref("", name.str())]
+	if s == nil || cmp.Or(parent.get("namespace").str(), parent.obj.namespace) != parent.obj.namespace {
+		name.refuse("is %.80q, which is no Service of this stack and namespace; keep the route beside its Service", name.str())
+		return nil
+	}
+	number, section := parent.get("port").str(), parent.get("sectionName").str()
+	selected := *s
+	selected.ports = slices.DeleteFunc(slices.Clone(s.ports), func(p manifest.FrontendPort) bool {
+		return number != "" && number != strconv.Itoa(int(p.Port)) || section != "" && section != p.Name
+	})
+	if len(selected.ports) == 0 {
+		parent.refuse("names no TCP port of the Service; correct its port or sectionName")
+		return nil
+	}
+	return serviceListeners(&selected, name)
+}
+
+// readBackends converts the backendRefs of a split, or of a rule at a Service. A missing one is an error, because the others would
 // get its share.
 func (c *converter) readBackends(backends []node) (all []destination) {
 	for _, n := range backends {

@@ -63,6 +63,9 @@ func (l *loader) applyOverrides(ctx context.Context, all []*object, groupSuffix 
 		case o.role == commonFile || !strings.HasSuffix(o.group, groupSuffix) || !l.isSelected(o):
 		case isDefined && o.role == foundOverrideFile:
 			out[i] = nil
+		case o.role == foundOverrideFile:
+			o.top().notice("is in the override file of one cluster, but runs in all, because the stack has no files:; " +
+				"move that file into a subdirectory")
 		case isDefined && out[at] != nil:
 			out[at] = l.applyPatch(ctx, out[at], o)
 			out[i] = nil

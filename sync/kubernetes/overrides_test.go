@@ -92,6 +92,7 @@ func TestOverrides(t *testing.T) {
 		"variable":                   {"format: kubernetes, substitute: true", container(`name: app, image: "app:${TAG}"`), "app:7", 1},
 		"added object":               {"", pod, "library/extra", 2},
 		"added and found":            {"format: kubernetes", pod, "library/extra", 2},
+		"notice of all clusters":     {"format: kubernetes", pod, "but runs in all", 2},
 		"deleted object":             {"", "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, $patch: delete}\n" + pod, "extra", 1},
 		"line in the base":           {"", patchOfWeb("replicas: 3"), "s/app.yaml:8: notice", 1},
 		"line in the patch":          {"", patchOfWeb("replicas: many"), "s/eu.yaml:3: error", 0},

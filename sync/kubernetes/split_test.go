@@ -36,6 +36,11 @@ func virtualService(rules ...string) string {
 	return istio("VirtualService", "hosts: [api], http: [{"+strings.Join(rules, "}, {")+"}]")
 }
 
+func atService(port, backends string) string {
+	return "---\n{apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: x}, spec: {" +
+		"parentRefs: [{group: '', kind: Service, name: api, " + port + "}], rules: [{backendRefs: [" + backends + "]}]}}\n"
+}
+
 func toSubset(name string) string { return "route: [{destination: {host: api, subset: " + name + "}}]" }
 
 func weighted(first, second int) string {
@@ -86,6 +91,9 @@ func TestSplits(t *testing.T) {
 		{name: "skipped", entry: "skip: [VirtualService]", objects: mesh(weighted(1, 1)), note: "no VirtualService"},
 		{name: "HTTPRoute", objects: httpRoute("a", "", "backendRefs: [{name: v1, port: 81, weight: 50000}, {name: v2, port: 81}]"),
 			want: "v1:8000 https://a.test 50000; v2:8000 https://a.test 1"},
+		{name: "HTTPRoute at a Service", objects: atService("port: 80", "{name: v1, port: 81, weight: 90}, {name: v2, port: 81, weight: 10}"),
+			want: "v1:8000 api:80 90; v2:8000 api:80 10"},
+		{name: "one backend at a Service", objects: atService("sectionName: http", "{name: v2, port: 81}"), want: "v2:8000 api:80 0"},
 		{name: "one workload twice", objects: httpRoute("a", "", "backendRefs: [{name: v1, port: 81}, {name: v1, port: 81}]"),
 			want: "v1:8000 https://a.test 0"},
 		{name: "gitops.yaml", entry: "services: {v1: {route: {internal: true, service: api}}, " +
@@ -122,7 +130,7 @@ func TestIstioTrafficSettings(t *testing.T) {
 	}
 	for i, limits := range []string{"{100 50}", "{7 1000000}"} {
 		r := b.Stacks[0].Services[i].Routes[0]
-		want := "500ms {3 0s 20 false true} {3 1m0s 20} " + limits
+		want := "500ms {3 0s 100 false true} {3 1m0s 20} " + limits
 		if got := fmt.Sprint(r.Timeout, *r.Retry, *r.Outlier, r.Limits); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}

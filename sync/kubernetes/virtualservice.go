@@ -273,6 +273,7 @@ func (d destination) reachedFrom(l listener) destination {
 func readRetries(n node) map[string]any {
 	const maxAttempts = 10
 	out := map[string]any{"attempts": int(n.get("attempts").number(0, maxAttempts))}
+	out["budget"] = 100 // Istio limits only concurrent retries
 	setDuration(out, "perTryTimeout", n.get("perTryTimeout"))
 	on := n.get("retryOn")
 	conditions := strings.Fields(strings.ReplaceAll(on.str(), ",", " "))
