@@ -89,7 +89,8 @@ func TestVerifyCommits(t *testing.T) {
 	annLine := "ann@example.com " + pubLine(ann)
 	gpg, gpgRing := newEntity(t, "Gus", nil)
 	stranger, strangerRing := newEntity(t, "Eve", nil)
-	expired, expiredRing := newEntity(t, "Old", &packet.Config{KeyLifetimeSecs: 10, Time: func() time.Time { return time.Now().Add(-time.Hour) }})
+	anHourAgo := time.Now().Add(-time.Hour)
+	expired, expiredRing := newEntity(t, "Old", &packet.Config{KeyLifetimeSecs: 10, Time: func() time.Time { return anHourAgo }})
 	sshGood, sshEve := sshArmor(t, ann, "git", plain), sshArmor(t, eve, "git", plain)
 	gpgGood := gpgArmor(t, gpg, plain)
 	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
@@ -101,7 +102,7 @@ func TestVerifyCommits(t *testing.T) {
 		t.Fatal(err)
 	}
 	var oldGPG bytes.Buffer
-	if err := openpgp.ArmoredDetachSign(&oldGPG, expired, strings.NewReader(plain), &packet.Config{Time: func() time.Time { return time.Now().Add(-time.Hour) }}); err != nil {
+	if err := openpgp.ArmoredDetachSign(&oldGPG, expired, strings.NewReader(plain), &packet.Config{Time: func() time.Time { return anHourAgo }}); err != nil {
 		t.Fatal(err)
 	}
 	sshMode := func(signers string) Verify { return Verify{Mode: VerifySSH, AllowedSigners: signers} }
