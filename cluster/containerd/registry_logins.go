@@ -237,11 +237,5 @@ func (l login) renewalFlags() (flags string) {
 	if l.user != "" {
 		flags += " --username " + state.ShellWord(l.user)
 	}
-	if l.scope.Source != "" {
-		flags += " --source " + l.scope.Source
-	}
-	if l.scope.Stack != "" {
-		flags += " --stack " + l.scope.Stack
-	}
-	return flags
+	return flags + l.scope.Flags()
 }

@@ -110,6 +110,17 @@ func (s Scope) Contains(user Scope) bool {
 	return s == Scope{} || (s.Source == Of(user.Source) && (s.Stack == "" || s.Stack == user.Stack))
 }
 
+// Flags returns the flags of gitopsctl that select the scope, each with a leading space.
+func (s Scope) Flags() (flags string) {
+	if s.Source != "" {
+		flags += " --source " + s.Source
+	}
+	if s.Stack != "" {
+		flags += " --stack " + s.Stack
+	}
+	return flags
+}
+
 func (s Scope) String() string {
 	switch {
 	case s.Stack != "":

@@ -30,10 +30,11 @@ const (
 
 // missingJobImage is the first missing image of a scheduled job.
 type missingJobImage struct {
-	Stack   string `json:"stack"`
-	Service string `json:"service"`
-	Image   string `json:"image"`
-	Message string `json:"message"`
+	Stack    string `json:"stack"`
+	Service  string `json:"service"`
+	Image    string `json:"image"`
+	Message  string `json:"message"`
+	IsDenied bool   `json:"denied,omitempty"` // the registry did not say whether it exists
 }
 
 // missingJobImages are stored by service key.
@@ -150,7 +151,8 @@ func jobImageChanges(v *state.View, images []jobImage, lookups map[jobImage]jobL
 			isMissing[key] = stored.Value.Image == image.ref
 		default:
 			isMissing[key] = true
-			if record := (missingJobImage{image.stack, image.service, image.ref, why.Message}); record != stored.Value {
+			record := missingJobImage{image.stack, image.service, image.ref, why.Message, strings.HasSuffix(why.Message, deniedImage)}
+			if record != stored.Value {
 				items = append(items, state.Item{missingJobImages.Set(key, record)})
 			}
 		}
@@ -165,11 +167,22 @@ func jobImageChanges(v *state.View, images []jobImage, lookups map[jobImage]jobL
 
 func jobImageNotices(v *state.View) (notices []api.Notice) {
 	for key, e := range missingJobImages.All(v) {
-		notices = append(notices, api.Notice{
+		notice := api.Notice{
 			Stack: e.Value.Stack, Service: e.Value.Service,
 			Reason: state.Reason{ID: ReasonJobImage, Message: "the next run of " + key + " would fail: " + e.Value.Message},
 			Action: "check the name and tag, push the image, or run `gitopsctl registry login`",
-		})
+		}
+		if mayNodeHaveLogin(v, e.Value) {
+			notice.Severity = api.SeverityInfo
+			notice.Reason.Message = "unless its node has its own login, " + notice.Reason.Message
+		}
+		notices = append(notices, notice)
 	}
 	return notices
+}
+
+// mayNodeHaveLogin reports whether the registry has only denied the leader, which cannot try the logins of other nodes.
+func mayNodeHaveLogin(v *state.View, image missingJobImage) bool {
+	_, _, hasLogin := secrets.FindLogin(v, secrets.RegistryOf(image.Image), team.ScopeOfStack(v, image.Stack))
+	return image.IsDenied && !hasLogin && v.Nodes.Len() > 1
 }

@@ -114,5 +114,11 @@ func TestJobImageWarnings(t *testing.T) {
 		if got, _ := missingJobImages.Get(leaderWith(t, changes...).view, "shop/job"); got.Value.Image != c.after {
 			t.Errorf("%+v: the warning is %+v", c, got.Value)
 		}
+		changes = append(changes, state.Set("n1", state.Node{}), state.Set("n2", state.Node{}))
+		for _, n := range jobImageNotices(leaderWith(t, changes...).view) {
+			if isNote := n.Severity == api.SeverityInfo; isNote != (c.image == "private:1") {
+				t.Errorf("%+v: with two nodes, got %+v", c, n)
+			}
+		}
 	}
 }

@@ -77,6 +77,9 @@ func newImages(v *state.View, stack string, svc *manifest.Service) (out []planne
 	return out
 }
 
+// deniedImage ends the warning about an image that its registry has denied.
+const deniedImage = "does not exist, or its registry needs a login"
+
 // checkImage looks for an image wherever a worker would, and returns a warning or nil. The warning quotes no response,
 // because the author of a pull request chooses the host and reads the plan.
 func (rv *Reviewer) checkImage(ctx context.Context, image plannedImage) *state.Reason {
@@ -116,7 +119,7 @@ func (rv *Reviewer) checkImage(ctx context.Context, image plannedImage) *state.R
 	case errors.Is(err, worker.ErrImageMissing):
 		return missing("is not in its registry")
 	case errors.Is(err, worker.ErrImageDenied):
-		return missing("does not exist, or its registry needs a login")
+		return missing(deniedImage)
 	}
 	return uncheckedImage(image, "its registry is unreachable or gave no usable response")
 }

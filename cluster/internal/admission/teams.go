@@ -249,8 +249,9 @@ func describeDenial(v *state.View, user team.Scope, image string) string {
 	registry := secrets.RegistryOf(image)
 	if _, scope, ok := secrets.FindLogin(v, registry, user); ok {
 		return fmt.Sprintf("image %s does not exist, or its registry rejected the login for %s; renew that with "+
-			"`gitopsctl registry login %s`, or add one with --source %s", image, scope, registry, team.Of(user.Source))
+			"`gitopsctl registry login %s --username USER%s`, or add one with --source %s",
+			image, scope, registry, scope.Flags(), team.Of(user.Source))
 	}
-	return fmt.Sprintf("image %s does not exist or needs a login, as from `gitopsctl registry login %s --source %s`",
+	return fmt.Sprintf("image %s does not exist or needs a login, as from `gitopsctl registry login %s --username USER --source %s`",
 		image, registry, team.Of(user.Source))
 }
