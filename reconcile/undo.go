@@ -28,7 +28,9 @@ func ForeignClients(v *state.View, database string) []string {
 }
 
 // IsDatabase reports whether a service listens on the port of a database, or has the image of one.
-func IsDatabase(v *state.View, key string, spec *manifest.Service) bool { return migration.IsDatabase(v, key, spec) }
+func IsDatabase(v *state.View, key string, spec *manifest.Service) bool {
+	return migration.IsDatabase(v, key, spec)
+}
 
 // IsPlainProxy reports whether a service is a proxy that rolls back without its data.
 func IsPlainProxy(spec *manifest.Service) bool { return migration.IsPlainProxy(spec) }
