@@ -17,6 +17,8 @@ type eventRecorder struct {
 	actions chan string
 }
 
+func (eventRecorder) SetWriteDeadline(time.Time) error { return nil }
+
 func (r eventRecorder) Write(line []byte) (int, error) {
 	var e struct{ Action string }
 	if json.Unmarshal(line, &e) == nil {

@@ -23,7 +23,8 @@ const (
 // begins or ceases to fail.
 func runHeartbeats(ctx context.Context, s control.State, call func(context.Context, destination) error) error {
 	missed := map[string]int{}
-	periodic.Work{Name: "heartbeats", Interval: heartbeatInterval}.Do(ctx, func(*state.View) {
+	// The pause keeps the beats even, and all clusters from calling a monitor in the same second.
+	periodic.Work{Name: "heartbeats", Interval: heartbeatInterval, Pause: heartbeatInterval}.Do(ctx, func(*state.View) {
 		var items []state.Item
 		for name, err := range callHeartbeats(ctx, s.View(), call) {
 			last, _ := deliveries.Get(s.View(), name)

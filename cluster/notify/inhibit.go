@@ -31,9 +31,21 @@ func (p *pass) inhibitionOf(in *incident, a *alert) (by inhibition) {
 		}
 		if !p.hasReached(in.Began.Add(alerting.MaxGrace)) { // a cause that comes and goes may never fire
 			by = awaitsCause
+			p.backdate(cause, in.Pending)
 		}
 	}
 	return by
+}
+
+// backdate starts the delay of a cause when its effect was seen, if that was earlier.
+func (p *pass) backdate(cause *alert, pending time.Time) {
+	in := p.incident(cause.key)
+	if pending.IsZero() || !pending.Before(in.Pending) {
+		return
+	}
+	in.Pending = pending
+	p.store(cause.key, in)
+	p.hasReached(pending.Add(p.to.delay()))
 }
 
 // causesOf returns the other alerts of the destination that account for one.

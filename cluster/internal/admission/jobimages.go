@@ -51,9 +51,10 @@ type jobImage struct {
 
 // jobLookup is the latest lookup of a jobImage.
 type jobLookup struct {
-	warning *state.Reason // nil if the image exists
-	pause   time.Duration
-	next    time.Time
+	warning  *state.Reason // nil if the image exists
+	isDenied bool
+	pause    time.Duration
+	next     time.Time
 }
 
 // RunJobImageChecks is the controller that keeps the warnings current. It has a timer only while an image is in doubt.
@@ -129,7 +130,7 @@ func (rv *Reviewer) lookUpJobImages(
 	})
 	var mu sync.Mutex
 	forEachLookup(ctx, due, func(ctx context.Context, image jobImage, l jobLookup) {
-		l.warning = rv.checkImage(worker.PullAs(ctx, team.ScopeOfStack(rv.View(), image.stack)), image.plannedImage)
+		l.warning, l.isDenied = rv.lookUpImage(worker.PullAs(ctx, team.ScopeOfStack(rv.View(), image.stack)), image.plannedImage)
 		l.pause = min(max(2*l.pause, lateImageInterval), maxJobImagePause)
 		l.next = time.Now().Add(l.pause)
 		mu.Lock()
@@ -151,7 +152,7 @@ func jobImageChanges(v *state.View, images []jobImage, lookups map[jobImage]jobL
 			isMissing[key] = stored.Value.Image == image.ref
 		default:
 			isMissing[key] = true
-			record := missingJobImage{image.stack, image.service, image.ref, why.Message, strings.HasSuffix(why.Message, deniedImage)}
+			record := missingJobImage{image.stack, image.service, image.ref, why.Message, lookups[image].isDenied}
 			if record != stored.Value {
 				items = append(items, state.Item{missingJobImages.Set(key, record)})
 			}

@@ -77,15 +77,17 @@ func newImages(v *state.View, stack string, svc *manifest.Service) (out []planne
 	return out
 }
 
-// deniedImage ends the warning about an image that its registry has denied.
-const deniedImage = "does not exist, or its registry needs a login"
-
 // checkImage looks for an image wherever a worker would, and returns a warning or nil. The warning quotes no response,
 // because the author of a pull request chooses the host and reads the plan.
 func (rv *Reviewer) checkImage(ctx context.Context, image plannedImage) *state.Reason {
+	warning, _ := rv.lookUpImage(ctx, image)
+	return warning
+}
+
+func (rv *Reviewer) lookUpImage(ctx context.Context, image plannedImage) (warning *state.Reason, isDenied bool) {
 	mayUseNodes := image.pullPolicy != manifest.PullAlways
 	if _, err := rv.cfg.Images.Local(ctx, image.ref, image.platform); err == nil && mayUseNodes {
-		return nil
+		return nil, false
 	}
 	var err error
 	if image.pullPolicy != manifest.PullNever {
@@ -98,16 +100,16 @@ func (rv *Reviewer) checkImage(ctx context.Context, image plannedImage) *state.R
 			_, err = rv.cfg.Images.Resolve(registryCtx, image.ref, image.platform)
 		}
 		if err == nil {
-			return nil
+			return nil, false
 		}
 	}
 	if mayUseNodes && rv.cfg.PeerImages != nil {
 		_, peerErr := rv.cfg.PeerImages.Resolve(ctx, image.ref, image.platform)
 		if peerErr == nil {
-			return nil
+			return nil, false
 		}
 		if ctx.Err() != nil {
-			return uncheckedImage(image, "the registry or a node did not respond in time")
+			return uncheckedImage(image, "the registry or a node did not respond in time"), false
 		}
 	}
 	missing := func(why string) *state.Reason {
@@ -115,13 +117,13 @@ func (rv *Reviewer) checkImage(ctx context.Context, image plannedImage) *state.R
 	}
 	switch {
 	case err == nil:
-		return missing("is on no node, and its pull_policy is never")
+		return missing("is on no node, and its pull_policy is never"), false
 	case errors.Is(err, worker.ErrImageMissing):
-		return missing("is not in its registry")
+		return missing("is not in its registry"), false
 	case errors.Is(err, worker.ErrImageDenied):
-		return missing(deniedImage)
+		return missing("does not exist, or its registry needs a login"), true
 	}
-	return uncheckedImage(image, "its registry is unreachable or gave no usable response")
+	return uncheckedImage(image, "its registry is unreachable or gave no usable response"), false
 }
 
 func uncheckedImage(image plannedImage, why string) *state.Reason {
