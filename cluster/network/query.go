@@ -1,6 +1,7 @@
 package network
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -80,4 +81,16 @@ func queryGeneration() (uint32, error) {
 		}
 	}
 	return 0, errShortReply
+}
+
+// isFiltered reports whether a bridge is known to pass its IPv4 frames through netfilter.
+func isFiltered(index int) bool {
+	link := nl.NewIfInfomsg(unix.AF_UNSPEC)
+	link.Index = int32(index)
+	replies, err := queryKernel(unix.NETLINK_ROUTE, rawnetlink.Header{Type: unix.RTM_GETLINK}, link.Serialize())
+	if err != nil || len(replies) == 0 || len(replies[0]) < unix.SizeofIfInfomsg {
+		return false
+	}
+	info := attributes(attributes(replies[0][unix.SizeofIfInfomsg:])[unix.IFLA_LINKINFO])
+	return bytes.Equal(attributes(info[unix.IFLA_INFO_DATA])[unix.IFLA_BR_NF_CALL_IPTABLES], []byte{1})
 }

@@ -243,6 +243,9 @@ func (m *Manager) loadBridgeNetfilter(ctx context.Context) {
 
 // filterBridge passes the IPv4 frames of one bridge through netfilter, whatever the global setting.
 func filterBridge(index int) error {
+	if isFiltered(index) { // a write would cause an event, and so the next check of all links
+		return nil
+	}
 	req := nl.NewNetlinkRequest(unix.RTM_NEWLINK, unix.NLM_F_ACK)
 	link := nl.NewIfInfomsg(unix.AF_UNSPEC)
 	link.Index = int32(index)
