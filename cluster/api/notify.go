@@ -177,6 +177,8 @@ func (s NotifySpec) pushProblem(u *url.URL) string {
 	switch hasSecret := s.Secret != ""; {
 	case s.Type == NotifyTelegram && u.Query().Get("chat_id") == "":
 		return "the URL needs a chat; write it as https://api.telegram.org?chat_id=ID"
+	case s.Type == NotifyTelegram && strings.Trim(u.Query().Get("message_thread_id"), "0123456789") != "":
+		return "message_thread_id must be the number of a topic"
 	case s.Type == NotifyTelegram && hasSecret == strings.Contains(u.Path, "/bot"):
 		return "pass the bot's token once: with --secret-file, or in the URL as /botTOKEN"
 	case s.Type == NotifyGotify && !hasSecret && !u.Query().Has("token"):

@@ -31,15 +31,23 @@ type incident struct {
 	Reasons []string  `json:"reasons,omitempty"` // of all that was sent
 	Level   int       `json:"level,omitempty"`   // see [alert.level]
 
-	IsEffect bool `json:"effect,omitempty"` // a cause or a command has inhibited it
-	IsBlip   bool `json:"blip,omitempty"`   // it counts as one, if it ends unsent
+	IsEffect    bool `json:"effect,omitempty"`   // a cause or a command has inhibited it
+	IsBlip      bool `json:"blip,omitempty"`     // it counts as one, if it ends unsent
+	HasRelapsed bool `json:"relapsed,omitempty"` // it has returned after more than a short gap
 }
 
 // advancePresent handles an incident whose concern exists.
 func (p *pass) advancePresent(in incident, a *alert) incident {
 	now := p.now.Log
-	if gap := now.Sub(in.Absent); !in.Absent.IsZero() && gap > alerting.MaxGap && !in.Pending.IsZero() {
-		in.Pending = in.Pending.Add(gap) // it was frozen
+	wasAbsent := !in.Absent.IsZero()
+	if gap := now.Sub(in.Absent); wasAbsent && gap > alerting.MaxGap {
+		in.HasRelapsed = true
+		if !in.Pending.IsZero() {
+			in.Pending = in.Pending.Add(gap) // it was frozen
+		}
+	}
+	if isNewFault := wasAbsent && a.level > in.Level && in.Pending.IsZero() && !in.IsEffect; isNewFault {
+		in.Began = now
 	}
 	in.Absent = time.Time{}
 	in.Cleared = time.Time{}
@@ -104,6 +112,9 @@ func (p *pass) fire(in incident, a *alert) incident {
 	switch began := p.wallTime(in.Began); {
 	case in.Sent != nil:
 		sent.Time = in.Sent.Time
+		if in.Began.After(in.SentAt) { // a worse fault has followed a gap
+			sent.Time = began
+		}
 		in.Level = a.level
 	case sent.Time.IsZero() || sent.Time.After(began):
 		sent.Time = began
@@ -112,14 +123,19 @@ func (p *pass) fire(in incident, a *alert) incident {
 		in.Reasons = slices.Concat(in.Reasons, []string{sent.Reason})
 	}
 	p.enqueue(a.key.subject, sent.notification)
-	return incident{Origin: a.origin, Began: in.Began, Sent: &sent, SentAt: p.now.Log, Reasons: in.Reasons, Level: in.Level}
+	return incident{
+		Origin: a.origin, Began: in.Began, Sent: &sent, SentAt: p.now.Log, Reasons: in.Reasons, Level: in.Level,
+		HasRelapsed: in.HasRelapsed,
+	}
 }
 
 // advanceAbsent handles an incident whose concern has gone.
 func (p *pass) advanceAbsent(key incidentKey, in incident) (next incident, hasEnded bool) {
 	in.Absent = cmp.Or(in.Absent, p.now.Log)
 	ending := p.EndingOf(in.Origin)
-	if ending == alerting.Removed || ending == alerting.Unknown {
+	// A service that has so far crashed at once has recovered when it keeps running. A slow crash loop stays one outage.
+	mayRelapse := ending == alerting.MayRelapse && (in.Sent == nil || in.HasRelapsed)
+	if ending == alerting.Removed || ending == alerting.Unknown || mayRelapse {
 		in.Cleared = time.Time{}
 		return in, ending == alerting.Removed
 	}
@@ -173,6 +189,17 @@ func (p *pass) sendRecovery(subject string, in *incident) {
 // blipPrefix starts the subject of a service's blips.
 const blipPrefix = "blips/"
 
+// noteCrash begins the incident of a crash that was over before a pass saw it.
+func (p *pass) noteCrash(a *alert) {
+	in := incident{Origin: a.origin, Began: p.now.Log, IsBlip: true}
+	_, isKnown := p.topics[a.key.subject].Incidents[a.key.part]
+	isExplained := p.now.Log.Before(a.graceEnd(in.Began)) || p.now.Log.Before(a.IntendedUntil)
+	if !isKnown && !isExplained && a.CanBeBlip && p.receives(a) {
+		in, _ = p.advanceAbsent(a.key, in)
+		p.store(a.key, in)
+	}
+}
+
 func (p *pass) countBlip(service string) {
 	t := p.topics[blipPrefix+service]
 	t.Blips = slices.Concat(t.Blips[max(0, len(t.Blips)+1-alerting.MinBlips):], []time.Time{p.now.Log})
@@ -194,7 +221,7 @@ func (p *pass) advanceBlips(subject string) {
 	case t.Open == nil && len(t.Blips) >= alerting.MinBlips && p.to.accepts(n):
 		t.Open = &problem{notification: n}
 		t.enqueue(subject, n, p.now)
-	case t.Open != nil && len(t.Blips) == 0 && ending != alerting.Unknown:
+	case t.Open != nil && len(t.Blips) == 0 && ending != alerting.Unknown && ending != alerting.MayRelapse:
 		t.Open = nil
 		why.Message = ""
 		t.enqueue(subject, describe(kindRecovered, api.NotifySeverityInfo, stack, service+" is stable again", why), p.now)

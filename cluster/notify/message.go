@@ -101,7 +101,12 @@ func (m message) urgency() (urgency int) {
 // subject summarizes the message in one line.
 func (m message) subject() string {
 	subject := "[" + m.origin() + "] " + m.mostSevere().Title
-	if more := len(m.Notifications) - 1; more > 0 {
+	isRoutine := func(n notification) bool { return n.Severity == api.NotifySeverityInfo }
+	switch more := len(m.Notifications) - 1; {
+	case more == 0:
+	case len(slices.DeleteFunc(slices.Clone(m.Notifications), isRoutine)) == 1: // the others are no such problems
+		subject += fmt.Sprintf(" (and %d routine)", more)
+	default:
 		subject += fmt.Sprintf(" (and %d more)", more)
 	}
 	return strings.Join(strings.Fields(subject), " ")

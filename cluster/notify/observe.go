@@ -23,6 +23,7 @@ type observation struct {
 	*alerting.Assessment
 	now         reconcile.Now
 	alerts      []*alert // causes before effects
+	crashes     []*alert
 	byKey       map[incidentKey]*alert
 	byCause     map[string][]*alert     // a cause and its effects, by the subject of its concern
 	occurrences map[string][]occurrence // by subject, such as "deploy/shop"; oldest first
@@ -62,6 +63,9 @@ func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
 	}
 	for _, a := range o.Alerts {
 		o.addAlert(newAlert(v, a))
+	}
+	for _, a := range o.Crashes {
+		o.crashes = append(o.crashes, newAlert(v, a))
 	}
 	o.addEvents(v)
 	o.addStandstills(v)

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -91,6 +92,8 @@ func TestWhatAPhoneGetsByDefault(t *testing.T) {
 		"restart loop":      {strings.Repeat("start-db exited:1m ", 4), "2m0s shop/web is down"},
 		"stop and start":    {"stop-db exited:30m start-db exited:1m well:2m", ""},
 		"forgotten stop":    {"stop-proxy unproxied:2h", "1h1m30s the proxy edge/proxy is stopped"},
+		"after a warning":   {"partly:6m well:30s errors+hung:2m", "1m30s shop/web is partly down; 8m0s edge/proxy does not answer"},
+		"worse after a gap": {"partly:6m well:30s web:2m well:2m", "1m30s shop/web is partly down; 8m0s shop/web is down; 9m30s shop/web is back after 2m"},
 		"lost node":         {"lost:5m", "1m30s node n2 is unreachable"},
 	} {
 		r := receiver{to: api.NotifySettings{Type: api.NotifyNtfy}}
@@ -193,6 +196,39 @@ func TestCrashesMinutesApartAreBlipsUntilTheyGoOn(t *testing.T) {
 	}
 	if fmt.Sprint(got) != "[3 warning 5 error]" {
 		t.Errorf("got %q", got)
+	}
+}
+
+// crashAt returns what a phone gets in 20 minutes if a service crashes at some seconds. Like the dispatcher, it looks at
+// most once a second.
+func crashAt(t *testing.T, loopUntil int, seconds ...int) (got []string) {
+	c, r := sim.NewCluster(1, 1, t.TempDir()), receiver{to: api.NotifySettings{Severity: api.NotifySeverityWarning}}
+	if err := c.Push(t.Context(), homeServer("1"), "", ""); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(4 * time.Minute)
+	for second := range 20 * 60 {
+		c.SetCrashing("shop/app", second < loopUntil)
+		if slices.Contains(seconds, second) {
+			c.Crash("shop/app")
+		}
+		c.Run(time.Second)
+		for _, n := range r.step(c.Frame().View, api.EvidenceIn(c.Frame().View, c.Now())) {
+			got = append(got, fmt.Sprintf("%dm %s", second/60, n.Severity))
+		}
+	}
+	return got
+}
+
+func TestQuickCrashes(t *testing.T) {
+	if got := crashAt(t, 0, 0, 80); len(got) > 0 {
+		t.Errorf("two crashes sent %q", got)
+	}
+	if got := crashAt(t, 0, 0, 660, 740); fmt.Sprint(got) != "[13m warning]" {
+		t.Errorf("three crashes sent %q", got)
+	}
+	if got := crashAt(t, 150, 0); len(got) != 2 || got[0] != "1m error" || got[1] > "7m" || got[1] < "3m" {
+		t.Errorf("a crash loop of 150 seconds sent %q", got)
 	}
 }
 

@@ -31,7 +31,7 @@ func prepareTelegram(u *url.URL, _ http.Header, token string, m message) map[str
 		body["message_thread_id"] = thread
 	}
 	if token != "" {
-		u.Path = strings.TrimSuffix(u.Path, "/") + "/bot" + token
+		u.Path = strings.TrimSuffix(u.Path, "/") + "/bot" + strings.TrimPrefix(token, "bot")
 	}
 	endPathWith(u, "/sendMessage")
 	u.RawQuery = ""

@@ -120,6 +120,10 @@ func request(ctx context.Context, method, address string, to api.NotifySpec, hea
 func checkResponse(destinationType string, resp *http.Response) error {
 	const unknownCheck = "OK (not found)" // the answer of Healthchecks.io
 	switch {
+	case destinationType == api.NotifyTelegram && resp.StatusCode == http.StatusBadRequest:
+		return errors.New("the server refused the message; check chat_id, and that the bot is in that chat")
+	case destinationType == api.NotifyApprise && resp.StatusCode == http.StatusFailedDependency:
+		return errors.New("the server could not notify one of its services, or none has the tag; see its log")
 	case resp.StatusCode >= http.StatusMultipleChoices:
 		return &statusError{resp.StatusCode, parseRetryAfter(resp.Header.Get("Retry-After"))}
 	case destinationType == api.NotifyApprise && resp.StatusCode == http.StatusNoContent:

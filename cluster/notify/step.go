@@ -57,6 +57,9 @@ func advance(stored map[string]topic, to destination, o *observation) *pass {
 			p.store(a.key, p.advancePresent(in, a))
 		}
 	}
+	for _, a := range o.crashes {
+		p.noteCrash(a)
+	}
 	for subject, all := range o.occurrences {
 		t := p.topics[subject]
 		t.trackOccurrences(to, subject, all, o.now)

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -36,6 +37,7 @@ type Alert struct {
 // Assessment is what is known about a cluster at one time.
 type Assessment struct {
 	Alerts   []Alert       // causes before effects
+	Crashes  []Alert       // of tasks that have just restarted, perhaps too quickly for a concern
 	Verdicts []api.Verdict // in the order of the evidence
 
 	view     *state.View
@@ -73,7 +75,30 @@ func Assess(v *state.View, e api.Evidence, now reconcile.Now) *Assessment {
 	for i := range s.Alerts {
 		s.addSuspects(&s.Alerts[i])
 	}
+	for _, c := range s.recentCrashes() {
+		s.Crashes = append(s.Crashes, s.newAlert(c, symptom, findNeeds))
+	}
 	return s
+}
+
+// recentCrashes returns a concern for each task that has just restarted after a crash.
+func (s *Assessment) recentCrashes() (all []api.Concern) {
+	for _, e := range s.view.Events.All() {
+		event := &e.Value
+		if event.Kind != converge.EventRestart || s.now.Log.Sub(e.At) > MinClearFor || !event.Reason.Is(state.ClassCrash) {
+			continue
+		}
+		key, source := state.ServiceKey(event.Stack, event.Service), s.stacks[event.Stack].Source
+		svc := s.service(key)
+		report, _ := s.view.Reports.Get(event.Task)
+		if report.Value.ExitCode != 0 && !verdict.IsJob(&svc) && !api.IsPreviewSource(source) {
+			all = append(all, api.Concern{
+				Kind: api.ConcernService, Severity: api.SeverityError, Reason: event.Reason.ID,
+				Subject: key, Stack: event.Stack, Source: source, Task: event.Task,
+			})
+		}
+	}
+	return all
 }
 
 // restate adapts a concern for readers who see it alone.

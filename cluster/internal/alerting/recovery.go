@@ -37,16 +37,18 @@ type Ending int
 
 // The endings.
 const (
-	Unknown   Ending = iota // evidence is missing
-	Recovered               // it works
-	Doubtful                // it seems to work, but another service of its stack does not
-	Removed                 // its object is gone, so nothing has recovered
+	Unknown    Ending = iota // evidence is missing
+	Recovered                // it works
+	Doubtful                 // it seems to work, but another service of its stack does not
+	MayRelapse               // it works, but status expects another crash
+	Removed                  // its object is gone, so nothing has recovered
 )
 
 // EndingOf returns the meaning of a concern's absence.
 func (s *Assessment) EndingOf(o Origin) Ending {
 	stack, exists := s.stacks[o.Stack]
 	isDown := func(c api.Concern) bool { return c.Stack == o.Stack && c.Severity == api.SeverityCritical }
+	hasLooped := func(c api.Concern) bool { return c.Subject == o.Subject && s.pastCrashes(c) > MinBlips }
 	switch {
 	case o.Stack == "":
 		return s.endingInCluster(o)
@@ -54,6 +56,8 @@ func (s *Assessment) EndingOf(o Origin) Ending {
 		return Removed
 	case s.lacksEvidence(o, &stack):
 		return Unknown
+	case slices.ContainsFunc(s.concerns, hasLooped):
+		return MayRelapse
 	case o.Kind == api.ConcernService && stack.hasLostSite():
 		return Removed
 	case slices.ContainsFunc(s.concerns, isDown):
@@ -86,7 +90,7 @@ func (s *Assessment) lacksEvidence(o Origin, stack *stackState) bool {
 	hasErrors := !stack.LastErrors.IsZero() && s.now.Wall.Sub(stack.LastErrors) < ErrorMemory
 	hasFailingSite := slices.ContainsFunc(stack.Sites, func(site state.Site) bool { return site.Grade == state.SiteFailing })
 	isStillDown := slices.ContainsFunc(s.concerns, func(c api.Concern) bool {
-		return c.Subject == o.Subject && (c.Severity == api.SeverityCritical || s.pastCrashes(c) > MinBlips)
+		return c.Subject == o.Subject && c.Severity == api.SeverityCritical
 	})
 	isUnproven := stack.isDeploying() || stack.isStarting() || isStopped(s.service(o.Subject))
 	switch {
@@ -113,8 +117,8 @@ func (s *Assessment) pastCrashes(c api.Concern) (crashes int) {
 			continue
 		}
 		uptime := s.now.Wall.Sub(startOf(&svc.Tasks[i]))
-		isFresh := uptime < MinClearFor || r.Failures > MinBlips && uptime < MaxGap
-		isOfOtherContainer := r.Reason.Cause.Code == state.CauseJoined || uptime > converge.StreakEnds ||
+		isFresh := r.Failures > MinBlips && uptime < MaxGap
+		isOfOtherContainer := r.Reason.Cause.Code == state.CauseJoined || uptime > converge.StreakEnds+MaxGap ||
 			r.Failures < converge.CrashLoopFailures
 		if isFresh || isOfOtherContainer {
 			return 0
