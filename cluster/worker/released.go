@@ -13,7 +13,7 @@ import (
 
 // This file has the released names of what internal packages define.
 
-// The interfaces of a container runtime, and their types.
+// Runtime and the types below describe a container runtime.
 type (
 	Runtime           = runtime.Runtime
 	Inspector         = runtime.Inspector
@@ -96,7 +96,7 @@ func ScratchImage(ctx context.Context, images Images) (Image, error) {
 // OpenReal opens a path that must have no symbolic link.
 func OpenReal(path string) (*os.File, error) { return runtime.OpenReal(path) }
 
-// Optional extensions of a [Network], and the description of the node's ingress proxy.
+// Balancer and Firewall are optional extensions of a [Network]. Proxy describes the node's ingress proxy.
 type (
 	Balancer = reach.Balancer
 	Firewall = reach.Firewall
@@ -109,7 +109,7 @@ const (
 	ReasonPolicyFailed = reach.ReasonPolicyFailed
 )
 
-// What a task's actions call, and the types of those calls.
+// DataCheck and the types below are what a task's actions call.
 type (
 	DataCheck      = taskrun.DataCheck
 	DataKeeper     = taskrun.DataKeeper

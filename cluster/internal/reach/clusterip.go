@@ -1,13 +1,14 @@
 package reach
 
 import (
+	"net/netip"
+	"slices"
+
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"net/netip"
-	"slices"
 )
 
 // This file builds the virtual IPs and DNS records of Kubernetes Services.

@@ -2,11 +2,12 @@ package reach
 
 import (
 	"fmt"
+	"net/netip"
+	"testing"
+
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"net/netip"
-	"testing"
 )
 
 // The proxy passes the firewall, so it serves only the clients that may reach every destination, even one without tasks.

@@ -1,12 +1,13 @@
 package reach
 
 import (
-	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"net/netip"
 	"reflect"
 	"slices"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 )
 
 // exposureGrace is how long other nodes can still reach a task's port after its published port or route has left it.

@@ -1,13 +1,14 @@
 package reach
 
 import (
-	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"net/netip"
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func TestWithdrawnPortStaysExposed(t *testing.T) {

@@ -1,13 +1,14 @@
 package reach
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"slices"
-	"strings"
 )
 
 // This file builds the DNS records and the port translations of frontends.

@@ -5,16 +5,17 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
+
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"net/netip"
-	"reflect"
-	"slices"
-	"strings"
 )
 
 // This file chooses IPv6 addresses. They are derived from the IPv4 addresses, so all nodes agree without allocation.

@@ -1,16 +1,17 @@
 package reach
 
 import (
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"net/netip"
-	"slices"
-	"strconv"
-	"strings"
 )
 
 // discovery returns the records and virtual IPs for all services on this node's networks.

@@ -1,12 +1,13 @@
 package reach
 
 import (
-	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"iter"
 	"maps"
 	"net/netip"
 	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // peersOf lists the other nodes, with their subnets of this node's networks. It includes nodes that gossip has lost,

@@ -1,9 +1,10 @@
 package reach
 
 import (
-	"github.com/gitopsd/gitopsd/reconcile/state"
 	"net/netip"
 	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 func TestPublicMeshAddressWaitsForAllNodes(t *testing.T) {

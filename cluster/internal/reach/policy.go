@@ -2,15 +2,16 @@ package reach
 
 import (
 	"context"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"maps"
-	"net/netip"
-	"reflect"
-	"slices"
 )
 
 // ReasonPolicyFailed is the reason ID for network policy that a node could not install.

@@ -1,10 +1,11 @@
 package reach
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/cluster/network/names"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"slices"
 )
 
 // servicePorts returns the ports for a service's SRV records: named ones, then published ones.

@@ -2,11 +2,12 @@ package taskrun
 
 import (
 	"context"
+	"net/netip"
+	"time"
+
 	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"net/netip"
-	"time"
 )
 
 const (

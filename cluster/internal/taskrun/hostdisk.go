@@ -3,15 +3,17 @@ package taskrun
 import (
 	"context"
 	"fmt"
-	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
-	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/sync/manifest"
-	"github.com/google/renameio/v2"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/google/renameio/v2"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // AwaitDisk fails while the file system that a host path was last on is not mounted, and no new file is in its place.

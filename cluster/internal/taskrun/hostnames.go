@@ -1,5 +1,6 @@
 package taskrun
 
+// The markers of the part of /etc/hosts that the worker maintains.
 const (
 	HostNamesBegin = "\n# Services of this stack on this node, kept up to date by gitopsd\n"
 	HostNamesEnd   = "# End of services\n"

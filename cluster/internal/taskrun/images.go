@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/singleflight"
+
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"golang.org/x/sync/singleflight"
-	"strings"
-	"sync"
 )
 
 // Pull pulls the images of the task. A tag without a digest is resolved now, once.

@@ -2,11 +2,12 @@ package taskrun
 
 import (
 	"errors"
-	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // late has a lease for each task, and nobody who ends it before a time.

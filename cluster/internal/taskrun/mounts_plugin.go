@@ -5,12 +5,13 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/volumeplugin"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/volumeplugin"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file mounts volumes through plugins. Each mount request has an empty file, ID.DRIVER.VOLUME, that is written

@@ -3,12 +3,14 @@ package taskrun
 import (
 	"errors"
 	"fmt"
-	"github.com/gitopsd/gitopsd/sync/manifest"
-	"golang.org/x/sys/unix"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file prepares scratch volumes, and gives containers that are not root access to volumes.

@@ -4,14 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/cluster/volume"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 	"net"
 	"os"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
+	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // resolveVolume resolves a named volume to its directory, or to what its driver options name.

@@ -2,10 +2,11 @@ package taskrun
 
 import (
 	"errors"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // minPodGrace is the time that a container of a pod gets after the stop signal, even if the grace period is used up.

@@ -1,9 +1,10 @@
 package taskrun
 
 import (
+	"testing"
+
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"testing"
 )
 
 func TestTemplatesOfATask(t *testing.T) {
