@@ -13,35 +13,62 @@ import (
 
 // This file has the released names of what internal packages define.
 
-// Runtime and the types below describe a container runtime.
+// The interfaces of a container runtime, and their types.
 type (
-	Runtime           = runtime.Runtime
-	Inspector         = runtime.Inspector
-	Images            = runtime.Images
-	Peers             = runtime.Peers
-	ImageStore        = runtime.ImageStore
-	UserResolver      = runtime.UserResolver
-	LayerSizer        = runtime.LayerSizer
-	LayerKeeper       = runtime.LayerKeeper
-	Signaler          = runtime.Signaler
-	Stopper           = runtime.Stopper
-	CounterReader     = runtime.CounterReader
-	Image             = runtime.Image
-	ImageConfig       = runtime.ImageConfig
-	StoredImage       = runtime.StoredImage
-	ContainerSpec     = runtime.ContainerSpec
-	HostMount         = runtime.HostMount
-	FileSystem        = runtime.FileSystem
-	Phase             = runtime.Phase
-	Container         = runtime.Container
-	Event             = runtime.Event
-	EventKind         = runtime.EventKind
-	ExecRequest       = runtime.ExecRequest
-	Stats             = runtime.Stats
-	Origin            = runtime.Origin
-	Counters          = runtime.Counters
+	// Runtime runs containers on this node.
+	Runtime = runtime.Runtime
+	// Inspector inspects running containers and changes them in place.
+	Inspector = runtime.Inspector
+	// Images provides images on this node.
+	Images = runtime.Images
+	// Peers provides images from the other nodes.
+	Peers = runtime.Peers
+	// ImageStore lists and removes the images of this node.
+	ImageStore = runtime.ImageStore
+	// UserResolver is an optional interface of a [Runtime].
+	UserResolver = runtime.UserResolver
+	// LayerSizer is an optional interface of a [Runtime].
+	LayerSizer = runtime.LayerSizer
+	// LayerKeeper is an optional interface of a [Runtime] that honors [ContainerSpec.Layer].
+	LayerKeeper = runtime.LayerKeeper
+	// Signaler is an optional interface of a [Runtime].
+	Signaler = runtime.Signaler
+	// Stopper is the part of a container runtime that [StopAll] uses.
+	Stopper = runtime.Stopper
+	// CounterReader is an optional interface of an [Inspector].
+	CounterReader = runtime.CounterReader
+	// Image is an image on this node.
+	Image = runtime.Image
+	// ImageConfig is the part of an image's configuration that decides how its containers run.
+	ImageConfig = runtime.ImageConfig
+	// StoredImage is one digest with all its names.
+	StoredImage = runtime.StoredImage
+	// ContainerSpec is everything needed to create a container.
+	ContainerSpec = runtime.ContainerSpec
+	// HostMount is one mount of a container with its source on the host.
+	HostMount = runtime.HostMount
+	// FileSystem is the storage of a volume with its own type.
+	FileSystem = runtime.FileSystem
+	// Phase is the lifecycle phase of a container.
+	Phase = runtime.Phase
+	// Container is a container as the runtime sees it now.
+	Container = runtime.Container
+	// Event signals that a container may have changed.
+	Event = runtime.Event
+	// EventKind is what happened to a container.
+	EventKind = runtime.EventKind
+	// ExecRequest is a command to run in a container.
+	ExecRequest = runtime.ExecRequest
+	// Stats is the resource usage of a container.
+	Stats = runtime.Stats
+	// Origin says what started a process in a container.
+	Origin = runtime.Origin
+	// Counters is the resource usage of one container.
+	Counters = runtime.Counters
+	// InterfaceCounters is the traffic of one interface in a container's network namespace.
 	InterfaceCounters = runtime.InterfaceCounters
-	DiskCounters      = runtime.DiskCounters
+	// DiskCounters is a container's I/O on one block device.
+	DiskCounters = runtime.DiskCounters
 )
 
 // The phases of a container, the kinds of events, and the origins of a process.
@@ -96,11 +123,14 @@ func ScratchImage(ctx context.Context, images Images) (Image, error) {
 // OpenReal opens a path that must have no symbolic link.
 func OpenReal(path string) (*os.File, error) { return runtime.OpenReal(path) }
 
-// Balancer and Firewall are optional extensions of a [Network]. Proxy describes the node's ingress proxy.
+// The types of reachability.
 type (
+	// Balancer is an optional extension of [Network] for virtual IPs and the routing mesh.
 	Balancer = reach.Balancer
+	// Firewall is an optional extension of [Network] that enforces network policy.
 	Firewall = reach.Firewall
-	Proxy    = reach.Proxy
+	// Proxy describes the internal routes that this node's ingress proxy is ready to serve.
+	Proxy = reach.Proxy
 )
 
 // The reasons for parts of the network that a node could not configure.
@@ -109,16 +139,24 @@ const (
 	ReasonPolicyFailed = reach.ReasonPolicyFailed
 )
 
-// DataCheck and the types below are what a task's actions call.
+// What a task's actions call, and the types of those calls.
 type (
-	DataCheck      = taskrun.DataCheck
-	DataKeeper     = taskrun.DataKeeper
-	DockerAPI      = taskrun.DockerAPI
+	// DataCheck returns an error if a task would start without the data that its volumes have had.
+	DataCheck = taskrun.DataCheck
+	// DataKeeper keeps copies of the data that tasks change, and of the data that the worker would delete.
+	DataKeeper = taskrun.DataKeeper
+	// DockerAPI is the read-only Docker API.
+	DockerAPI = taskrun.DockerAPI
+	// IdentityWriter writes the identity tokens of a container into its [Host.IdentityDir].
 	IdentityWriter = taskrun.IdentityWriter
-	ImageGate      = taskrun.ImageGate
-	GatedImage     = taskrun.GatedImage
-	Refusal        = taskrun.Refusal
-	Session        = taskrun.Session
+	// ImageGate decides which images may start on this node.
+	ImageGate = taskrun.ImageGate
+	// GatedImage is the exact image that a stack is about to start.
+	GatedImage = taskrun.GatedImage
+	// Refusal is why an image may not start.
+	Refusal = taskrun.Refusal
+	// Session is an operator's command.
+	Session = taskrun.Session
 )
 
 // The reasons of failed actions, and of the calls that a task is waiting for.
