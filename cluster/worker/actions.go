@@ -24,7 +24,7 @@ func (w *Worker) startAction(
 	}
 	m.Busy = true
 	j := taskrun.Job{
-		Host: w.host, Action: action, Images: maps.Clone(m.images), Nets: maps.Clone(w.networks),
+		Host: &w.host, Action: action, Images: maps.Clone(m.images), Nets: maps.Clone(w.networks),
 		NetworkErrs: w.networkErrors, View: view,
 	}
 	if m.hostNames != nil {

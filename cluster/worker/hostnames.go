@@ -28,7 +28,7 @@ func (w *Worker) updateHostNames(assigned []converge.Assignment, byTask map[stri
 			continue
 		}
 		m.hostNames = &lines
-		j := taskrun.Job{Host: w.host, Task: *a}
+		j := taskrun.Job{Host: &w.host, Task: *a}
 		if err := replaceHostNames(filepath.Join(j.TaskDir(), "etc", "hosts"), lines); err != nil {
 			w.log.Warn("failed to update /etc/hosts", "task", a.ID, "err", err)
 		}

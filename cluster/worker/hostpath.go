@@ -25,7 +25,7 @@ func (w *Worker) ResolveReadableHostPath(source, stack, service, path string) (s
 // jobOf returns a job that can check the mounts of a service.
 func (w *Worker) jobOf(source, stack, service string) *taskrun.Job {
 	view := w.cfg.Log.View()
-	j := taskrun.Job{Host: w.host, Source: source, Stack: manifest.Stack{Name: stack}}
+	j := taskrun.Job{Host: &w.host, Source: source, Stack: manifest.Stack{Name: stack}}
 	j.Task.Task = state.Task{Stack: stack, Service: service}
 	j.Task.Spec.Name = service
 	svc, _ := view.Services.Get(j.Task.Key())
@@ -40,7 +40,7 @@ func (w *Worker) jobOf(source, stack, service string) *taskrun.Job {
 
 // CheckHostPaths returns why a task with a spec would wait for the disk of a host path, or for a read-only one.
 func (w *Worker) CheckHostPaths(spec *manifest.Service) error {
-	j := taskrun.Job{Host: w.host}
+	j := taskrun.Job{Host: &w.host}
 	for i := range spec.Containers {
 		for _, m := range spec.Containers[i].Mounts {
 			if m.Kind != manifest.MountBind {

@@ -35,7 +35,7 @@ func (w *Worker) Prefetch(ctx context.Context, view *state.View, id string) erro
 	spec, _ := view.Specs.Get(task.Value.Spec)
 	report, _ := view.Reports.Get(id)
 	j := taskrun.Job{
-		Host: w.host, Task: converge.Assignment{Task: task.Value, Spec: spec.Value.Service},
+		Host: &w.host, Task: converge.Assignment{Task: task.Value, Spec: spec.Value.Service},
 		Digests: report.Value.Images,
 	}
 	return j.Pull(ctx).Err

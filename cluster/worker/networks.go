@@ -132,7 +132,7 @@ func (w *Worker) checkLinks(ctx context.Context, view *state.View) {
 		if m == nil || m.Busy || a.Desired != state.DesiredRun || !w.lastReports[a.ID].Running() || a.Spec.NetworkMode != "" {
 			continue
 		}
-		j := taskrun.Job{Host: w.host, Task: a}
+		j := taskrun.Job{Host: &w.host, Task: a}
 		e, err := j.Endpoint()
 		problem := ""
 		if err == nil {

@@ -92,7 +92,7 @@ func TestTaskSaysWhyItsNetworkWasRefused(t *testing.T) {
 	task.Spec = manifest.Service{Networks: []manifest.Attachment{{Network: "shop_default"}}}
 	attach := func() error {
 		w.ensureNetworks(t.Context(), log.View(), []converge.Assignment{task})
-		j := taskrun.Job{Host: w.host, Task: task, Nets: w.networks, NetworkErrs: w.networkErrors}
+		j := taskrun.Job{Host: &w.host, Task: task, Nets: w.networks, NetworkErrs: w.networkErrors}
 		_, err := j.AttachNetworks(t.Context())
 		return err
 	}

@@ -130,7 +130,7 @@ func isolate(spec manifest.Service) manifest.Service {
 
 // RemoveSandbox kills and deletes a sandbox if it exists. Its data root is left to the caller.
 func (w *Worker) RemoveSandbox(ctx context.Context, name string) error {
-	j := taskrun.Job{Host: w.host, Action: converge.Action{Task: sandboxPrefix + name}}
+	j := taskrun.Job{Host: &w.host, Action: converge.Action{Task: sandboxPrefix + name}}
 	c, err := w.host.Container(ctx, j.Action.Task, "")
 	if err == nil {
 		j.Action.Containers = []string{c.ID}

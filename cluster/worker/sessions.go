@@ -140,7 +140,7 @@ func (w *Worker) commandOf(s *taskrun.ActiveSession) console.Command {
 	view := w.cfg.Log.View()
 	task, _ := view.Tasks.Get(s.Task)
 	service := task.Value.Service
-	j := taskrun.Job{Host: w.host, Task: converge.Assignment{Task: task.Value, Spec: *view.ServiceSpec(task.Value.Spec)}}
+	j := taskrun.Job{Host: &w.host, Task: converge.Assignment{Task: task.Value, Spec: *view.ServiceSpec(task.Value.Spec)}}
 	cmd := console.Command{
 		ID: s.ID, Task: s.Task, Service: service, Container: cmp.Or(s.Container, taskrun.ContainerID(s.Task, service, service, 1)),
 		LogDir: w.host.LogDir(s.ID, service), Grace: j.StopGrace(), TTY: s.TTY, HasInput: s.Stdin != nil && !s.Detach,

@@ -22,7 +22,7 @@ type Worker struct {
 	cfg    Config
 	log    *slog.Logger
 	events chan func() // run in order by the loop
-	host   *taskrun.Host
+	host   taskrun.Host
 	// observingSince is when the oldest unanswered observation of the containers started, or nil if the last one
 	// succeeded.
 	observingSince atomic.Pointer[time.Time]
@@ -82,7 +82,7 @@ func New(cfg Config) *Worker {
 		touched: map[string]bool{}, memoryKills: map[string]*memoryKills{},
 		volumes: volumeState{removing: map[string]bool{}, retryAt: map[string]time.Time{}},
 	}
-	w.host = taskrun.NewHost(w.hostConfig())
+	w.host.Configure(w.hostConfig())
 	return w
 }
 

@@ -6,6 +6,7 @@
 package taskrun
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net/netip"
@@ -94,10 +95,16 @@ type Host struct {
 
 // NewHost returns a host that remembers nothing yet.
 func NewHost(cfg Config) *Host {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	return &Host{cfg: cfg, log: cfg.Logger, WorkCopies: workcopy.Store{Dir: workcopy.Dir(cfg.DataRoot)}}
+	h := &Host{}
+	h.Configure(cfg)
+	return h
+}
+
+// Configure prepares a zero Host for its first job.
+func (h *Host) Configure(cfg Config) {
+	h.cfg = cfg
+	h.log = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	h.WorkCopies.Dir = workcopy.Dir(cfg.DataRoot)
 }
 
 func (h *Host) routingView(v *state.View) *state.View {
