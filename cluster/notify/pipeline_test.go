@@ -232,6 +232,24 @@ func TestQuickCrashes(t *testing.T) {
 	}
 }
 
+func TestCrashJustAfterADeploymentIsNotItsOutcome(t *testing.T) {
+	c, r := sim.NewCluster(1, 1, t.TempDir()), receiver{to: api.NotifySettings{Severity: api.NotifySeverityWarning}}
+	if err := c.Push(t.Context(), homeServer("1"), "", ""); err != nil {
+		t.Fatal(err)
+	}
+	for shop := (state.Entry[state.Stack]{}); shop.Value.Outcome.Kind == ""; shop, _ = c.Frame().View.Stacks.Get("shop") {
+		c.Run(100 * time.Millisecond)
+	}
+	c.Run(time.Second)
+	c.Crash("shop/app")
+	for range 500 {
+		c.Run(10 * time.Millisecond)
+		if sent := r.step(c.Frame().View, api.EvidenceIn(c.Frame().View, c.Now())); len(sent) > 0 {
+			t.Fatalf("sent %+v", sent)
+		}
+	}
+}
+
 func TestFailingContainerOfAReadyTaskIsSent(t *testing.T) {
 	e := shopWith("well", time.Unix(1e9, 0))
 	why := state.Reason{ID: "task.crash-loop"}

@@ -155,6 +155,7 @@ func (s *Assessment) addOutcome(a *Alert) {
 	switch {
 	case a.isOfStall:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(MaxGap)
+	case result.Applied == api.EndDeployed && a.Since.After(s.stacks[a.Stack].Outcome.Ended): // it began afterward
 	case result.Applied != "" && result.Failure != nil:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(lag)
 	}
