@@ -261,3 +261,36 @@ func TestFailingContainerOfAReadyTaskIsSent(t *testing.T) {
 		t.Errorf("sent %+v", sent)
 	}
 }
+
+func TestCrashSoonAfterARollbackIsNotItsOutcome(t *testing.T) {
+	c, r := sim.NewCluster(1, 1, t.TempDir()), receiver{to: api.NotifySettings{Severity: api.NotifySeverityWarning}}
+	watch := func(d time.Duration) (titles []string) {
+		for end := c.Now().Add(d); c.Now().Before(end); c.Run(20 * time.Millisecond) {
+			for _, n := range r.step(c.Frame().View, api.EvidenceIn(c.Frame().View, c.Now())) {
+				titles = append(titles, n.Title)
+			}
+		}
+		return titles
+	}
+	if err := c.Push(t.Context(), homeServer("1"), "", ""); err != nil {
+		t.Fatal(err)
+	}
+	c.Run(4 * time.Minute)
+	bumped := homeServer("1")
+	bumped["shop/compose.yaml"] = strings.Replace(bumped["shop/compose.yaml"], "good:1", "good:2", 1)
+	if err := c.Push(t.Context(), bumped, "", ""); err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for range 2 { // while the new version is being watched
+		got = append(got, watch(3*time.Second)...)
+		c.Crash("shop/app")
+	}
+	if got = append(got, watch(40*time.Second)...); len(got) != 1 || !strings.Contains(got[0], "rolled back") {
+		t.Fatalf("the failed update sent %q", got)
+	}
+	c.Crash("shop/app")
+	if got := watch(10 * time.Second); len(got) > 0 {
+		t.Errorf("one more crash sent %q", got)
+	}
+}

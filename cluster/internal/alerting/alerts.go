@@ -152,10 +152,14 @@ func (s *Assessment) addOutcome(a *Alert) {
 	result := s.stacks[a.Stack].verdict
 	stored, _ := s.view.Stacks.Get(a.Stack)
 	a.isOfStall = result.Applied == api.EndStalled
+	ended := s.stacks[a.Stack].Outcome.Ended
+	if result.Applied != api.EndDeployed { // the failure may be reported just after the decision
+		ended = ended.Add(lag)
+	}
 	switch {
 	case a.isOfStall:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(MaxGap)
-	case result.Applied == api.EndDeployed && a.Since.After(s.stacks[a.Stack].Outcome.Ended): // it began afterward
+	case a.Since.After(ended): // it began afterward
 	case result.Applied != "" && result.Failure != nil:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(lag)
 	}
