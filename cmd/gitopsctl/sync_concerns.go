@@ -95,10 +95,12 @@ func areFailuresStarting(st api.Status, stacks []string) bool {
 // isStartingAfterLoss reports whether a task is at any step between its node's reboot and its readiness, and has met no
 // obstacle.
 func isStartingAfterLoss(t reconcile.TaskStatus) bool {
-	const reasonLost, reasonOrder = "task.lost", "task.order"
+	const reasonLost, reasonOrder, reasonUnready = "task.lost", "task.order", "task.unready"
 	r := t.Report
 	wasLost := r.Reason.ID == reasonLost || r.Ended.ID == reasonLost
-	hasObstacle := r.Reason.ID != "" && r.Reason.ID != reasonOrder && !r.Reason.Is(state.ClassWaiting)
+	awaitsFirstProbe := r.Reason.ID == reasonUnready && r.Health == state.HealthStarting
+	isWaiting := r.Reason.ID == reasonOrder || r.Reason.Is(state.ClassWaiting) || awaitsFirstProbe
+	hasObstacle := r.Reason.ID != "" && !isWaiting
 	return wasLost && !hasObstacle && !r.Ready() && t.Desired == state.DesiredRun
 }
 

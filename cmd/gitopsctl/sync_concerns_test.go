@@ -11,6 +11,7 @@ import (
 
 func TestEachStepAfterARebootCountsAsStarting(t *testing.T) {
 	lost := state.Reason{ID: converge.ReasonLost}
+	unready := state.Reason{ID: converge.ReasonUnready}
 	for name, test := range map[string]struct {
 		report state.Report
 		want   bool
@@ -19,6 +20,8 @@ func TestEachStepAfterARebootCountsAsStarting(t *testing.T) {
 		"created":    {state.Report{Phase: state.PhaseCreated, Ended: lost}, true},
 		"ordered":    {state.Report{Phase: state.PhaseWaiting, Ended: lost, Reason: state.Reason{ID: converge.ReasonOrder}}, true},
 		"starting":   {state.Report{Phase: state.PhaseRunning, Health: state.HealthStarting, Ended: lost}, true},
+		"probed":     {state.Report{Phase: state.PhaseRunning, Health: state.HealthStarting, Ended: lost, Reason: unready}, true},
+		"was ready":  {state.Report{Phase: state.PhaseRunning, Health: state.HealthUnready, Ended: lost, Reason: unready}, false},
 		"no data":    {state.Report{Phase: state.PhaseWaiting, Ended: lost, Reason: state.Reason{ID: "data.missing"}}, false},
 		"crashed":    {state.Report{Phase: state.PhaseWaiting, Ended: state.Reason{ID: converge.ReasonExit}}, false},
 	} {
