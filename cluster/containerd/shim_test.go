@@ -193,7 +193,7 @@ func TestContainersOfOneShim(t *testing.T) {
 	start("five")
 	n.must(syscall.Kill(parent("five"), syscall.SIGKILL))
 	for _, id := range []string{"four", "five"} {
-		n.until(id+" to be told as gone", func() bool { c := n.get(id); return c.Phase == runtime.Exited || c.Phase == runtime.Lost })
+		n.until(id+" to be reported as ended", func() bool { c := n.get(id); return c.Phase == runtime.Exited || c.Phase == runtime.Lost })
 		n.must(n.Remove(n.ctx, id))
 	}
 	start("six")
