@@ -63,8 +63,10 @@ func (r *receiver) play(t *testing.T, story string) string {
 func TestWhatAPhoneGetsByDefault(t *testing.T) {
 	const errors = "shop.test: shop/web answers with errors"
 	for name, c := range map[string]struct{ story, want string }{
-		"one crash":         {"exited:2s well:5m", ""},
-		"slow wake":         {"errors:76s well:5m", ""},
+		"one crash": {"exited:2s well:5m", ""},
+		"slow wake": {"errors:76s well:5m", ""},
+		"missing image": {"unpulled:2m well:2m",
+			"1m30s shop/web cannot finish its update; 3m0s Resolved after 2m (was: shop/web cannot finish its update)"},
 		"outage":            {"errors:10m well:5m", "1m30s " + errors + "; 11m0s shop/web is back after 10m"},
 		"short gaps":        {strings.Repeat("exited:80s well:20s ", 5), "1m40s shop/web is down"},
 		"two blips":         {strings.Repeat("exited:2s well:40m ", 3), ""},

@@ -99,8 +99,10 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	case c.Kind == api.ConcernService:
 		subject, p.Kind, p.Fingerprint = healthPrefix+c.Stack, kindDegraded, c.Subject+string(severity)
 		p.Time = c.Since.UTC()
-		if c.Severity != api.SeverityCritical {
+		if c.Severity == api.SeverityError {
 			p.Recovery = c.Subject + " is healthy again"
+		} else if c.Severity != api.SeverityCritical { // it may have been healthy all along, as in an update that cannot finish
+			p.Recovery = resolvedPrefix + c.Title
 		}
 	case c.Kind == api.ConcernDeployment:
 		stack, _ := v.Stacks.Get(c.Stack)

@@ -59,6 +59,11 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 			down.DependsOn = []string{"db"}
 			down.Tasks = []reconcile.TaskStatus{{Task: state.Task{Node: "n1"}}}
 			s.Services = append(s.Services, down)
+		case "unpulled":
+			updating := reconcile.ServiceStatus{Name: "web", Health: reconcile.Progressing, Desired: 1, Ready: 1, Step: state.StepUpdating}
+			updating.Reason.ID = "image.registry"
+			updating.Tasks = []reconcile.TaskStatus{{Report: state.Report{Retry: true, Reason: updating.Reason}}}
+			s.Services = append(s.Services, updating)
 		case "lost":
 			down.Name = "web"
 			down.Reason.ID = reconcile.ReasonNodeGone
