@@ -15,15 +15,14 @@ import (
 
 // This file retries the stacks that went back together with one that a revision changes, or failed through its proxy.
 
-// returningStacks returns the companions of the stacks that the revision deploys. It leaves out those that failed
-// themselves: only their own change, or a user, tries them again.
+// returningStacks returns the stacks that return with those that the revision deploys.
 func (a *acceptance) returningStacks() (names []string) {
 	for _, f := range a.in.Bundle.Found {
 		stored := a.v.Stacks.Ref(f.Name)
 		if stored == nil || stored.Value.Source != a.in.Source {
 			continue
 		}
-		companions := ties.Companions(a.v, &stored.Value)
+		companions := ties.Returning(a.v, &stored.Value)
 		if len(companions) == 0 {
 			continue
 		}
@@ -33,7 +32,7 @@ func (a *acceptance) returningStacks() (names []string) {
 		}
 	}
 	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return ties.HasFailedItself(a.v, lookup.Stack(a.v, name)) })
+	return slices.Compact(names)
 }
 
 // retryRestOfCommit deploys the returning stacks again.

@@ -71,7 +71,10 @@ func (c *Checker) mayNeed(n data.User, s *state.Stack, updated *manifest.Service
 // stopped.
 func (c *Checker) addNewcomers(s *state.Stack, now time.Time) {
 	release := c.releaseUnderWay(s)
-	if release == nil || c.hasStoppedPredecessor(s) || c.Check(s, false).Culprit != "" {
+	if release == nil || c.hasStoppedPredecessor(s) {
+		return
+	}
+	if verdict := c.Check(s, false); verdict.Culprit != "" && (verdict.IsHeld || verdict.MustReturn) {
 		return
 	}
 	for _, name := range change.Added(c.View, s, release) {

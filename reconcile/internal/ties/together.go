@@ -1,6 +1,8 @@
 package ties
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -19,9 +21,55 @@ func isUndoneBySite(v *state.View, s *state.Stack) bool {
 	return hasEnded && isUndone && isForSite
 }
 
-// Companions returns the other stacks on the networks of one that were rolled back for a site while it failed, or by the
+// Companions returns the other stacks that a retry of one deploys again.
+func Companions(v *state.View, s *state.Stack) []string {
+	return slices.Compact(slices.Sorted(slices.Values(append(undoneWith(v, s), failedWithoutSuccessor(v, s)...))))
+}
+
+// Returning returns the companions that a commit's change to a stack deploys again. It leaves out those that failed
+// themselves while they lacked nothing: only their own change, or a user, tries them again.
+func Returning(v *state.View, s *state.Stack) []string {
+	names := slices.DeleteFunc(undoneWith(v, s), func(name string) bool { return hasFailedItself(v, lookup.Stack(v, name)) })
+	return append(names, failedWithoutSuccessor(v, s)...)
+}
+
+// failedWithoutSuccessor returns the other stacks that failed in the same commit as a new service of s, and for which a
+// leaving service is kept. They may have failed only for lack of the new one: nginx exits if a name does not resolve.
+func failedWithoutSuccessor(v *state.View, s *state.Stack) (names []string) {
+	if !hasFailedNewService(v, s) {
+		return nil
+	}
+	own, _ := deployment.Latest(s)
+	for name := range v.Stacks.All() {
+		awaited := lookup.Ties(lookup.Stack(v, name)).Awaits
+		if name != s.Name && !slices.Contains(awaited, s.Name) {
+			continue
+		}
+		for _, other := range awaited {
+			last, _ := deployment.Latest(lookup.Stack(v, other))
+			if other != s.Name && last.Kind == state.RolledBack && last.Revision == own.Revision {
+				names = append(names, other)
+			}
+		}
+	}
+	return names
+}
+
+func hasFailedNewService(v *state.View, s *state.Stack) bool {
+	own, _ := deployment.Latest(s)
+	hasFailed := own.Kind == state.RolledBack || own.Kind == state.Stalled
+	if !hasFailed || own.Reason.ID == plan.ReasonTied {
+		return false
+	}
+	isNewStack := len(lookup.Release(v, s.Stable).Services) == 0
+	return isNewStack || lookup.HasService(v, s.Name, func(svc *state.Service) bool {
+		return svc.Stable == "" && deployment.HasFailed(svc)
+	})
+}
+
+// undoneWith returns the other stacks on the networks of one that were rolled back for a site while it failed, or by the
 // commit that could not change it.
-func Companions(v *state.View, s *state.Stack) (names []string) {
+func undoneWith(v *state.View, s *state.Stack) (names []string) {
 	own, _ := deployment.Latest(s)
 	hasFailed := own.Kind == state.RolledBack || own.Kind == state.Stalled
 	isWithheld := s.Wanted.Decision != state.DecisionAccepted
@@ -64,9 +112,9 @@ func UndoneFor(v *state.View, stack string) (names []string) {
 	return names
 }
 
-// HasFailedItself reports whether a stack went back because its own new task crashed or gave a wrong answer. The answer of
+// hasFailedItself reports whether a stack went back because its own new task crashed or gave a wrong answer. The answer of
 // a gateway is about its upstream.
-func HasFailedItself(v *state.View, s *state.Stack) bool {
+func hasFailedItself(v *state.View, s *state.Stack) bool {
 	last, _ := deployment.Latest(s)
 	for _, e := range state.Sites.Below(v, s.Name+"/") {
 		answer := e.Value.Rejected
