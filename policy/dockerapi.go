@@ -79,7 +79,7 @@ func (e *Engine) dockerSocketKind(s manifest.Stack, service, container string) m
 	finding := Finding{
 		Rule: ruleEngineSockets, Stack: s.Name, Service: service, Container: container, HostPath: "/run/docker.sock",
 	}
-	isExempt := slices.ContainsFunc(e.opts.Source.Exemptions, func(x Exemption) bool { return x.covers(finding) })
+	isExempt := slices.ContainsFunc(e.opts.Source.Exemptions, func(x Exemption) bool { return covers(x, finding) })
 	isEnforced := weaker(e.Level(&s), e.setLevel(Baseline, &Input{Stack: s})) == Enforce
 	if e.DockerGrants().Of(s.Name) == "" && (isExempt || !isEnforced) {
 		return manifest.MountBind

@@ -20,34 +20,21 @@ const (
 	ruleEngineSockets = Baseline + "/engine-sockets"
 )
 
-// Exemption lets one stack break one rule for a time. A permanent one ends in the year 9999.
-type Exemption struct {
-	Rule    string    `json:"rule"`
-	Source  string    `json:"source,omitempty" since:"7"` // empty: the first source that had the stack; see [Input.Grantee]
-	Stack   string    `json:"stack"`
-	Service string    `json:"service,omitempty"`        // empty: all of the stack
-	Path    string    `json:"path,omitempty" since:"7"` // a host path with all below it; empty: any
-	Reason  string    `json:"reason"`
-	Until   time.Time `json:"until"` // the first instant at which it no longer counts: midnight UTC after the day that is written
-	File    string    `json:"file,omitempty"`
-	Line    int       `json:"line,omitzero"`
-}
-
-// covers reports whether the exemption is about a finding, whoever owns the stack.
-func (e Exemption) covers(f Finding) bool {
+// covers reports whether an exemption is about a finding, whoever owns the stack.
+func covers(e Exemption, f Finding) bool {
 	// Up to 0.3.0, host programs were findings of host-paths.
 	isRule := e.Rule == f.Rule || e.Rule == ruleHostPaths && f.Rule == ruleHostPrograms && e.Path == ""
 	return isRule && e.Stack == f.Stack && (e.Service == "" || e.Service == f.Service || e.Service == f.Container) &&
 		(e.Path == "" || f.HostPath != "" && manifest.IsWithin(f.HostPath, realPath(e.Path)))
 }
 
-// isFor reports whether the exemption was granted to a source. It is if either is unknown.
-func (e Exemption) isFor(source, grantee string) bool {
+// isGrantedTo reports whether an exemption was granted to a source. It is if either is unknown.
+func isGrantedTo(e Exemption, source, grantee string) bool {
 	owner := cmp.Or(e.Source, grantee)
 	return owner == "" || source == "" || owner == source
 }
 
-func (e Exemption) isAboutMounts() bool {
+func isAboutMounts(e Exemption) bool {
 	return e.Rule == ruleHostPaths || e.Rule == ruleEngineSockets
 }
 
@@ -85,7 +72,7 @@ func (d *document) exemption(item *yaml.Node) Exemption {
 			d.fail(item, "the exemption has no %q; add it, as in `%s`", need.name, need.as)
 		}
 	}
-	if e.Path != "" && !e.isAboutMounts() && !strings.HasPrefix(e.Rule, Custom+"/") && !d.failed(item.Line) {
+	if e.Path != "" && !isAboutMounts(e) && !strings.HasPrefix(e.Rule, Custom+"/") && !d.failed(item.Line) {
 		d.fail(item, "%s is not about a path; remove path, or use %s or %s", e.Rule, ruleHostPaths, ruleEngineSockets)
 	}
 	return e
@@ -97,8 +84,8 @@ func (e *Engine) exempt(f *Finding, in *Input, v *Verdict) {
 	var used, foreign *Exemption
 	for i := range e.opts.Source.Exemptions {
 		switch x := &e.opts.Source.Exemptions[i]; {
-		case !x.covers(*f):
-		case !x.isFor(in.Source, in.Grantee):
+		case !covers(*x, *f):
+		case !isGrantedTo(*x, in.Source, in.Grantee):
 			foreign = x
 		case used == nil || x.Until.After(used.Until):
 			used = x
@@ -159,7 +146,7 @@ func (e *Engine) Grants() map[string]Grant {
 	for _, x := range e.opts.Source.Exemptions {
 		g := grants[x.Stack]
 		g.FollowsOwner = g.FollowsOwner || x.Source == ""
-		if x.isAboutMounts() {
+		if isAboutMounts(x) {
 			x.Reason, x.File, x.Line = "", "", 0
 			g.Mounts = append(slices.Clip(g.Mounts), x)
 		}

@@ -21,14 +21,6 @@ type Defaults struct {
 	Pids   int64
 }
 
-// Applied is one restriction that nobody wrote. The plan lists it with the line that gives back what it takes.
-type Applied struct {
-	Service  string `json:"service"` // as written in Compose: a container of a task has its own
-	Path     string `json:"path"`    // the field, as Stack.Origin takes it
-	Value    string `json:"value"`
-	GiveBack string `json:"giveBack"` // a line in the format of the stack's files
-}
-
 // Harden returns the stack with the limits that nobody wrote, and tells all that is restricted unasked. Capabilities, seccomp and
 // AppArmor have no field of their own: the runtime applies Docker's to every container that says nothing else, so they are only told. The
 // stack given is not changed. Hardening a hardened stack changes nothing more.

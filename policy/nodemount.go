@@ -6,25 +6,11 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"time"
 
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file evaluates what only a node knows about a mount: where its links lead, and where the node keeps its data.
-
-// NodeMount is a host path that a node is about to mount.
-type NodeMount struct {
-	Stack         *manifest.Stack
-	Service       *manifest.Service
-	Source        string
-	Written, Real string // as reviewed, and without symbolic links
-	ReadOnly      bool
-	// Now decides which exemptions count. It is zero for a deployed service, which is healed after they have expired.
-	Now time.Time
-	// Resolve returns a path of the node without symbolic links.
-	Resolve func(string) string
-}
 
 // CheckMount returns an error if a mount shows one of [Options.Private], or follows a link out of its exempted path,
 // unless the stack's grant allows that. [Engine.Behind] evaluates the other links.
@@ -35,7 +21,7 @@ func (e *Engine) CheckMount(ctx context.Context, m NodeMount, g Grant) error {
 	isLimited := false
 	for _, x := range g.Mounts {
 		isOwn := x.Service == "" || x.Service == m.Service.Name || m.Service.Container(x.Service) != nil
-		if !isOwn || !x.isFor(m.Source, g.Grantee) || !m.Now.Before(x.Until) {
+		if !isOwn || !isGrantedTo(x, m.Source, g.Grantee) || !m.Now.Before(x.Until) {
 			continue
 		}
 		if x.Path == "" && x.Rule == ruleHostPaths || x.Path != "" && manifest.IsWithin(m.Real, m.Resolve(x.Path)) {

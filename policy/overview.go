@@ -9,16 +9,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Overview describes a policy for people.
-type Overview struct {
-	Level      Level            `json:"level"`
-	Sets       map[string]Level `json:"sets"` // for the stacks without an entry of their own
-	Rules      []Rule           `json:"rules"`
-	Exemptions []Exemption      `json:"exemptions"`
-	// Lifts says what would no longer be checked without the policy source. It is empty if that has no effect.
-	Lifts string `json:"lifts,omitempty"`
-}
-
 // Overview describes the policy.
 func (e *Engine) Overview() Overview {
 	o := Overview{

@@ -10,9 +10,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Level says what a finding does to a stack.
-type Level string
-
 // The levels, strictest first. The empty level means that nobody said: the enclosing scope's counts, and in the end [Enforce].
 const (
 	Enforce Level = "enforce" // a finding of severity error denies
@@ -184,14 +181,4 @@ func sortFindings(fs []Finding) {
 			cmp.Compare(a.Container, b.Container), cmp.Compare(a.Path, b.Path), cmp.Compare(a.Rule, b.Rule),
 			strings.Compare(a.Message, b.Message), strings.Compare(string(a.Severity), string(b.Severity)))
 	})
-}
-
-// Rule describes one rule. All of it comes from the annotations of its Rego file, the only place where it is written.
-type Rule struct {
-	ID     string `json:"id"`  // set/name
-	Set    string `json:"set"` // baseline, restricted or custom
-	Title  string `json:"title"`
-	Reason string `json:"reason,omitempty"` // why it is a rule
-	WayOut string `json:"wayOut,omitempty"` // what to do instead
-	File   string `json:"file,omitempty"`   // of the policy source; empty for built-in rules
 }

@@ -3,7 +3,6 @@ package policy
 import (
 	"path"
 	"regexp"
-	"slices"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -14,21 +13,6 @@ const (
 	ProgramsStop   = "stop"
 	ProgramsLearn  = "learn"
 )
-
-// ProgramRule lists the programs that a service may run.
-type ProgramRule struct {
-	Action   string   `json:"action"`
-	Programs []string `json:"programs,omitempty"` // paths, with the wildcards of [path.Match]
-}
-
-// Allows reports whether a program, named as it was passed to the kernel, is listed.
-func (r ProgramRule) Allows(program string) bool {
-	program = path.Clean(program)
-	return slices.ContainsFunc(r.Programs, func(pattern string) bool {
-		ok, _ := path.Match(pattern, program) // validated when it was read
-		return ok
-	})
-}
 
 var serviceKeyPattern = regexp.MustCompile(`^[\w.-]+/[\w.-]+$`)
 

@@ -461,14 +461,17 @@ func firstValue(t *testing.T, body io.Reader) (v any) {
 	return nil
 }
 
-// schemaName returns the name under which Go programs know a type. Package reconcile exports those of its internal
-// packages as aliases.
+// schemaName returns the name under which Go programs know a type. Several packages export those of their
+// subpackages as aliases.
 func schemaName(t reflect.Type) string {
 	if strings.HasSuffix(t.PkgPath(), "/cluster/internal/verdict") {
 		return "api." + t.Name()
 	}
 	if strings.Contains(t.PkgPath(), "/reconcile/internal/") {
 		return "reconcile." + t.Name()
+	}
+	if strings.HasSuffix(t.PkgPath(), "/policy/model") {
+		return "policy." + t.Name()
 	}
 	return t.String()
 }

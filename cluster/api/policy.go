@@ -1,7 +1,7 @@
 package api
 
 import (
-	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -22,7 +22,7 @@ var MetricExemptionExpiry = newGauge("gitopsd_policy_exemption_expiry_timestamp_
 
 // PolicyInfo is the policy that is in force.
 type PolicyInfo struct {
-	policy.Overview
+	model.Overview
 	Source   string            `json:"source,omitempty"` // empty for a directory or the default policy
 	Revision manifest.Revision `json:"revision,omitzero"`
 }
@@ -33,7 +33,7 @@ func (r Reader) VisiblePolicy(info PolicyInfo) PolicyInfo {
 		return info
 	}
 	info.Lifts = ""
-	info.Exemptions = without(info.Exemptions, func(x policy.Exemption) bool {
+	info.Exemptions = without(info.Exemptions, func(x model.Exemption) bool {
 		isForOther := x.Source != "" && r.caller.hasSources() && !r.caller.ownsSource(x.Source)
 		return isForOther || !r.caller.sees(x.Stack) && !r.caller.ownsSource(x.Source)
 	})

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -324,7 +324,7 @@ type ChartChange struct {
 // Hardening is a restriction of a stack that nobody wrote.
 type Hardening struct {
 	Stack string `json:"stack"`
-	policy.Applied
+	model.Applied
 }
 
 // DataNote says what a plan means for data on a node.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -33,10 +33,10 @@ type Config struct {
 	OpenSecret func(s state.Secret) ([]byte, error)
 	Leases     Leases // nil = no exclusive task is started
 	// Behind evaluates policy for the real path that a stack's mount resolves to on this node, as
-	// [policy.Engine.Behind] does. If it is nil, symbolic links may lead anywhere.
+	// policy.Engine.Behind does. If it is nil, symbolic links may lead anywhere.
 	Behind func(s *manifest.Stack, written, real string, readOnly bool) error
-	// CheckMount evaluates every host path, as [policy.Engine.CheckMount] does. If it is nil, all are allowed.
-	CheckMount func(policy.NodeMount) error
+	// CheckMount evaluates every host path, as policy.Engine.CheckMount does. If it is nil, all are allowed.
+	CheckMount func(model.NodeMount) error
 	killedFor  func(Container) string // nil unless ExplainKills was called
 
 	DataRoot     string // contains volumes and data paths

@@ -4,7 +4,7 @@ import (
 	"context"
 	"maps"
 
-	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -21,9 +21,9 @@ func (w *Worker) CheckImage(ctx context.Context, image GatedImage) *Refusal {
 
 // CheckSignature applies only the signature rules, which need not be in force. Unlike a scan, that needs no local copy
 // of the image. It may be called from any goroutine.
-func (w *Worker) CheckSignature(ctx context.Context, rules policy.NodeRules, image GatedImage) *Refusal {
+func (w *Worker) CheckSignature(ctx context.Context, rules model.NodeRules, image GatedImage) *Refusal {
 	gate, ok := w.host.ImageGate.(interface {
-		CheckSignature(context.Context, policy.NodeRules, GatedImage) *Refusal
+		CheckSignature(context.Context, model.NodeRules, GatedImage) *Refusal
 	})
 	if !ok || len(rules.Signatures) == 0 {
 		return nil

@@ -17,7 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -36,7 +36,7 @@ type Config struct {
 	Leases     Leases
 	OpenSecret func(state.Secret) ([]byte, error)
 	Behind     func(s *manifest.Stack, written, real string, readOnly bool) error
-	CheckMount func(policy.NodeMount) error
+	CheckMount func(model.NodeMount) error
 	// OwnView adds the node's own reports to a view while there is no leader. It is optional.
 	OwnView func(*state.View) (*state.View, <-chan struct{})
 

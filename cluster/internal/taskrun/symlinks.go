@@ -12,7 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/volume"
-	"github.com/gitopsd/gitopsd/policy"
+	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -59,7 +59,7 @@ func (j *Job) checkHostPath(written, real string, readOnly bool) error {
 	if j.cfg.CheckMount == nil {
 		return nil
 	}
-	m := policy.NodeMount{
+	m := model.NodeMount{
 		Stack: &j.Stack, Service: &j.Task.Spec, Source: team.Of(j.Source), Written: written, Real: real, ReadOnly: readOnly,
 		Resolve: func(path string) string {
 			real, _ := ResolveLinks(path) // a path that cannot be resolved is compared as it is written
