@@ -365,6 +365,7 @@ func TestEachStepMayFail(t *testing.T) {
 	for name, c := range faultCases {
 		t.Run(name, func(t *testing.T) {
 			isolate(t, func(d *disk) {
+				returnTimeout = pingInterval // this process runs no other test
 				var steps []step
 				if !t.Run("no fault", func(t *testing.T) { steps = c.run(t, d, "", "") }) {
 					return

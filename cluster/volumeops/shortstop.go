@@ -36,11 +36,12 @@ const (
 	maxCopiedAhead = 256 << 20
 	// needsCopyDir has a file for each stack during whose stop the repository has failed.
 	needsCopyDir = "backup-needs-copy"
-	// returnTimeout is how long the repository may take to answer again after a stop.
-	returnTimeout = 5 * time.Minute
-	pingTimeout   = 15 * time.Second
-	pingInterval  = time.Second
+	pingTimeout  = 15 * time.Second
+	pingInterval = time.Second
 )
+
+// returnTimeout is how long the repository may take to answer again after a stop. Tests shorten it.
+var returnTimeout = 5 * time.Minute
 
 // headStart is what a part's backup remembers between phases. A copy is not synced, so it must not outlive the agent.
 type headStart struct {
