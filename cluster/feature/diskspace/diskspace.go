@@ -30,13 +30,12 @@ type node struct {
 	feature.Host
 	Config
 	removing sync.Mutex
-	sizes    sizeCache
+	sizes    *sizeCache
 }
 
 // New returns the feature.
 func New(host feature.Host, cfg Config) feature.Feature {
-	n := &node{Host: host, Config: cfg}
-	n.sizes.walks, n.sizes.sizes = make(chan struct{}, maxWalks), map[string]measuredSize{}
+	n := &node{Host: host, Config: cfg, sizes: newSizeCache()}
 	return feature.Feature{
 		Controllers: []control.Controller{control.OnNode("image-cleanup", n.run)},
 		Routes: []api.Route{

@@ -9,7 +9,6 @@ import (
 
 // VolumeSizes returns a function that measures volumes as [api.ListVolumeSizes] does, for another feature.
 func VolumeSizes(host feature.Host) func(context.Context, api.Reader, api.StackQuery) ([]api.VolumeSize, error) {
-	n := &node{Host: host}
-	n.sizes.walks, n.sizes.sizes = make(chan struct{}, maxWalks), map[string]measuredSize{}
+	n := &node{Host: host, sizes: newSizeCache()}
 	return n.serveVolumeSizes
 }

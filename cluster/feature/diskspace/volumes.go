@@ -23,13 +23,23 @@ const (
 // sizeCache holds the recent sizes of this node's volumes, by key.
 type sizeCache struct {
 	walks chan struct{} // limits concurrent measurements
+	walk  func(ctx context.Context, dir string) (int64, error)
 	mu    sync.Mutex
-	sizes map[string]measuredSize
+	sizes map[string]*measurement
 }
 
-type measuredSize struct {
-	api.VolumeSize
-	at time.Time
+// measurement is a size that is being taken, or is recent.
+type measurement struct {
+	done chan struct{}
+	size api.VolumeSize
+}
+
+func newSizeCache() *sizeCache {
+	return &sizeCache{
+		walks: make(chan struct{}, maxWalks),
+		walk:  func(ctx context.Context, dir string) (int64, error) { return treeSize(ctx, dir, nil) },
+		sizes: map[string]*measurement{},
+	}
 }
 
 func (n *node) serveVolumeSizes(ctx context.Context, r api.Reader, q api.StackQuery) ([]api.VolumeSize, error) {
@@ -62,44 +72,64 @@ func (n *node) serveVolumeSizes(ctx context.Context, r api.Reader, q api.StackQu
 	return out, nil
 }
 
+// measureAll returns within measureTimeout, even if a file system hangs.
 func (c *sizeCache) measureAll(request context.Context, volumes []api.VolumeInfo) []api.VolumeSize {
 	// A client that leaves must not cause a partial result to be cached.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(request), measureTimeout)
 	defer cancel()
-	c.mu.Lock()
-	maps.DeleteFunc(c.sizes, func(_ string, s measuredSize) bool { return time.Since(s.at) > sizeLifetime })
-	c.mu.Unlock()
 	sizes := make([]api.VolumeSize, len(volumes))
 	var group sync.WaitGroup
 	for i, v := range volumes {
-		group.Go(func() { sizes[i] = c.measure(ctx, v) })
+		group.Go(func() { sizes[i] = c.await(ctx, v) })
 	}
 	group.Wait()
 	return sizes
 }
 
-func (c *sizeCache) measure(ctx context.Context, v api.VolumeInfo) api.VolumeSize {
+func (c *sizeCache) await(ctx context.Context, v api.VolumeInfo) api.VolumeSize {
 	c.mu.Lock()
-	cached, ok := c.sizes[v.Key]
-	c.mu.Unlock()
-	if ok {
-		return cached.VolumeSize
+	m, isKnown := c.sizes[v.Key]
+	if !isKnown {
+		m = &measurement{done: make(chan struct{}), size: timedOut(v)}
+		c.sizes[v.Key] = m
+		go c.measure(ctx, v, m)
 	}
-	size := api.VolumeSize{Key: v.Key, Error: "the measurement took more than " + measureTimeout.String()}
+	c.mu.Unlock()
+	select {
+	case <-m.done:
+		return m.size
+	case <-ctx.Done():
+		return timedOut(v)
+	}
+}
+
+func timedOut(v api.VolumeInfo) api.VolumeSize {
+	return api.VolumeSize{Key: v.Key, Error: "the measurement took more than " + measureTimeout.String()}
+}
+
+func (c *sizeCache) measure(ctx context.Context, v api.VolumeInfo, m *measurement) {
+	defer close(m.done)
+	forget := func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.sizes, v.Key)
+	}
 	select {
 	case c.walks <- struct{}{}:
-		defer func() { <-c.walks }()
 	case <-ctx.Done():
-		return size
+		forget()
+		return
 	}
+	// A walk that hangs gives up its turn too.
+	release := sync.OnceFunc(func() { <-c.walks })
+	context.AfterFunc(ctx, release)
+	defer release()
+
 	var err error
-	if size.Bytes, err = treeSize(ctx, v.Path, nil); err == nil {
-		size.Error = ""
+	if m.size.Bytes, err = c.walk(ctx, v.Path); err == nil {
+		m.size.Error = ""
 	} else if ctx.Err() == nil {
-		size.Error = "some of its files could not be read" // the cause would name a file
+		m.size.Error = "some of its files could not be read" // the cause would name a file
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.sizes[v.Key] = measuredSize{size, time.Now()}
-	return size
+	time.AfterFunc(sizeLifetime, forget)
 }
