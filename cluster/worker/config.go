@@ -47,7 +47,7 @@ type Config struct {
 	PluginDir    string // sockets of volume plugins; "" = Docker's directory
 	Domain       string // search domain of tasks, such as svc.internal
 
-	Relist time.Duration // interval of the full check for drift; 0 = 30s
+	Relist time.Duration // interval of the check for drift, and half that of the listing of containers; 0 = 30s
 	Logger *slog.Logger
 }
 

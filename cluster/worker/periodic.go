@@ -34,7 +34,6 @@ func (w *Worker) repeat(ctx context.Context, name string, interval time.Duration
 
 // checkDrift finds what other programs have changed.
 func (w *Worker) checkDrift(ctx context.Context, group *sync.WaitGroup, view *state.View) {
-	w.dirty = true
 	w.checkEdits(ctx, group, view)
 	w.checkNetwork(ctx)
 	if w.links.takeDue() || hasLAN(view, w.cfg.Node, w.networks) {
@@ -44,6 +43,7 @@ func (w *Worker) checkDrift(ctx context.Context, group *sync.WaitGroup, view *st
 }
 
 func (w *Worker) cleanUp(ctx context.Context, group *sync.WaitGroup, view *state.View) {
+	w.dirty = true // exits have events, and a listing wakes every shim
 	w.removeOldLogs(view)
 	w.removeStaleContent()
 	w.forgetAbandoned(view)
