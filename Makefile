@@ -90,7 +90,7 @@ unit: check ## run the quick tests; needs no root and installs nothing
 
 test: check ## run the package tests and, as root, one real deployment
 	@.ci/deps --optional
-	@GO=$(GO) .ci/test -timeout 9m -p $$((1 + $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
+	@GO=$(GO) GOGC=400 .ci/test -timeout 9m -p $$((1 + $$(getconf _NPROCESSORS_ONLN))) $(TESTFLAGS) \
 		$$($(GO) list ./... | grep -v -E -e '$(whole)' $(patsubst %,-e '/gitopsd/%$$',$(sim) $(as-root) $(EXCEPT))) \
 		+ $(call test-dirs,-short,$(as-root)) \
 		+ -count=1 -run '$(deployment)' $(TESTFLAGS) ./fixtures/lab
