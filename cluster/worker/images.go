@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -11,7 +12,9 @@ import (
 
 // FetchImage brings an image to this node in the same way as for a task.
 func (w *Worker) FetchImage(ctx context.Context, ref, platform, pullPolicy string) (Image, error) {
-	j := taskrun.Job{Host: taskrun.NewHost(w.hostConfig())} // with no remembered tags
+	user := runtime.Puller(ctx)
+	j := taskrun.Job{Host: taskrun.NewHost(w.hostConfig()), Source: user.Source} // with no remembered tags
+	j.Task.Stack = user.Stack
 	return j.EnsureImage(ctx, &manifest.Container{Image: ref, Platform: platform, PullPolicy: pullPolicy})
 }
 
@@ -34,9 +37,10 @@ func (w *Worker) Prefetch(ctx context.Context, view *state.View, id string) erro
 	task, _ := view.Tasks.Get(id)
 	spec, _ := view.Specs.Get(task.Value.Spec)
 	report, _ := view.Reports.Get(id)
+	stack, _ := view.Stacks.Get(task.Value.Stack)
 	j := taskrun.Job{
 		Host: &w.host, Task: converge.Assignment{Task: task.Value, Spec: spec.Value.Service},
-		Digests: report.Value.Images,
+		Source: stack.Value.Source, Digests: report.Value.Images,
 	}
 	return j.Pull(ctx).Err
 }

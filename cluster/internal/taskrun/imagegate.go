@@ -8,7 +8,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -42,7 +41,6 @@ func (j *Job) admitImages(ctx context.Context, containers []*manifest.Container)
 	if !j.HasImageGate() {
 		return out
 	}
-	ctx = runtime.PullAs(ctx, team.Scope{Source: j.Source, Stack: j.Task.Stack})
 	images := map[string]runtime.Image{}
 	maps.Copy(images, j.Images)
 	for _, c := range containers {
@@ -70,7 +68,7 @@ func (j *Job) admitImage(ctx context.Context, c *manifest.Container, img runtime
 		return nil
 	}
 	runtime.BeginCall(ctx, ReasonPulling, "checking image %s against policy", c.Image)
-	refusal := j.ImageGate.Check(runtime.PullAs(ctx, team.Scope{Source: j.Source, Stack: j.Task.Stack}), GatedImage{
+	refusal := j.ImageGate.Check(j.withLogins(ctx), GatedImage{
 		Stack: j.Task.Stack, Ref: c.Image, Digest: img.Digest, Platform: c.Platform, IsBuilt: c.IsBuilt(),
 	})
 	if refusal == nil {

@@ -16,7 +16,6 @@ import (
 
 // Pull pulls the images of the task. A tag without a digest is resolved now, once.
 func (j *Job) Pull(ctx context.Context) Result {
-	ctx = runtime.PullAs(ctx, team.Scope{Source: j.Source, Stack: j.Task.Stack})
 	out := Result{Images: map[string]runtime.Image{}}
 	for i := range j.Task.Spec.Containers {
 		c := &j.Task.Spec.Containers[i]
@@ -35,8 +34,14 @@ func (j *Job) Pull(ctx context.Context) Result {
 	return out
 }
 
+// withLogins returns a context in which registries get the logins of the task's stack.
+func (j *Job) withLogins(ctx context.Context) context.Context {
+	return runtime.PullAs(ctx, team.Scope{Source: j.Source, Stack: j.Task.Stack})
+}
+
 // EnsureImage brings the image of a container to this node.
 func (j *Job) EnsureImage(ctx context.Context, c *manifest.Container) (runtime.Image, error) {
+	ctx = j.withLogins(ctx)
 	if c.Image == manifest.ScratchImage {
 		return runtime.ScratchImage(ctx, j.cfg.Images)
 	}
