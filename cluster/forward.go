@@ -23,6 +23,13 @@ func (n *Node) leaderClient(ctx context.Context) (*api.Client, error) {
 	if !n.peers.CanForward(ctx) {
 		return nil, store.ErrNotLeader
 	}
+	return n.dialLeader()
+}
+
+func (n *Node) dialLeader() (*api.Client, error) {
+	if n.peers.IsStandalone() {
+		return nil, store.ErrNotLeader
+	}
 	id, _, ok := n.cfg.Store.Leader()
 	if !ok || id == n.cfg.ID {
 		return nil, store.ErrNoQuorum
@@ -86,9 +93,9 @@ func (n *Node) forwardOperation(ctx context.Context, op api.Operation) (api.Resu
 	return res, err
 }
 
-// forwardCommand has the leader propose a command.
+// forwardCommand has the leader propose a command of this node, which may be serving a request of another.
 func (n *Node) forwardCommand(ctx context.Context, cmd state.Command) (state.Result, error) {
-	c, err := n.leaderClient(ctx)
+	c, err := n.dialLeader()
 	if err != nil {
 		return state.Result{}, err
 	}

@@ -42,6 +42,7 @@ type world struct {
 	log    *slog.Logger
 
 	controllers []control.Controller
+	routes      func(*machine) []api.Route
 	noWorkers   bool // workers never start, so the test reports for the tasks
 	inMemory    bool // the disks: one can't stand for those of a hundred machines
 
@@ -337,7 +338,11 @@ func (m *machine) start() {
 		Node: id, Cluster: cl.ID, Runtime: idle{}, Inspector: noStats{}, Images: m.images, Network: unwired{blocked: m.w.noWorkers}, Logger: m.w.log,
 		DataRoot: record.DataRoot, RunDir: m.run, LogDir: filepath.Join(m.dir, "logs"), CgroupParent: "/test", Domain: "test",
 	})
-	server := api.NewServer(api.Config{Version: "1.0.0", Node: id, Backend: m.Node, Live: m.Node, Planner: m.Node, Peers: m.Node, Now: m.clock, Log: m.w.log})
+	served := api.Config{Version: "1.0.0", Node: id, Backend: m.Node, Live: m.Node, Planner: m.Node, Peers: m.Node, Now: m.clock, Log: m.w.log}
+	if m.w.routes != nil {
+		served.Routes = m.w.routes(m)
+	}
+	server := api.NewServer(served)
 	m.ServeBy(server.Serve)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
