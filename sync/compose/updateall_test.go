@@ -100,3 +100,29 @@ func TestUpdateImageInVariable(t *testing.T) {
 		}
 	}
 }
+
+func TestRuleWarnsOnlyAboutWhatIsMissing(t *testing.T) {
+	for settings, want := range map[string]string{
+		"imageUpdates: [{stack: shop, service: wbe, digest: true}]":   "service shop/wbe is missing",
+		"imageUpdates: [{stack: shpo, service: web, digest: true}]":   "service shpo/web is missing",
+		"imageUpdates: [{all: true, stack: shpo}]":                    "stack shpo is missing",
+		"promotions: [{from: shpo, to: shop, after: 0s}]":             "stack shpo is missing",
+		"imageUpdates: [{stack: broken, service: web, digest: true}]": "",
+		"promotions: [{from: broken, to: shop, after: 0s}]":           "",
+	} {
+		b := load(t, Options{Root: writeTree(t, map[string]string{
+			"gitops.yaml":         settings,
+			"shop/compose.yaml":   "services: {web: {image: 'web:1'}}",
+			"broken/compose.yaml": "services: {web: {image: 'web:1', volume: [a]}}",
+		})})
+		got := ""
+		for _, p := range b.Problems {
+			if p.File == "gitops.yaml" {
+				got += p.Message
+			}
+		}
+		if !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: got %q, want %q", settings, got, want)
+		}
+	}
+}

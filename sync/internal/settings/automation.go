@@ -134,14 +134,16 @@ func (s *File) checkAutomation() (faults []*diag.Fault) {
 // file of the repository.
 func (s *File) AddAutomation(b *manifest.Bundle, cluster string, read func(string) ([]byte, error)) []manifest.Problem {
 	a := &assignment{File: s, bundle: b, cluster: cluster, read: read, documents: map[string]*yaml.Node{}}
-	warn := func(key string, index int, name string) {
-		a.warnAboutRule("settings", key, index, "has no effect: %s is missing or does not render", name)
+	warn := func(key string, index int, stack, name string) {
+		isFound := slices.ContainsFunc(b.Found, func(s manifest.FoundStack) bool { return s.Name == stack })
+		if hasOwnError := isFound && a.stack(stack) == nil; !hasOwnError {
+			a.warnAboutRule("settings", key, index, "has no effect: %s is missing; correct or remove the rule", name)
+		}
 	}
 	for i, e := range s.ImageUpdates {
 		if e.All {
-			isTarget := func(s manifest.FoundStack) bool { return s.Name == e.Stack }
-			if e.Stack != "" && a.runsStack(cluster, e.Stack) && !slices.ContainsFunc(b.Found, isTarget) {
-				warn("imageUpdates", i, "stack "+e.Stack)
+			if e.Stack != "" && a.runsStack(cluster, e.Stack) && a.stack(e.Stack) == nil {
+				warn("imageUpdates", i, e.Stack, "stack "+e.Stack)
 			}
 			continue
 		}
@@ -152,7 +154,7 @@ func (s *File) AddAutomation(b *manifest.Bundle, cluster string, read func(strin
 		if _, _, c := FindContainer(b, e.Stack, e.Service); c != nil {
 			rule.Image = c.Image
 		} else {
-			warn("imageUpdates", i, "service "+e.Stack+"/"+e.Service)
+			warn("imageUpdates", i, e.Stack, "service "+e.Stack+"/"+e.Service)
 		}
 		b.Automation.ImageUpdates = append(b.Automation.ImageUpdates, rule)
 	}
@@ -164,7 +166,7 @@ func (s *File) AddAutomation(b *manifest.Bundle, cluster string, read func(strin
 		}
 		for _, name := range []string{e.From, e.To} {
 			if name != "" && a.stack(name) == nil {
-				warn("promotions", i, "stack "+name)
+				warn("promotions", i, name, "stack "+name)
 			}
 		}
 		b.Automation.Promotions = append(b.Automation.Promotions, rule)
