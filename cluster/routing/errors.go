@@ -85,7 +85,7 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 	switch {
 	case requests < enough:
 		return false
-	case 100*failed < failingPercent*requests:
+	case 100*failed < failingPercent*requests && !w.continuesFault(failed, requests):
 		w.fault, w.hasAnswered = nil, true
 		if isDeployed && 2*failed < requests {
 			w.proven = o.Started
@@ -104,6 +104,13 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 	w.fault.PathFailed = stats.PathFailed
 	w.fault.Requests, w.fault.Failed = w.fault.Requests+requests, w.fault.Failed+min(failed, requests)
 	return true
+}
+
+// continuesFault reports whether a sample is part of the current fault, although a few of its requests have worked. In
+// a small sample, that may be one request of a monitor.
+func (w *routeWatch) continuesFault(failed, requests uint64) bool {
+	isMostlyErrors := 2*failed >= requests
+	return w.fault != nil && isMostlyErrors && 100*(w.fault.Failed+failed) >= failingPercent*(w.fault.Requests+requests)
 }
 
 // errorCounter follows all routes of one node.

@@ -25,6 +25,9 @@ func TestRouteFaults(t *testing.T) {
 		"hhhhh":                               "", // long polling
 		"22222 deploying 5":                   "1 of 1, answered",
 		"22222 deploying 555 2":               "",
+		"22222 deploying 55555 55555 552 5":   "13 of 14, answered", // a monitor gets a page that works
+		"22222 deploying 55555 55555 522":     "",
+		"22222 deploying 55 552":              "",
 		"22222 deploying 22 deployed 55555":   "5 of 5, answered", // the old tasks may have given those answers
 		"deploying deployed - 22222 55555 -":  "5 of 5, answered, proven",
 		"22222 deploying deployed 22222 5555": "",
