@@ -46,7 +46,7 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 			in.Pending = in.Pending.Add(gap) // it was frozen
 		}
 	}
-	if isNewFault := wasAbsent && a.level > in.Level && in.Pending.IsZero() && !in.IsEffect; isNewFault {
+	if isNewFault := wasAbsent && in.isOutdoneBy(a) && in.Pending.IsZero() && !in.IsEffect; isNewFault {
 		in.Began = now
 	}
 	in.Absent = time.Time{}
@@ -78,7 +78,13 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 func (in incident) isChangedBy(a *alert) bool {
 	isMilder := a.level < in.Level && a.problem.Kind != kindBlocked
 	isOther := a.problem.Fingerprint != in.Sent.Fingerprint && a.problem.Kind != kindDegraded
-	return a.level > in.Level || isOther && !isMilder
+	return in.isOutdoneBy(a) || isOther && !isMilder
+}
+
+// isOutdoneBy reports whether an alert is news whatever the group window: it is worse than what was sent, or a later
+// deployment has stalled for it. The time of a message that an older release has sent is not known.
+func (in incident) isOutdoneBy(a *alert) bool {
+	return a.level > in.Level || !in.SentAt.IsZero() && a.StalledDeployment.After(in.SentAt)
 }
 
 func (in incident) inhibited(by inhibition) incident {
@@ -100,7 +106,7 @@ func (p *pass) dueTime(in *incident, a *alert, graceEnd time.Time) time.Time {
 		}
 		due = later(due, graceEnd)
 	}
-	if isGrouped := in.Sent != nil && a.level <= in.Level && !a.IsPause; isGrouped {
+	if isGrouped := in.Sent != nil && !in.isOutdoneBy(a) && !a.IsPause; isGrouped {
 		due = later(due, in.SentAt.Add(p.to.window()))
 	}
 	return due

@@ -30,6 +30,7 @@ func (r *receiver) play(t *testing.T, story string) string {
 			"stop-proxy": state.Holds.Set("edge/user", stop),
 			"start-db":   state.Holds.Set("shop/user", state.Hold{Targets: []state.HoldTarget{{Service: "other"}}}),
 			"finish":     state.Set("shop", state.Stack{Name: "shop", Outcome: state.Outcome{Ended: now}}),
+			"redeploy":   state.Set("shop", state.Stack{Name: "shop", Outcome: state.Outcome{Started: now.Add(-5 * tick), Ended: now}}),
 			"promote":    state.Set("shop/web", state.Service{Stage: 2}),
 		}[word]
 		if word == "start-db" {
@@ -80,6 +81,9 @@ func TestWhatAPhoneGetsByDefault(t *testing.T) {
 		"beside a fault":    {"db:2m db+web:2m db:6m db+web:2m", "1m30s shop/db is down; 3m30s shop/web is down; 9m0s shop/web is back after 2m; 11m30s shop/web is down"},
 		"deployment ends":   {"exited+deploying:10s finish exited:2m", "10s shop/web is down"},
 		"site stalls":       {"finish stalled+failing:20s stalled+errors:5m", "0s shop has stalled, and shop.test fails"},
+		"next one stalls": {"finish stalled+errors:1m deploying:20s redeploy stalled+errors:2m well:2m",
+			"0s " + errors + "; 1m20s " + errors + "; 4m20s shop/web is back after 2m"},
+		"retry stalls":      {"finish stalled:1m deploying:20s redeploy stalled:2m", "0s shop has stalled; 1m20s shop has stalled"},
 		"slow boot":         {"boot starting:3m exited:1m well:5m", ""},
 		"failed boot":       {"boot exited:6m", "5m0s shop/web is down"},
 		"boot loop":         {strings.Repeat("boot exited:3m ", 3), "5m0s shop/web is down"},

@@ -25,6 +25,8 @@ type Alert struct {
 	IntendedUntil time.Time
 	// OutcomeUntil is set after a failed deployment. A concern that has begun by then is its result, and is sent at once.
 	OutcomeUntil time.Time
+	// StalledDeployment is the start of the deployment that has stalled for this concern, if any.
+	StalledDeployment time.Time
 	// CanBeBlip is set for a failure that is counted, if it ends before it is sent.
 	CanBeBlip bool
 	// Site is the one that fails, if the concern is about that.
@@ -159,6 +161,9 @@ func (s *Assessment) addOutcome(a *Alert) {
 	switch {
 	case a.isOfStall:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(MaxGap)
+		if a.Reason == s.stacks[a.Stack].Outcome.Reason.ID {
+			a.StalledDeployment = stored.Value.Outcome.Started
+		}
 	case a.Since.After(ended): // it began afterward
 	case result.Applied != "" && result.Failure != nil:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(lag)
