@@ -242,3 +242,24 @@ func TestDirectoryOfTheNewNodeLacksTheSnapshotBecauseOfTheMove(t *testing.T) {
 	w.surveyEmptyDirectories()
 	w.expectText(fmt.Sprint(Notices(w.view(), w.now)), "its data has moved from n1")
 }
+
+func TestPlanOfAnotherSourceLeavesOutAWaitingMove(t *testing.T) {
+	for name, text := range placements {
+		t.Run(name, func(t *testing.T) {
+			w := newMovingWorld(t, text, nil)
+			w.pushTo("c", withTag(text, "2"), "n2", nil)
+			w.apply(state.Item{state.Set("team", state.Source{Name: "team"})})
+			in, err := scenario.Intake("team", "d", "blog\n  web web:1")
+			w.must(err)
+			plan, err := reconcile.Forecast(w.view(), in, w.now)
+			w.must(err)
+			stacks := ""
+			for _, step := range plan.Steps {
+				stacks += step.Stack
+			}
+			if !strings.Contains(stacks, "blog") || strings.Contains(stacks, "shop") {
+				t.Errorf("the steps are for %q: %+v", stacks, plan.Steps)
+			}
+		})
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -102,9 +103,15 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
 		}
 	}
+	without := sync.OnceValue(func() []plan.Step { return simulate(before, now, nil).Steps })
+	wasRefused := func(key string, why state.Reason) bool {
+		return lookup.Service(before, key).Reason.SameAs(why) || slices.ContainsFunc(without(), func(s plan.Step) bool {
+			return s.Action == plan.ActRefuse && state.ServiceKey(s.Stack, s.Service) == key && s.Reason.SameAs(why)
+		})
+	}
 	for _, s := range d.Steps {
 		key := state.ServiceKey(s.Stack, s.Service)
-		newRefusal := s.Action == plan.ActRefuse && (changed[key] || !lookup.Service(before, key).Reason.SameAs(s.Reason))
+		newRefusal := s.Action == plan.ActRefuse && (changed[key] || !wasRefused(key, s.Reason))
 		switch {
 		case newRefusal, s.Action == plan.ActStop && s.Reason.ID == plan.ReasonPreempted:
 			steps = append(steps, s)
