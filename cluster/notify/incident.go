@@ -46,7 +46,8 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 			in.Pending = in.Pending.Add(gap) // it was frozen
 		}
 	}
-	if isNewFault := wasAbsent && in.isOutdoneBy(a) && in.Pending.IsZero() && !in.IsEffect; isNewFault {
+	isAfterDeployment := !in.SentAt.IsZero() && a.Deployment.After(in.SentAt)
+	if isNewFault := wasAbsent && (a.level > in.Level || isAfterDeployment) && in.Pending.IsZero() && !in.IsEffect; isNewFault {
 		in.Began = now
 	}
 	in.Absent = time.Time{}
@@ -62,7 +63,7 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 		in.Origin = a.origin
 		in.Level = max(in.Level, a.level)
 	}
-	if by := p.inhibitionOf(&in, a); by != notInhibited {
+	if by := p.inhibitionOf(&in, a, wasAbsent); by != notInhibited {
 		return in.inhibited(by)
 	}
 	in.Pending = cmp.Or(in.Pending, now)
@@ -81,10 +82,11 @@ func (in incident) isChangedBy(a *alert) bool {
 	return in.isOutdoneBy(a) || isOther && !isMilder
 }
 
-// isOutdoneBy reports whether an alert is news whatever the group window: it is worse than what was sent, or a later
-// deployment has stalled for it. The time of a message that an older release has sent is not known.
+// isOutdoneBy reports whether an alert is news whatever the group window: it is worse than what was sent, or it has
+// returned with a later deployment, which has stalled. The time of a message that an older release has sent is not known.
 func (in incident) isOutdoneBy(a *alert) bool {
-	return a.level > in.Level || !in.SentAt.IsZero() && a.StalledDeployment.After(in.SentAt)
+	hasReturned := !in.SentAt.IsZero() && in.Began.After(in.SentAt)
+	return a.level > in.Level || hasReturned && a.IsStall && a.Deployment.After(in.SentAt)
 }
 
 func (in incident) inhibited(by inhibition) incident {

@@ -21,7 +21,7 @@ const (
 // covers two periodic requests of a site.
 const maxEffectLag = 10 * time.Minute
 
-func (p *pass) inhibitionOf(in *incident, a *alert) (by inhibition) {
+func (p *pass) inhibitionOf(in *incident, a *alert, hasReturned bool) (by inhibition) {
 	if !p.hasReached(a.IntendedUntil) {
 		return explained
 	}
@@ -31,7 +31,9 @@ func (p *pass) inhibitionOf(in *incident, a *alert) (by inhibition) {
 		}
 		if !p.hasReached(in.Began.Add(alerting.MaxGrace)) { // a cause that comes and goes may never fire
 			by = awaitsCause
-			p.backdate(cause, in.Pending)
+			if !hasReturned { // its earlier failure had another cause
+				p.backdate(cause, in.Pending)
+			}
 		}
 	}
 	return by

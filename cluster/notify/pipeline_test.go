@@ -100,6 +100,7 @@ func TestWhatAPhoneGetsByDefault(t *testing.T) {
 		"forgotten stop":    {"stop-proxy unproxied:2h", "1h1m30s the proxy edge/proxy is stopped"},
 		"after a warning":   {"partly:6m well:30s errors+hung:2m", "1m30s shop/web is partly down; 8m0s edge/proxy does not answer"},
 		"worse after a gap": {"partly:6m well:30s web:2m well:2m", "1m30s shop/web is partly down; 8m0s shop/web is down; 9m30s shop/web is back after 2m"},
+		"reboots in turn":   {"boot starting:10s well:40s lost:80s well:2m", ""},
 		"lost node":         {"lost:5m", "1m30s node n2 is unreachable"},
 	} {
 		r := receiver{to: api.NotifySettings{Type: api.NotifyNtfy}}

@@ -25,8 +25,9 @@ type Alert struct {
 	IntendedUntil time.Time
 	// OutcomeUntil is set after a failed deployment. A concern that has begun by then is its result, and is sent at once.
 	OutcomeUntil time.Time
-	// StalledDeployment is the start of the deployment that has stalled for this concern, if any.
-	StalledDeployment time.Time
+	// Deployment is the start of the stack's last deployment, and IsStall is set if that has stalled for this concern.
+	Deployment time.Time
+	IsStall    bool
 	// CanBeBlip is set for a failure that is counted, if it ends before it is sent.
 	CanBeBlip bool
 	// Site is the one that fails, if the concern is about that.
@@ -154,6 +155,8 @@ func (s *Assessment) addOutcome(a *Alert) {
 	result := s.stacks[a.Stack].verdict
 	stored, _ := s.view.Stacks.Get(a.Stack)
 	a.isOfStall = result.Applied == api.EndStalled
+	a.Deployment = stored.Value.Outcome.Started
+	a.IsStall = a.isOfStall && a.Reason == s.stacks[a.Stack].Outcome.Reason.ID
 	ended := s.stacks[a.Stack].Outcome.Ended
 	if result.Applied != api.EndDeployed { // the failure may be reported just after the decision
 		ended = ended.Add(lag)
@@ -161,9 +164,6 @@ func (s *Assessment) addOutcome(a *Alert) {
 	switch {
 	case a.isOfStall:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(MaxGap)
-		if a.Reason == s.stacks[a.Stack].Outcome.Reason.ID {
-			a.StalledDeployment = stored.Value.Outcome.Started
-		}
 	case a.Since.After(ended): // it began afterward
 	case result.Applied != "" && result.Failure != nil:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(lag)
