@@ -101,6 +101,9 @@ func TestWhatAPhoneGetsByDefault(t *testing.T) {
 		"after a warning":   {"partly:6m well:30s errors+hung:2m", "1m30s shop/web is partly down; 8m0s edge/proxy does not answer"},
 		"worse after a gap": {"partly:6m well:30s web:2m well:2m", "1m30s shop/web is partly down; 8m0s shop/web is down; 9m30s shop/web is back after 2m"},
 		"reboots in turn":   {"boot starting:10s well:40s lost:80s well:2m", ""},
+		"revoked token":     {"unreviewed:10s unfetched+unreviewed:5m", "1m30s source home: the source could not be fetched"},
+		"forge alone":       {"unreviewed:2m", "1m30s pull requests cannot be reviewed"},
+		"shared login":      {"shared:5m", ""},
 		"lost node":         {"lost:5m", "1m30s node n2 is unreachable"},
 	} {
 		r := receiver{to: api.NotifySettings{Type: api.NotifyNtfy}}

@@ -115,6 +115,13 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 			site.Good = "200"
 			site.Answer = state.AnswerIdle
 			site.Grade = ""
+		case "unfetched":
+			e.Sources = []api.SourceStatus{{Name: "home", Trouble: &state.Reason{ID: "source.fetch", Message: "401"}}}
+		case "unreviewed":
+			why := state.Reason{ID: "forge.failed", Message: "failed to review the pull requests of source home: 401"}
+			e.Notices = append(e.Notices, api.Notice{Reason: why})
+		case "shared":
+			e.Notices = append(e.Notices, api.Notice{Reason: state.Reason{ID: "team.shared"}, Severity: api.SeverityInfo})
 		case "unproxied":
 			s.StoppedProxy = site.Proxy
 		case "typo":

@@ -60,6 +60,7 @@ var classes = []struct {
 	{"becomes another concern", hasReason(api.ReasonRoutePending, "node.agent-stopped"), silent},
 	{"failed delivery", hasReason("notify.failed"), silent},
 	{"note", isNote, silent},
+	{"advice for a setup that works", hasReason("team.shared"), silent},
 
 	{"paused rollout", hasClass(state.ClassStep), pause},
 	{"absent node", hasReason(reconcile.ReasonGone, reconcile.ReasonHeld), delayed(drainedNode)},
@@ -78,6 +79,7 @@ var classes = []struct {
 	{"certificate", hasReason("*certificate*"), urgent},
 	{"security", hasReason("image.vulnerable", "process.unlisted", "node.cloned", manifest.RuleExposed), urgent},
 
+	{"forge", hasReason("forge.failed"), delayed(unfetchedSource)},
 	{"other system", isOutside, delayed()},
 	{"hold or stall", hasKind(api.ConcernDeployment, api.ConcernSource), hold},
 }
