@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -103,9 +102,12 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
 		}
 	}
-	without := sync.OnceValue(func() []plan.Step { return simulate(before, now, nil).Steps })
+	var withoutChange []plan.Step
+	if len(nowhere) > 0 {
+		withoutChange = simulate(before, now, nil).Steps
+	}
 	wasRefused := func(key string, why state.Reason) bool {
-		return lookup.Service(before, key).Reason.SameAs(why) || slices.ContainsFunc(without(), func(s plan.Step) bool {
+		return lookup.Service(before, key).Reason.SameAs(why) || slices.ContainsFunc(withoutChange, func(s plan.Step) bool {
 			return s.Action == plan.ActRefuse && state.ServiceKey(s.Stack, s.Service) == key && s.Reason.SameAs(why)
 		})
 	}
