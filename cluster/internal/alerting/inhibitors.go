@@ -121,10 +121,10 @@ func drainedNode(s *Assessment, a *Alert) {
 	}
 }
 
-// unfetchedSource covers the forge of a source that cannot be fetched, because both usually have one server and token.
+// unfetchedSource covers a forge while a source cannot be fetched, because both usually have one server and token.
 func unfetchedSource(s *Assessment, a *Alert) {
 	for _, c := range s.concerns {
-		if c.Kind == api.ConcernSource && isOutside(&c) && strings.Contains(a.Message, c.Subject+":") {
+		if c.Kind == api.ConcernSource && isOutside(&c) {
 			a.Suspects = append(a.Suspects, c.Subject)
 		}
 	}
