@@ -96,6 +96,7 @@ type Pipeline struct {
 	*Reviewer
 	control.Leader
 	revisions    map[string]*revision   // latest reviewed revision by source
+	forgotten    map[string]int         // how often that of each source was dropped
 	accepted     map[string]*acceptance // by source
 	compared     map[string]bool        // the sources whose renderings were compared with their deployed stacks
 	watched      []Source               // last argument of Sources.Follow
@@ -123,6 +124,7 @@ func (rv *Reviewer) NewPipeline(leader control.Leader) *Pipeline {
 		Reviewer:  rv,
 		Leader:    leader,
 		revisions: map[string]*revision{},
+		forgotten: map[string]int{},
 		accepted:  map[string]*acceptance{},
 		compared:  map[string]bool{},
 	}

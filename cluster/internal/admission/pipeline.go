@@ -101,6 +101,10 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 // one; the caller should then resolve the tip again. It must not run in the decision loop.
 func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revision) error {
 	for {
+		var forgotten int
+		if err := p.Do(ctx, func() error { forgotten = p.forgotten[s.Name]; return nil }); err != nil {
+			return err
+		}
 		cached, err := p.prepare(ctx, s, rev)
 		if err != nil {
 			return err
@@ -132,7 +136,8 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 			if !ok || overtaken || !reflect.DeepEqual(settingsOf(now.Value), settingsOf(s)) {
 				return fmt.Errorf("admit source %s: %w", s.Name, control.ErrConflict)
 			}
-			if stale = p.hasOldValues(s.Name, cached) || (!s.Policy && cached.policy != p.PolicyHash()); stale {
+			wasRewritten := forgotten != p.forgotten[s.Name] // its settings may have changed and changed back
+			if stale = wasRewritten || p.hasOldValues(s.Name, cached) || (!s.Policy && cached.policy != p.PolicyHash()); stale {
 				return nil
 			}
 			updated := *cached

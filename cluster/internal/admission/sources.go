@@ -224,6 +224,7 @@ func (p *Pipeline) updateWatches() error {
 
 // Forget drops the cached revision of a source. It must run in the decision loop.
 func (p *Pipeline) Forget(source string) {
+	p.forgotten[source]++
 	delete(p.revisions, source)
 	delete(p.accepted, source)
 	p.latest.Delete(source)
