@@ -84,6 +84,7 @@ func TestWhatAPhoneGetsByDefault(t *testing.T) {
 		"next one stalls": {"finish stalled+errors:1m deploying:20s redeploy stalled+errors:2m well:2m",
 			"0s " + errors + "; 1m20s " + errors + "; 4m20s shop/web is back after 2m"},
 		"retry stalls":      {"finish stalled:1m deploying:20s redeploy stalled:2m", "0s shop has stalled; 1m20s shop has stalled"},
+		"power cut at once": {"finish well:2s boot exited:1m well:5m", ""}, // log time has stood still
 		"slow boot":         {"boot starting:3m exited:1m well:5m", ""},
 		"failed boot":       {"boot exited:6m", "5m0s shop/web is down"},
 		"boot loop":         {strings.Repeat("boot exited:3m ", 3), "5m0s shop/web is down"},

@@ -42,6 +42,10 @@ func startingNode(s *Assessment, a *Alert) {
 	for id, e := range s.view.Nodes.All() {
 		if s.now.Log.Sub(e.Value.Booted) < MaxGrace && s.mayNeedNode(a, id) {
 			a.Graces = append(a.Graces, Grace{e.Value.Booted, MaxGrace})
+			// Log time stands still during a power cut, so the last deployment may seem to have just ended.
+			if stack, _ := s.view.Stacks.Get(a.Stack); e.Value.Booted.After(stack.Value.Outcome.Ended) && !a.IsStall {
+				a.OutcomeUntil = time.Time{}
+			}
 		}
 	}
 }
