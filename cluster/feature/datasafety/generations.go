@@ -23,6 +23,8 @@ const scanInterval = periodic.Sweep - identityInterval
 type usage struct {
 	index uint64   // of the view that tasks and events are from
 	tasks []string // those that mount the volume and are reported as running
+	// unreported has the other tasks that mount it. The report of a start follows the start.
+	unreported []string
 	// events changes with each start, standby pass and backup. advancedFor is its value at the last advance.
 	events, advancedFor string
 	written             volumeid.Generation // by the last advance
@@ -37,11 +39,14 @@ func (u *usage) update(v *state.View, vol state.Volume) {
 	}
 	u.index = v.Index
 	u.tasks = nil
+	u.unreported = nil
 	u.events = ""
 	for _, task := range (workflow.Group{vol}).Tasks(v) {
 		if r, _ := v.Reports.Get(task); r.Value.Running() {
 			u.tasks = append(u.tasks, task)
 			u.events += fmt.Sprintln(task, r.Value.Attempt)
+		} else {
+			u.unreported = append(u.unreported, task)
 		}
 	}
 	if len(u.tasks) == 0 {
@@ -75,7 +80,8 @@ func (w identityWatch) trackUsage(v *state.View, vol state.Volume, e state.Entry
 		id.Problem = w.disk.Verify(vol, id)
 		return id
 	}
-	if isObserved := !u.scanned.IsZero() || len(u.tasks) == 0; isObserved && !isRunning { // a new agent knows no processes yet
+	isObserved := !u.scanned.IsZero() || len(u.tasks) == 0 // a new agent knows no processes yet
+	if justStarted, _ := w.processesOf(u.unreported); isObserved && !isRunning && len(justStarted) == 0 {
 		w.release(u, vol, id)
 	}
 	if !isRunning {

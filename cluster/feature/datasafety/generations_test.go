@@ -1,6 +1,7 @@
 package datasafety
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -152,6 +153,12 @@ func TestCopyThatNoAgentSaw(t *testing.T) {
 		"stopped first":  {func(s *site) { stopTasks(s); s.shell(copyAll + ";" + swap) }, ""},
 		"stopped later":  {func(s *site) { s.shell(copyAll); stopTasks(s); s.shell(swap) }, "was copied while"},
 		"stopped at end": {func(s *site) { s.shell(copyAll + ";" + swap); stopTasks(s) }, "was copied while"},
+		"start was not reported yet": {func(s *site) {
+			s.watch.processes = func(string) []int { return []int{os.Getpid()} }
+			s.apply(state.Item{state.Set(s.task.ID, state.Report{})})
+			s.survey()
+			s.shell(copyAll + ";" + swap)
+		}, "was copied while"},
 		"service was stopped": {func(s *site) {
 			s.watch.processes = func(string) []int { return nil }
 			s.survey()
