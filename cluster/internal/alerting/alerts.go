@@ -33,8 +33,8 @@ type Alert struct {
 	// Site is the one that fails, if the concern is about that.
 	Site string
 
-	needs     []string // keys of services
-	isOfStall bool
+	needs           []string // keys of services
+	hasStalledStack bool
 }
 
 // Assessment is what is known about a cluster at one time.
@@ -154,15 +154,15 @@ func (s *Assessment) addOutcome(a *Alert) {
 	const lag = 3 * time.Second // between a decision and the pass that sees it
 	result := s.stacks[a.Stack].verdict
 	stored, _ := s.view.Stacks.Get(a.Stack)
-	a.isOfStall = result.Applied == api.EndStalled
+	a.hasStalledStack = result.Applied == api.EndStalled
 	a.Deployment = stored.Value.Outcome.Started
-	a.IsStall = a.isOfStall && a.Reason == s.stacks[a.Stack].Outcome.Reason.ID
+	a.IsStall = a.hasStalledStack && a.Reason == s.stacks[a.Stack].Outcome.Reason.ID
 	ended := s.stacks[a.Stack].Outcome.Ended
 	if result.Applied != api.EndDeployed { // the failure may be reported just after the decision
 		ended = ended.Add(lag)
 	}
 	switch {
-	case a.isOfStall:
+	case a.hasStalledStack:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(MaxGap)
 	case a.Since.After(ended): // it began afterward
 	case result.Applied != "" && result.Failure != nil:
@@ -192,7 +192,7 @@ func (s *Assessment) declaredNeeds(c *api.Concern) (keys []string) {
 
 // addSuspects sets [Alert.Suspects]. Of two outages that need each other, the first by name stands for both.
 func (s *Assessment) addSuspects(a *Alert) {
-	if a.isOfStall {
+	if a.hasStalledStack {
 		return
 	}
 	for i := range s.Alerts {

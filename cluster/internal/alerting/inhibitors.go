@@ -88,7 +88,7 @@ func restartedDependency(s *Assessment, a *Alert) {
 func stoppedDependency(s *Assessment, a *Alert) {
 	for _, key := range append([]string{a.Subject}, a.needs...) {
 		since := s.stoppedSince(key)
-		hasStalledSince := a.isOfStall && a.OutcomeUntil.After(since)
+		hasStalledSince := a.hasStalledStack && a.OutcomeUntil.After(since)
 		if until := since.Add(commandGrace); !since.IsZero() && !hasStalledSince && until.After(a.IntendedUntil) {
 			a.IntendedUntil = until
 		}
