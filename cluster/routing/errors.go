@@ -48,6 +48,7 @@ type routeWatch struct {
 	fault               *state.RouteFault // nil while it answers
 	failingSince, wrote time.Time         // wall times
 	failed              time.Time         // wall time of the last failing sample
+	answers             uint64            // good responses since a sample last failed by itself
 
 	rise regressionWatch
 }
@@ -82,10 +83,11 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 	w.counted = stats
 	w.since = now
 	w.startedDeployed = hasEnded
+	isFailing := 100*failed >= failingPercent*requests
 	switch {
 	case requests < enough:
 		return false
-	case 100*failed < failingPercent*requests && !w.continuesFault(failed, requests):
+	case !isFailing && !w.continuesFault(failed, requests, stats.IsPathFailing):
 		w.fault, w.hasAnswered = nil, true
 		if isDeployed && 2*failed < requests {
 			w.proven = o.Started
@@ -97,20 +99,34 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 			Service: service, URL: stats.URL, Deployment: o.Started, HasAnswered: w.hasAnswered, IsProven: w.proven.Equal(o.Started),
 		}
 	}
+	w.fault.Requests += requests
+	if isFailing {
+		w.answers = 0
+	} else {
+		w.answers += requests - failed
+	}
+	if failed == 0 { // the leader sees the errors age
+		return false
+	}
 	w.failed, w.fault.Lasted = now, now.Sub(w.failingSince)
 	w.fault.IsUnavailable = 2*unavailable > failed
 	w.fault.IsOfUnprovenPaths = 2*unproven > failed
 	w.fault.Path = stats.FailedPath
 	w.fault.PathFailed = stats.PathFailed
-	w.fault.Requests, w.fault.Failed = w.fault.Requests+requests, w.fault.Failed+min(failed, requests)
+	w.fault.Failed += min(failed, requests)
 	return true
 }
 
-// continuesFault reports whether a sample is part of the current fault, although a few of its requests have worked. In
-// a small sample, that may be one request of a monitor.
-func (w *routeWatch) continuesFault(failed, requests uint64) bool {
-	isMostlyErrors := 2*failed >= requests
-	return w.fault != nil && isMostlyErrors && 100*(w.fault.Failed+failed) >= failingPercent*(w.fault.Requests+requests)
+// continuesFault reports whether a sample is part of the current fault, although some of its requests have worked. A
+// few answers for other pages, such as those of a monitor, do not show that the failed one works again.
+func (w *routeWatch) continuesFault(failed, requests uint64, isPathFailing bool) bool {
+	if w.fault == nil {
+		return false
+	}
+	hasRecovered := !isPathFailing && 2*failed < requests
+	hasFewAnswers := w.answers+requests-failed < minSample
+	isMostlyErrors := 2*(w.fault.Failed+failed) >= w.fault.Requests+requests
+	return !hasRecovered && hasFewAnswers && isMostlyErrors
 }
 
 // errorCounter follows all routes of one node.

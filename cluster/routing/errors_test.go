@@ -10,8 +10,9 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// Each word is one second. Its characters are requests: the class of their status, or h for one that hangs. The words
-// "deploying" and "deployed" set the stack's outcome, and "renamed" gives the route to another service.
+// Each word is one second. Its characters are requests: the class of their status, h for one that hangs, or m for a
+// monitor that gets another page. The words "deploying" and "deployed" set the stack's outcome, and "renamed" gives the
+// route to another service.
 func TestRouteFaults(t *testing.T) {
 	for requests, want := range map[string]string{
 		"22222 44444 33333":                   "",
@@ -25,9 +26,14 @@ func TestRouteFaults(t *testing.T) {
 		"hhhhh":                               "", // long polling
 		"22222 deploying 5":                   "1 of 1, answered",
 		"22222 deploying 555 2":               "",
-		"22222 deploying 55555 55555 552 5":   "13 of 14, answered", // a monitor gets a page that works
+		"22222 deploying 55555 55555 552 5":   "13 of 14, answered",
+		"22222 deploying 555 m":               "3 of 4, answered",
+		"22222 deploying 5 m 5 5 m 5 5m 5":    "6 of 9, answered",
+		"22222 deploying 555 m 2":             "",
+		"22222 deploying 5 m m":               "", // one page among others
+		"22222 deploying 55555 55555 mmm mm":  "", // nobody asks for that page again
 		"22222 deploying 55555 55555 522":     "",
-		"22222 deploying 55 552":              "",
+		"22222 deploying 55 552":              "4 of 5, answered",
 		"22222 deploying 22 deployed 55555":   "5 of 5, answered", // the old tasks may have given those answers
 		"deploying deployed - 22222 55555 -":  "5 of 5, answered, proven",
 		"22222 deploying deployed 22222 5555": "",
@@ -57,7 +63,13 @@ func TestRouteFaults(t *testing.T) {
 				continue
 			}
 			for _, class := range strings.Trim(word, "-") {
-				if class == 'h' {
+				if class != 'm' {
+					stats.IsPathFailing = class == '5' || class == 'h'
+				}
+				switch class {
+				case 'm':
+					class = '2'
+				case 'h':
 					class = '4'
 					stats.Unanswered++
 				}

@@ -34,6 +34,7 @@ type pathCounters struct {
 
 type failedPath struct {
 	path  string
+	slot  uint64
 	since time.Duration // uptime
 }
 
@@ -44,7 +45,7 @@ func (c *pathCounters) observe(path string, status int, isUnanswered bool) {
 	switch hasFailed := status >= http.StatusInternalServerError || isUnanswered; {
 	case hasFailed && hasWorked:
 		slot.failingSince.CompareAndSwap(0, int64(uptime()))
-		c.last.Store(&failedPath{path, time.Duration(slot.failingSince.Load())})
+		c.last.Store(&failedPath{path, hash % rememberedPaths, time.Duration(slot.failingSince.Load())})
 	case hasFailed:
 		c.unproven.Add(1)
 	case status < http.StatusBadRequest && (!hasWorked || slot.failingSince.Load() != 0):
@@ -59,5 +60,6 @@ func (c *pathCounters) addTo(r *RouteStats) {
 		shown := url.URL{Path: secretSegment.ReplaceAllString(last.path, "...")}
 		r.FailedPath = fmt.Sprintf("%.*s", maxShownPath, shown.EscapedPath())
 		r.PathFailed = uptime() - last.since
+		r.IsPathFailing = c.slots[last.slot].failingSince.Load() != 0
 	}
 }

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"hash/maphash"
 	"net/http"
 	"testing"
 )
@@ -13,5 +14,24 @@ func TestErrorsCountOnlyOnPathsThatWorked(t *testing.T) {
 	var got RouteStats
 	if c.addTo(&got); got.Unproven != 1 || got.FailedPath != "/hooks/..." {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestOnlyTheFailedPathEndsItsFailure(t *testing.T) {
+	var c pathCounters
+	other := "/"
+	for maphash.String(pathSeed, other)%rememberedPaths == maphash.String(pathSeed, "/cart")%rememberedPaths {
+		other += "a"
+	}
+	for _, step := range []struct {
+		path   string
+		status int
+		want   bool
+	}{{"/cart", 200, false}, {"/cart", 500, true}, {other, 200, true}, {"/cart", 200, false}} {
+		c.observe(step.path, step.status, false)
+		var got RouteStats
+		if c.addTo(&got); got.IsPathFailing != step.want {
+			t.Errorf("after %+v: got %+v", step, got)
+		}
 	}
 }
