@@ -79,6 +79,7 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 	isDeployed := w.startedDeployed && hasEnded
 	unavailable := stats.Unavailable - w.counted.Unavailable
 	unproven := stats.Unproven - w.counted.Unproven
+	isPathBroken := stats.FailedPath != "" && stats.Recoveries == w.counted.Recoveries
 	began := w.since
 	w.counted = stats
 	w.since = now
@@ -87,7 +88,7 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 	switch {
 	case requests < enough:
 		return false
-	case !isFailing && !w.continuesFault(failed, requests, stats.IsPathFailing):
+	case !isFailing && !w.continuesFault(failed, requests, isPathBroken):
 		w.fault, w.hasAnswered = nil, true
 		if isDeployed && 2*failed < requests {
 			w.proven = o.Started
@@ -118,15 +119,15 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 }
 
 // continuesFault reports whether a sample is part of the current fault, although some of its requests have worked. A
-// few answers for other pages, such as those of a monitor, do not show that the failed one works again.
-func (w *routeWatch) continuesFault(failed, requests uint64, isPathFailing bool) bool {
+// few answers for other pages, such as those of a monitor, do not show that a broken one works again.
+func (w *routeWatch) continuesFault(failed, requests uint64, isPathBroken bool) bool {
 	if w.fault == nil {
 		return false
 	}
-	hasRecovered := !isPathFailing && 2*failed < requests
+	percent := 100 * (w.fault.Failed + failed) / (w.fault.Requests + requests)
+	isOutlier := 2*failed >= requests && percent >= failingPercent
 	hasFewAnswers := w.answers+requests-failed < minSample
-	isMostlyErrors := 2*(w.fault.Failed+failed) >= w.fault.Requests+requests
-	return !hasRecovered && hasFewAnswers && isMostlyErrors
+	return isOutlier || isPathBroken && hasFewAnswers && percent >= 50
 }
 
 // errorCounter follows all routes of one node.

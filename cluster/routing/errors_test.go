@@ -33,7 +33,8 @@ func TestRouteFaults(t *testing.T) {
 		"22222 deploying 5 m m":               "", // one page among others
 		"22222 deploying 55555 55555 mmm mm":  "", // nobody asks for that page again
 		"22222 deploying 55555 55555 522":     "",
-		"22222 deploying 55 552":              "4 of 5, answered",
+		"22222 deploying 55 552":              "",
+		"22222 deploying 55 25":               "",                 // the page works at times
 		"22222 deploying 22 deployed 55555":   "5 of 5, answered", // the old tasks may have given those answers
 		"deploying deployed - 22222 55555 -":  "5 of 5, answered, proven",
 		"22222 deploying deployed 22222 5555": "",
@@ -45,6 +46,7 @@ func TestRouteFaults(t *testing.T) {
 		stats, o := ingress.RouteStats{Service: "s/web"}, state.Outcome{Kind: state.Deployed, Started: now}
 		w := newRouteWatch(stats, state.Entry[state.RouteFault]{}, now)
 		w.observe(stats, o, now)
+		isFailing := false
 		for word := range strings.FieldsSeq(requests) {
 			now = now.Add(time.Second)
 			switch word {
@@ -54,6 +56,7 @@ func TestRouteFaults(t *testing.T) {
 				continue
 			case "renamed":
 				former := w
+				isFailing = false
 				stats = ingress.RouteStats{Service: "s/proxy"}
 				w = newRouteWatch(stats, state.Entry[state.RouteFault]{}, now)
 				w.inherit(departure{former, now}, o, o.Started, now)
@@ -63,10 +66,15 @@ func TestRouteFaults(t *testing.T) {
 				continue
 			}
 			for _, class := range strings.Trim(word, "-") {
-				if class != 'm' {
-					stats.IsPathFailing = class == '5' || class == 'h'
-				}
 				switch class {
+				case '5':
+					stats.FailedPath = "/cart"
+					isFailing = true
+				case '2':
+					if isFailing {
+						stats.Recoveries++
+					}
+					isFailing = false
 				case 'm':
 					class = '2'
 				case 'h':

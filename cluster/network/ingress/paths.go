@@ -28,13 +28,12 @@ type pathCounters struct {
 		hash         atomic.Uint64
 		failingSince atomic.Int64 // uptime
 	}
-	unproven atomic.Uint64
-	last     atomic.Pointer[failedPath]
+	unproven, recoveries atomic.Uint64
+	last                 atomic.Pointer[failedPath]
 }
 
 type failedPath struct {
 	path  string
-	slot  uint64
 	since time.Duration // uptime
 }
 
@@ -45,10 +44,13 @@ func (c *pathCounters) observe(path string, status int, isUnanswered bool) {
 	switch hasFailed := status >= http.StatusInternalServerError || isUnanswered; {
 	case hasFailed && hasWorked:
 		slot.failingSince.CompareAndSwap(0, int64(uptime()))
-		c.last.Store(&failedPath{path, hash % rememberedPaths, time.Duration(slot.failingSince.Load())})
+		c.last.Store(&failedPath{path, time.Duration(slot.failingSince.Load())})
 	case hasFailed:
 		c.unproven.Add(1)
 	case status < http.StatusBadRequest && (!hasWorked || slot.failingSince.Load() != 0):
+		if hasWorked {
+			c.recoveries.Add(1)
+		}
 		slot.hash.Store(hash)
 		slot.failingSince.Store(0)
 	}
@@ -56,10 +58,10 @@ func (c *pathCounters) observe(path string, status int, isUnanswered bool) {
 
 func (c *pathCounters) addTo(r *RouteStats) {
 	r.Unproven = c.unproven.Load()
+	r.Recoveries = c.recoveries.Load()
 	if last := c.last.Load(); last != nil {
 		shown := url.URL{Path: secretSegment.ReplaceAllString(last.path, "...")}
 		r.FailedPath = fmt.Sprintf("%.*s", maxShownPath, shown.EscapedPath())
 		r.PathFailed = uptime() - last.since
-		r.IsPathFailing = c.slots[last.slot].failingSince.Load() != 0
 	}
 }

@@ -26,11 +26,11 @@ func TestOnlyTheFailedPathEndsItsFailure(t *testing.T) {
 	for _, step := range []struct {
 		path   string
 		status int
-		want   bool
-	}{{"/cart", 200, false}, {"/cart", 500, true}, {other, 200, true}, {"/cart", 200, false}} {
+		want   uint64
+	}{{"/cart", 200, 0}, {"/cart", 500, 0}, {other, 200, 0}, {"/cart", 200, 1}, {"/cart", 200, 1}} {
 		c.observe(step.path, step.status, false)
 		var got RouteStats
-		if c.addTo(&got); got.IsPathFailing != step.want {
+		if c.addTo(&got); got.Recoveries != step.want {
 			t.Errorf("after %+v: got %+v", step, got)
 		}
 	}

@@ -156,8 +156,8 @@ type RouteStats struct {
 	// FailedPath is the last path that failed although it had worked, and PathFailed the time since its first failure.
 	FailedPath string        `json:",omitempty"`
 	PathFailed time.Duration `json:",omitempty"`
-	// IsPathFailing is set until that path works again.
-	IsPathFailing bool `json:",omitempty"`
+	// Recoveries counts how often such a path has worked again.
+	Recoveries uint64 `json:",omitempty"`
 }
 
 // Sample counts the tries sent to one version, so that retries do not hide its errors.
