@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // adoptNetworks takes over the networks that an earlier agent left. Unwanted ones are removed once they are empty.
@@ -81,6 +82,24 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 		w.networks[id] = n
 	}
 	w.networkErrors = refused
+}
+
+// withoutEarlyCreations postpones the tasks whose network could not be created, while another task may be leaving the
+// network that is in the way. The end of that action starts the next pass.
+func (w *Worker) withoutEarlyCreations(actions []converge.Action, assigned map[string]*converge.Assignment) []converge.Action {
+	if len(w.networkErrors) == 0 {
+		return actions
+	}
+	mayDetach := slices.ContainsFunc(actions, func(a converge.Action) bool {
+		return a.Verb == converge.Remove || a.Verb == converge.Reap
+	})
+	for _, m := range w.memory {
+		mayDetach = mayDetach || m.Network && m.Busy
+	}
+	isRefused := func(at manifest.Attachment) bool { return w.networkErrors[at.Network] != nil }
+	return slices.DeleteFunc(actions, func(a converge.Action) bool {
+		return mayDetach && a.Verb == converge.Create && slices.ContainsFunc(assigned[a.Task].Spec.Networks, isRefused)
+	})
 }
 
 // checkPeerOverlap rejects a network whose subnet contains another node's address. Its bridge would take the traffic to

@@ -270,7 +270,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	w.makeReachable(ctx, w.routingView(view), assigned)
 	w.publishNetworkHealth()
 	w.forgetUnassigned(byID)
-	for _, a := range out.Actions {
+	for _, a := range w.withoutEarlyCreations(out.Actions, byID) {
 		w.startAction(ctx, group, view, byID[a.Task], a)
 	}
 	w.reportAppliedSpecs(view, assigned)
