@@ -97,7 +97,7 @@ func (w *Worker) withoutEarlyCreations(actions []converge.Action, assigned map[s
 		mayDetach = mayDetach || m.Network && m.Busy
 	}
 	isRefused := func(at manifest.Attachment) bool { return w.networkErrors[at.Network] != nil }
-	return slices.DeleteFunc(actions, func(a converge.Action) bool {
+	return slices.DeleteFunc(slices.Clone(actions), func(a converge.Action) bool {
 		return mayDetach && a.Verb == converge.Create && slices.ContainsFunc(assigned[a.Task].Spec.Networks, isRefused)
 	})
 }
