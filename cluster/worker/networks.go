@@ -46,6 +46,7 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 	}
 	// Remove first, because a new network may reuse the subnet of an old one. Removal fails while a task is attached,
 	// and the next pass retries.
+	var outdated []network.Network
 	for id, have := range w.networks {
 		e, _ := view.Networks.Get(id)
 		n, placed := w.reach.BridgeOf(id, e.Value)
@@ -54,11 +55,13 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 		}
 		if err := w.cfg.Network.RemoveNetwork(ctx, id); err != nil {
 			w.log.Debug("failed to remove network", "network", id, "err", err)
+			outdated = append(outdated, have)
 			continue
 		}
 		delete(w.networks, id)
 	}
 	refused := map[string]error{}
+	w.networkObstacles = map[string][]string{}
 	for _, id := range slices.Sorted(maps.Keys(want)) {
 		e, ok := view.Networks.Get(id)
 		if !ok {
@@ -74,6 +77,7 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 		}
 		if err != nil {
 			refused[id] = err
+			w.networkObstacles[id] = obstaclesOf(n, outdated)
 			if was := w.networkErrors[id]; was == nil || was.Error() != err.Error() {
 				w.log.Error("failed to create network", "network", id, "err", err)
 			}
@@ -84,21 +88,40 @@ func (w *Worker) ensureNetworks(ctx context.Context, view *state.View, assigned 
 	w.networkErrors = refused
 }
 
+// obstaclesOf returns the IDs of the outdated networks that must be removed before n can be created.
+func obstaclesOf(n network.Network, outdated []network.Network) (ids []string) {
+	for _, old := range outdated {
+		if old.ID == n.ID || old.Subnet.Overlaps(n.Subnet) {
+			ids = append(ids, old.ID)
+		}
+	}
+	return ids
+}
+
 // withoutEarlyCreations postpones the tasks whose network could not be created, while another task may be leaving the
 // network that is in the way. The end of that action starts the next pass.
 func (w *Worker) withoutEarlyCreations(actions []converge.Action, assigned map[string]*converge.Assignment) []converge.Action {
-	if len(w.networkErrors) == 0 {
+	if len(w.networkObstacles) == 0 {
 		return actions
 	}
-	mayDetach := slices.ContainsFunc(actions, func(a converge.Action) bool {
-		return a.Verb == converge.Remove || a.Verb == converge.Reap
-	})
-	for _, m := range w.memory {
-		mayDetach = mayDetach || m.Network && m.Busy
+	isRemoved := map[string]bool{}
+	for _, a := range actions {
+		isRemoved[a.Task] = isRemoved[a.Task] || a.Verb == converge.Remove || a.Verb == converge.Reap
 	}
-	isRefused := func(at manifest.Attachment) bool { return w.networkErrors[at.Network] != nil }
+	isBeingFreed := func(wanted manifest.Attachment) bool {
+		obstacles := w.networkObstacles[wanted.Network]
+		isObstacle := func(at manifest.Attachment) bool { return slices.Contains(obstacles, at.Network) }
+		for id, m := range w.memory {
+			mayDetach := len(obstacles) > 0 && m.Network && (m.Busy || isRemoved[id])
+			// The networks of a task that is no longer assigned are unknown.
+			if mayDetach && (assigned[id] == nil || slices.ContainsFunc(assigned[id].Spec.Networks, isObstacle)) {
+				return true
+			}
+		}
+		return false
+	}
 	return slices.DeleteFunc(slices.Clone(actions), func(a converge.Action) bool {
-		return mayDetach && a.Verb == converge.Create && slices.ContainsFunc(assigned[a.Task].Spec.Networks, isRefused)
+		return a.Verb == converge.Create && slices.ContainsFunc(assigned[a.Task].Spec.Networks, isBeingFreed)
 	})
 }
 

@@ -59,6 +59,9 @@ type Worker struct {
 	edits          editState
 	gates          converge.Gates
 	localStops     map[string]state.LocalStop // by service key
+
+	// networkObstacles has the outdated networks that are in the way of each one in networkErrors.
+	networkObstacles map[string][]string
 }
 
 // New returns a worker. It changes nothing until Run is called.
