@@ -17,8 +17,9 @@ package state
 //	10 site checks, checkpoints, backups of host paths
 //	11 listed stacks, superseded paths, probation
 //	12 polled sites, local stops, jobs before a refresh
-//	13 unreleased
-const Format = 13
+//	13 refreshes as releases, weighted routes, image checks of jobs
+//	14 unreleased
+const Format = 14
 
 // MachinesFormat is the first log format with stacks that are listed for a node, and whose nodes answer a [HostLook].
 const MachinesFormat = 11

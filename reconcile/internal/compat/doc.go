@@ -2,9 +2,9 @@
 // packages. Each entry stands under the newest release whose data or behavior it serves: 0.1.0 (commit c55b021, log
 // format 4), 0.2.0 (commit 240162b6, log format 5), 0.3.0 (commit da8b22c9, log format 6), 0.4.0 (commit 8b5a1ea4, log
 // format 7), 0.5.0 (commit 99d183ac, log format 8), 0.6.0 (commit f90c4348, log format 9), 0.7.0 (commit 138e64d3,
-// log format 10), 0.8.0 (commit 7b7d4a9d, log format 11) or 0.9.0 (commit 52c61bbf, log format 12). A stack or node
-// keeps such data across later releases until it changes, so a shim is still needed after its release has been replaced
-// everywhere.
+// log format 10), 0.8.0 (commit 7b7d4a9d, log format 11), 0.9.0 (commit 52c61bbf, log format 12) or 0.10.0 (commit
+// 1432995a, log format 13). A stack or node keeps such data across later releases until it changes, so a shim is still
+// needed after its release has been replaced everywhere.
 //
 // A shim must never apply to a stack that only later releases deployed. It needs evidence that only the earlier release
 // leaves, such as its notice, or it must skip the stacks that [IsAsRendered] has marked.
