@@ -116,7 +116,6 @@ func eventsAfter(v *state.View, c Caller, after eventCursor, q EventQuery) []Eve
 	out := []EventInfo{}
 	for key, e := range v.Events.All() {
 		if after.precedes(e.Version, key) && c.seesEvent(&e.Value) && q.matches(e.Value) {
-			e.Value.Reason = c.redact(e.Value.Reason, e.Value.Stack)
 			if e.Value.Kind == string(OpSourceAdd) { // releases up to 0.5.0 stored a token that was the user of the URL
 				e.Value.Reason.Message = manifest.MaskText(e.Value.Reason.Message)
 			}

@@ -40,7 +40,7 @@ func (s *Server) newFeed(w http.ResponseWriter, sse bool) (*feed, error) {
 
 // send writes one value. Encoded JSON has no newlines, so a value is one line in both formats.
 func (f *feed) send(event, id string, v any) error {
-	b, err := json.Marshal(v)
+	b, err := json.Marshal(forCaller(f.w, v))
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Limits of requests.
@@ -225,7 +224,7 @@ func (s *Server) handle(rt route) {
 	})
 }
 
-func (s *Server) answer(rt route, w http.ResponseWriter, r *http.Request) (err error) {
+func (s *Server) answer(rt route, w *recorder, r *http.Request) (err error) {
 	caller := CallerOf(r.Context())
 	defer func() { s.auditRefusal(r.Context(), r, caller, err) }()
 	if caller.Role == "" {
@@ -236,6 +235,7 @@ func (s *Server) answer(rt route, w http.ResponseWriter, r *http.Request) (err e
 		}
 		r = r.WithContext(withCaller(r.Context(), caller))
 	}
+	w.names = s.namesFor(caller)
 	if err := caller.authorize(rt.pattern, rt.least, rt.scoped); err != nil {
 		return err
 	}
@@ -313,7 +313,7 @@ func (s *Server) read(w http.ResponseWriter, r *http.Request, limit int64, into 
 
 func reply(w http.ResponseWriter, v any) error {
 	w.Header().Set("Content-Type", "application/json")
-	return json.NewEncoder(w).Encode(v)
+	return json.NewEncoder(w).Encode(forCaller(w, v))
 }
 
 // fail responds with an error, unless the response has started.
@@ -335,7 +335,7 @@ func (s *Server) fail(w *recorder, r *http.Request, err error) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(int(e.Kind))
-	_ = json.NewEncoder(w).Encode(e) // it fails only if the client is gone
+	_ = json.NewEncoder(w).Encode(forCaller(w, e)) // it fails only if the client is gone
 }
 
 // recorder records the status, and whether the response has started. The write deadline starts at that point; streams
@@ -345,6 +345,7 @@ type recorder struct {
 	code         int
 	began        bool
 	writeTimeout time.Duration
+	names        lazyNames // nil if the caller may learn all names
 }
 
 func (r *recorder) begin(code int) {
@@ -527,31 +528,6 @@ func (s *Server) oneSource(c Caller, name string) (string, error) {
 		e.Names = all[:min(len(all), maxNames)]
 		return "", e
 	}
-}
-
-// finish prepares a preview for sending. It masks secrets and removes the stacks outside the caller's scope.
-func finish(c Caller, p Preview) Preview {
-	isOwner := c.ownsSource(p.Source)
-	p.Steps = without(p.Steps, func(st reconcile.Step) bool {
-		isAboutSource := st.Stack == "" || st.Reason.ID == reconcile.ReasonOwned
-		return !c.sees(st.Stack) && (!isOwner || !isAboutSource)
-	})
-	for i := range p.Steps {
-		p.Steps[i].Reason = c.redact(p.Steps[i].Reason, p.Steps[i].Stack)
-	}
-	// A problem of the whole revision has no stack and blocks all of them, so every caller sees it.
-	hidden := func(pr manifest.Problem) bool { return pr.Stack != "" && !c.sees(pr.Stack) }
-	p.Problems = without(p.Problems, hidden)
-	p.Findings = without(p.Findings, hidden)
-	p.Hardening = without(p.Hardening, func(h Hardening) bool { return !c.sees(h.Stack) })
-	p.Data = without(p.Data, func(d DataNote) bool { return !c.sees(d.Stack) })
-	p.Charts = without(p.Charts, func(chart ChartChange) bool { return !c.sees(chart.Stack) })
-	maskSteps(p.Steps)
-	p.Summary = Summarize(p.Steps)
-	if p.Steps == nil {
-		p.Steps = []reconcile.Step{}
-	}
-	return p
 }
 
 func (s *Server) testSource(ctx context.Context, spec *SourceSpec) (any, error) {

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -138,24 +137,9 @@ func (c Caller) seesEvent(e *state.Event) bool {
 	return c.sees(e.Stack)
 }
 
-// redact keeps a caller with a scope from learning which source has a stack.
-func (c Caller) redact(why state.Reason, stack string) state.Reason {
-	if why.ID != reconcile.ReasonOwned || len(c.Stacks) == 0 {
-		return why
-	}
-	return state.Reason{ID: why.ID, Message: "another source has a stack named " + stack}.Advise("rename the stack")
-}
-
-// visibleSources returns the sources within the caller's scope, without what they reveal about others.
+// visibleSources returns the sources within the caller's scope.
 func (c Caller) visibleSources(v *state.View) []SourceStatus {
-	all := slices.DeleteFunc(sourcesOf(v), func(s SourceStatus) bool { return !c.ownsSource(s.Name) })
-	for i := range all {
-		all[i].Problems = slices.Clone(all[i].Problems)
-		for k, p := range all[i].Problems {
-			all[i].Problems[k].Message = c.redact(state.Reason{ID: p.Rule, Message: p.Message}, p.Stack).Message
-		}
-	}
-	return all
+	return slices.DeleteFunc(sourcesOf(v), func(s SourceStatus) bool { return !c.ownsSource(s.Name) })
 }
 
 // withNewStacks lets a caller with access to a whole source see the stacks that a plan would add to it.

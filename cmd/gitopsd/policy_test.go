@@ -56,7 +56,7 @@ func (stillRuntime) Watch(ctx context.Context, _ func(worker.Event)) error {
 }
 
 // agent is the daemon's decisions on real repositories, without containers: its worker is another node's.
-func agent(t *testing.T, dir string) (node *cluster.Node, stop func()) {
+func agent(t *testing.T, dir string, prepare ...func(*cluster.Node, *daemon)) (node *cluster.Node, stop func()) {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -80,6 +80,9 @@ func agent(t *testing.T, dir string) (node *cluster.Node, stop func()) {
 	}, worker.Config{
 		Node: "n2", Runtime: stillRuntime{}, Network: stillNetwork{}, DataRoot: filepath.Join(dir, "data"), RunDir: memoryDir(t), LogDir: filepath.Join(dir, "logs"),
 	})
+	for _, f := range prepare {
+		f(node, &daemon{config: cluster.Config{Store: st}, sources: src, reviews: sources.NewReviews(src, st.View)})
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var g errgroup.Group
 	g.Go(func() error { return node.Run(ctx) })
