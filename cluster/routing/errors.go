@@ -48,6 +48,7 @@ type routeWatch struct {
 	fault               *state.RouteFault // nil while it answers
 	failingSince, wrote time.Time         // wall times
 	failed              time.Time         // wall time of the last failing sample
+	noticed             time.Time         // wall time of the first one
 	answers             uint64            // good responses since a sample last failed by itself
 
 	rise regressionWatch
@@ -96,6 +97,7 @@ func (w *routeWatch) observe(stats ingress.RouteStats, o state.Outcome, now time
 		return false
 	case w.fault == nil:
 		_, service, _ := strings.Cut(stats.Service, "/")
+		w.noticed = now
 		w.failingSince, w.fault = began, &state.RouteFault{
 			Service: service, URL: stats.URL, Deployment: o.Started, HasAnswered: w.hasAnswered, IsProven: w.proven.Equal(o.Started),
 		}
@@ -137,6 +139,7 @@ type errorCounter struct {
 	watches map[string]*routeWatch // by record name
 	// departed has the last watch of each URL that has left its service, by URL. A route that moves may be absent a while.
 	departed map[string]departure
+	holds    map[string]hold // by service key
 }
 
 type departure struct {
@@ -153,8 +156,8 @@ func (r *router) runErrorCounter(ctx context.Context, _ control.State) error {
 	return nil
 }
 
-// wait returns after the interval, or without one at the next change. A deployment ends an idle interval, because it
-// could finish within it.
+// wait returns after the interval, or without one at the next change. A deployment or a hold ends an idle interval,
+// because it could finish within it.
 func (c *errorCounter) wait(ctx context.Context, v *state.View, interval time.Duration) {
 	if interval == 0 {
 		select {
@@ -166,7 +169,7 @@ func (c *errorCounter) wait(ctx context.Context, v *state.View, interval time.Du
 	ctx, cancel := context.WithTimeout(ctx, interval)
 	defer cancel()
 	for ctxtime.Sleep(ctx, busyCountInterval) {
-		if now := c.View(); now.Index != v.Index && len(c.watchedFrontends(now)) > 0 {
+		if now := c.View(); now.Index != v.Index && (len(c.watchedFrontends(now)) > 0 || hasHolds(now)) {
 			return
 		}
 		for name, w := range c.watches {
@@ -212,6 +215,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 	var changes []state.Change
 	faults := 0
 	interrupted := sync.OnceValue(func() []string { return c.interruptedStacks(v) })
+	excused := c.followHolds(v, now)
 	for _, route := range stats.Routes {
 		stack, _, _ := strings.Cut(route.Service, "/")
 		name := fmt.Sprintf("%s/%.16s", stack, manifest.Hash([]string{route.Service, route.URL}))
@@ -232,6 +236,7 @@ func (c *errorCounter) count(ctx context.Context, v *state.View) time.Duration {
 		c.watches[name] = w
 		w.isFrontend = slices.Contains(frontends, stack)
 		isDeciding := o.Kind == "" || w.isFrontend
+		w.forgetErrors(route, excused, now)
 		w.rise.skipInterruption(route, func() bool { return slices.Contains(interrupted(), stack) })
 		w.rise.observe(route, o, now)
 		wasFailing := w.fault != nil
