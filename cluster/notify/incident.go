@@ -16,6 +16,8 @@ import (
 const (
 	blipWindow = time.Hour
 	maxReasons = 8 // remembered for the recoveries of one incident
+	// unsentLevel is below that of every alert, so the next one is news although an earlier one is open.
+	unsentLevel = -1
 )
 
 // incident is one problem, as one destination knows it. Its times are log times.
@@ -34,6 +36,8 @@ type incident struct {
 	IsEffect    bool `json:"effect,omitempty"`   // a cause or a command has inhibited it
 	IsBlip      bool `json:"blip,omitempty"`     // it counts as one, if it ends unsent
 	HasRelapsed bool `json:"relapsed,omitempty"` // it has returned after more than a short gap
+	// HasWorked is set if there was evidence of its end at some time since Absent.
+	HasWorked bool `json:"worked,omitempty" since:"14"`
 }
 
 // advancePresent handles an incident whose concern exists.
@@ -45,6 +49,9 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 		if !in.Pending.IsZero() {
 			in.Pending = in.Pending.Add(gap) // it was frozen
 		}
+		if isNewOutage := in.HasWorked && in.Sent != nil && in.Sent.Kind == kindDegraded; isNewOutage {
+			in.Level = unsentLevel
+		}
 	}
 	isAfterDeployment := !in.SentAt.IsZero() && a.Deployment.After(in.SentAt)
 	if isNewFault := wasAbsent && (a.level > in.Level || isAfterDeployment) && in.Pending.IsZero() && !in.IsEffect; isNewFault {
@@ -52,6 +59,7 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 	}
 	in.Absent = time.Time{}
 	in.Cleared = time.Time{}
+	in.HasWorked = false
 	if in.Sent != nil && !in.isChangedBy(a) {
 		if now.Sub(in.Pending) > p.to.delay()+alerting.MaxGap {
 			in.Pending = time.Time{}
@@ -148,6 +156,7 @@ func (p *pass) advanceAbsent(key incidentKey, in incident) (next incident, hasEn
 		return in, ending == alerting.Removed
 	}
 	in.Cleared = cmp.Or(in.Cleared, p.now.Log)
+	in.HasWorked = true
 	if !p.hasReached(in.Cleared.Add(p.clearFor(&in, ending))) {
 		return in, false
 	}

@@ -71,6 +71,8 @@ func shopWith(conditions string, now time.Time) api.Evidence {
 			e.Nodes = []api.NodeInfo{{ID: "n2", Node: state.Node{Name: "n2", Gone: &state.Gone{Since: now}}}}
 		case "stopped":
 			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "web", Reason: state.Reason{ID: api.ReasonStopped}})
+		case "maintenance":
+			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "worker", Reason: state.Reason{ID: api.ReasonStopped}})
 		case "paused":
 			s.Services = append(s.Services, reconcile.ServiceStatus{Name: "web", Reason: state.Reason{ID: "rollout.promote"}})
 		case "erring":
@@ -182,6 +184,29 @@ func TestEachCauseIsSentOnceAndEndsOnlyWithEvidence(t *testing.T) {
 		}
 		if got := strings.Join(got, " "); got != want {
 			t.Errorf("%s: sent %q, want %q", minutes, got, want)
+		}
+	}
+}
+
+func TestOpenAlertHidesNoLaterOutage(t *testing.T) {
+	for minutes, want := range map[string]int{
+		"errors+maintenance maintenance maintenance errors+maintenance": 2,
+		"web+db db db web+db":                               3,
+		"errors+maintenance maintenance stopped errors":     2,
+		"errors+maintenance maintenance errors+maintenance": 1, // a short gap
+		"errors failing failing errors":                     1, // it has never worked
+	} {
+		r := receiver{to: atOnce}
+		outages := 0
+		for i, conditions := range strings.Fields(minutes) {
+			for _, n := range r.receive(state.New().View(), shopWith(conditions, time.Unix(1e9+60*int64(i), 0))) {
+				if n.Kind == kindDegraded && n.Reason != api.ReasonStopped {
+					outages++
+				}
+			}
+		}
+		if outages != want {
+			t.Errorf("%s: sent %d outages, want %d", minutes, outages, want)
 		}
 	}
 }
