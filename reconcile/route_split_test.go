@@ -105,3 +105,31 @@ func TestSplitsWaitForOlderNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedUpdateRestoresAllAccessRules(t *testing.T) {
+	for name, restrict := range map[string]func(*manifest.Route){
+		"allowFrom": func(r *manifest.Route) { r.AllowFrom = []string{"10.9.9.0/24"} },
+		"rateLimit": func(r *manifest.Route) { r.RateLimit.Requests = 1 },
+	} {
+		w := vipWorld(t, state.Format)
+		w.deployRouted("fleet", splitStacks("a=90 b=10"))
+		stacks := splitStacks("a=90 b=10")
+		for i := range stacks[0].Services {
+			restrict(&stacks[0].Services[i].Routes[0])
+		}
+		failing := &stacks[0].Services[1]
+		failing.Main().Image = "crash:2"
+		failing.Update.FailureAction = manifest.ActionRollback
+		for _, image := range []string{stacks[0].Services[0].Main().Image, "next:2"} { // a later commit keeps the failure
+			stacks[0].Services[0].Main().Image = image
+			w.deployRouted("fleet", stacks)
+			rules := map[string]bool{}
+			for _, r := range routes.List(w.view(), endpoints.Observer{}, new(routes.Index).Services(w.view())) {
+				rules[r.AccessHash()] = true
+			}
+			if len(rules) != 1 {
+				t.Errorf("%s with %s: the split has %d access rules", name, image, len(rules))
+			}
+		}
+	}
+}

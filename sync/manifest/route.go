@@ -102,6 +102,14 @@ func (r *Route) OwnRule() AccessRule {
 	return AccessRule{r.BasicAuth, r.ForwardAuth, r.AllowFrom, r.RateLimit, r.Filters}
 }
 
+// AccessHash identifies the settings that decide which requests a route admits.
+func (r *Route) AccessHash() string {
+	rule := r.OwnRule()
+	rule.Filters = nil
+	rule.AllowFrom = slices.Sorted(slices.Values(rule.AllowFrom))
+	return Hash([]any{rule, r.Access})
+}
+
 // Sleep removes the tasks of a routed service while it gets no requests (x-gitops: scaleToZero).
 type Sleep struct {
 	Idle        Duration `json:"idle"`

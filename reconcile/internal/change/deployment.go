@@ -108,8 +108,8 @@ func (d Deployment) Heirs(old data.User) (heirs []*manifest.Service) {
 }
 
 // StrandsEntrance reports whether the rollback of one service leaves a host port, a route or a Kubernetes Service with
-// two services or with none, or a split with weights from two commits. planned returns a service of the applied release
-// as it will be after this decision.
+// two services or with none, or a split with weights or access rules from two commits. planned returns a service of the
+// applied release as it will be after this decision.
 func (d Deployment) StrandsEntrance(rolledBack string, planned func(name string) *state.Service) bool {
 	names := d.Applied.Names()
 	targetOf := func(name string) *manifest.Service { return d.View.ServiceSpec(planned(name).Target) }
@@ -122,7 +122,7 @@ func (d Deployment) StrandsEntrance(rolledBack string, planned func(name string)
 		tookItsPort := linkSpecs(restored, now).passesPort() && !linkSpecs(restored, before).passesPort()
 		gaveItAnEntrance := linkSpecs(before, failed).passesEntrance() && !linkSpecs(now, failed).passesEntrance()
 		lostAFrontend := slices.ContainsFunc(before.Frontends, isUnserved)
-		mixesWeights := shiftsRequests(linkSpecs(restored, failed), linkSpecs(before, now))
-		return other != rolledBack && (tookItsPort || gaveItAnEntrance || lostAFrontend || mixesWeights)
+		mixesSplit := shiftsRequests(linkSpecs(restored, failed), linkSpecs(before, now)) || mixesAccessRules(restored, now)
+		return other != rolledBack && (tookItsPort || gaveItAnEntrance || lostAFrontend || mixesSplit)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
+	"slices"
 )
 
 // KeepsShare is the filter for the services of a split. One that has left Git keeps its share until that commit is
@@ -45,4 +46,18 @@ func (l link) changedShares() map[string]bool {
 	addMissing(l.from.Spec, l.to.Spec)
 	addMissing(l.to.Spec, l.from.Spec)
 	return changed
+}
+
+// mixesAccessRules reports whether two services share the requests of a route, and admit different clients.
+func mixesAccessRules(a, b *manifest.Service) bool {
+	rules := map[string]string{} // by match
+	for i := range a.Routes {
+		if r := &a.Routes[i]; r.Weight > 0 {
+			rules[r.Match(a.Name)] = r.AccessHash()
+		}
+	}
+	return slices.ContainsFunc(b.Routes, func(r manifest.Route) bool {
+		rule, isShared := rules[r.Match(b.Name)]
+		return isShared && rule != r.AccessHash()
+	})
 }

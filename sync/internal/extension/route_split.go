@@ -1,8 +1,6 @@
 package extension
 
 import (
-	"slices"
-
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -55,17 +53,9 @@ func (r *routeReader) conflictWith(other *routeReader) string {
 		return "is already routed to " + other.service + "; change the host, path or headers"
 	case other.out.Weight == 0 || r.out.Weight == 0:
 		return "is already routed to " + other.service + "; change the host, path or headers, or give both a weight"
-	case hashAccess(&other.out) != hashAccess(&r.out):
+	case other.out.AccessHash() != r.out.AccessHash():
 		return "has other access rules for " + other.service + ", which shares its requests; " +
 			"make access, allowFrom, basicAuth, forwardAuth and rateLimit equal"
 	}
 	return ""
-}
-
-// hashAccess identifies the settings that decide which requests a route admits.
-func hashAccess(r *manifest.Route) string {
-	rule := r.OwnRule()
-	rule.Filters = nil
-	rule.AllowFrom = slices.Sorted(slices.Values(rule.AllowFrom))
-	return manifest.Hash([]any{rule, r.Access})
 }
