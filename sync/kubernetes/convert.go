@@ -41,6 +41,7 @@ type converter struct {
 	manyWriters []manifest.Mount   // of the claims that are ReadWriteMany
 	released    map[*object]string // the PersistentVolumes whose claim has left Git, with its name
 	policies    []podpolicy.Policy
+	routeCount  routeCount
 }
 
 // reference names an object.

@@ -48,6 +48,9 @@ func (c *converter) readHTTPRoute(o *object) {
 		if len(matches) == 0 {
 			matches = []node{{obj: o}}
 		}
+		if !c.reserveRoutes(rule, len(listeners)*len(matches)*c.countBackends(backends)) {
+			continue
+		}
 		for _, l := range listeners {
 			for _, match := range matches {
 				r := maps.Clone(l.keys)

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/sync/internal/extension"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -73,7 +74,7 @@ func (c *converter) hasOwnRoutes(w *workload) bool {
 
 // giveRoute adds a complete route to a workload, for the clients of its exposures.
 func (c *converter) giveRoute(w *workload, r route, exposures []exposure, at node) {
-	if c.hasOwnRoutes(w) {
+	if c.hasOwnRoutes(w) || c.routeCount.isRefused {
 		return
 	}
 	host, _ := r["host"].(string)
@@ -91,6 +92,9 @@ func (c *converter) giveRoute(w *workload, r route, exposures []exposure, at nod
 	if earlier, ok := w.routes[id]; ok {
 		r, allowed = earlier.route, earlier.union(allowed)
 	} else if allowed.isNobody() {
+		return
+	} else if len(routes) == extension.MaxServiceRoutes {
+		c.refuseRoutes(at, w.obj.String(), extension.TooManyServiceRoutes)
 		return
 	} else {
 		w.keys["routes"], w.sources["routes."+strconv.Itoa(len(routes))] = append(routes, r), at
@@ -124,6 +128,9 @@ func (c *converter) readIngress(o *object) {
 	base, rewrite := readAnnotations(o)
 	exposures := c.ingressExposures(o)
 	add := func(host string, path, backend node) {
+		if !c.reserveRoutes(backend, 1) {
+			return
+		}
 		r := maps.Clone(base)
 		r["host"] = cmp.Or(host, c.entry.Host)
 		c.readTLS(r, host)

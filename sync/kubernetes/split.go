@@ -141,8 +141,11 @@ func (c *converter) addDefaultRoutes() {
 	for _, url := range slices.Sorted(maps.Keys(defaults)) {
 		r := defaults[url]
 		s := c.findService("", r.Frontend)
-		if isComplete[url] || s == nil {
+		if isComplete[url] || s == nil || len(s.backends) == 0 {
 			continue
+		}
+		if !c.reserveRoutes(s.backends[0].obj.top(), len(s.backends)) {
+			return
 		}
 		for _, w := range s.backends {
 			if p, hasPort := s.findPort(w, strconv.Itoa(int(r.FrontendPort))); hasPort && w.NetworkMode == "" {

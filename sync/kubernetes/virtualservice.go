@@ -51,6 +51,9 @@ func (c *converter) addIstioRule(rule node, matches []istioMatch, listeners []li
 		base["retry"] = readRetries(retries)
 	}
 	declared := c.readDestinations(rule.get("route"))
+	if !c.reserveRoutes(rule, len(listeners)*len(matches)*countWorkloads(declared)) {
+		return
+	}
 	for _, l := range listeners {
 		var destinations []destination
 		for _, d := range declared {

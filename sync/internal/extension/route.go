@@ -16,8 +16,15 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
+// The limits on the number of routes, and the problems of exceeding them.
 const (
-	maxRoutes        = 1000 // per service
+	MaxServiceRoutes     = 1000
+	MaxStackRoutes       = 20000
+	TooManyServiceRoutes = "more than 1000 routes; use a wildcard host or a shorter path"
+	TooManyStackRoutes   = "more than 20000 routes; use a wildcard host or a shorter path, or split the stack"
+)
+
+const (
 	maxRoutePath     = 1024
 	maxRouteDuration = 24 * time.Hour
 	// defaultMinRequests is the sample size below which a traffic measurement is inconclusive.
@@ -38,16 +45,15 @@ type routeReader struct {
 
 // applyRoutes converts the routes of all services, and rejects those that contradict each other.
 func (c *Converter) applyRoutes() {
+	if !c.checkRouteCount() {
+		return
+	}
 	latest := map[string]*routeReader{} // by match
 	certificates := map[string]manifest.RouteTLS{}
 	for i := range c.Out.Services {
 		s := &c.Out.Services[i]
 		info, _ := c.LookupService(s.Name)
-		for k, r := range c.routeReaders(s.Name, c.keysOf(s)) {
-			if k == maxRoutes {
-				r.refuse("", "the service has more than %d routes; use a wildcard host or a shorter path", maxRoutes)
-				break
-			}
+		for _, r := range c.routeReaders(s.Name, c.keysOf(s)) {
 			r.readMatch(s)
 			r.readFrontend()
 			r.readPort(s, info.Expose)
@@ -75,6 +81,25 @@ func (c *Converter) applyRoutes() {
 		c.readSleep(s, c.keysOf(s).ScaleToZero)
 	}
 	c.readAccessRules()
+}
+
+// checkRouteCount refuses the first route beyond a limit, and reports whether there is none.
+func (c *Converter) checkRouteCount() bool {
+	room := MaxStackRoutes
+	for i := range c.Out.Services {
+		s := &c.Out.Services[i]
+		switch readers := c.routeReaders(s.Name, c.keysOf(s)); {
+		case len(readers) > MaxServiceRoutes:
+			readers[MaxServiceRoutes].refuse("", "the service has "+TooManyServiceRoutes)
+			return false
+		case len(readers) > room:
+			readers[room].refuse("", "the stack has "+TooManyStackRoutes)
+			return false
+		default:
+			room -= len(readers)
+		}
+	}
+	return true
 }
 
 func (c *Converter) routeReaders(service string, x *Service) (readers []*routeReader) {
