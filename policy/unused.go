@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/open-policy-agent/opa/v1/ast"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file finds the parts of a policy source that would have no effect.
@@ -79,7 +81,7 @@ func describeUnread(name, wanted string) string {
 		return fmt.Sprintf("%s:1: this file is not read; rename it to %s", name, wanted)
 	}
 	return fmt.Sprintf("%s:1: settings are read only from the top directory of the policy; move this file to %s, "+
-		"or add the source with --path %s", name, wanted, path.Dir(name))
+		"or add the source with --path %s", name, wanted, manifest.ShellWord(path.Dir(name)))
 }
 
 // verdictName matches the names that other tools give to rules with findings.

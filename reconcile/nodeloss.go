@@ -265,7 +265,7 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 			Advise("%s", volumes.RecoveryHint(s.v, s.name, target, vol))
 	}
 	why := awaitNodeReason("%s", out).Advise("%s", volumes.RecoveryHint(s.v, s.name, target, vol))
-	forget := "run `gitopsctl volume forget " + data.CopyKey(*vol) + " --force`"
+	forget := "run `gitopsctl volume forget " + state.ShellWord(data.CopyKey(*vol)) + " --force`"
 	switch isOwnNode := target.Node == s.v.NodeName(vol.Node); {
 	case isOwnNode && s.node(vol.Node) != nil: // it can start nowhere else
 		return why

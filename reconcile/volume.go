@@ -136,7 +136,7 @@ func (s *stackRun) pendingVolumeRemoval(target *manifest.Service, slot int) stat
 		isOfSlot := vol.Kind != manifest.MountAnonymous || vol.Slot == slot || data.Borrows(target, vol)
 		if isOfSlot && data.UsesCopy(s.v, s.name, target, vol) {
 			return plan.Reasonf(ReasonNoPlace, "volume %s on %s is being deleted, and the task starts afterwards", vol.Name, vol.Node).
-				Advise("run `gitopsctl volume forget %s` to stop waiting", vol.Name)
+				Advise("run `gitopsctl volume forget %s` to stop waiting", state.ShellWord(vol.Name))
 		}
 	}
 	return state.Reason{}

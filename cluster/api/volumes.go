@@ -105,11 +105,11 @@ func CheckVolume(v *state.View, op Operation) error {
 		if used := slices.Concat(services, tasks); len(used) > 0 && !op.Force {
 			return Conflictf("volume %s on %s is used by %s: remove it from the stack first, "+
 				"or run `gitopsctl volume forget %s --force` to start with an empty volume on another node",
-				vol.Name, on, strings.Join(used, ", "), op.Volume)
+				vol.Name, on, strings.Join(used, ", "), state.ShellWord(op.Volume))
 		}
 		return nil
 	}
-	forget := "`gitopsctl volume forget " + op.Volume + "`"
+	forget := "`gitopsctl volume forget " + state.ShellWord(op.Volume) + "`"
 	_, here := v.Nodes.Get(vol.Node)
 	switch {
 	case vol.Kind == manifest.MountBind, vol.Kind == manifest.VolumeSuperseded:
@@ -128,7 +128,7 @@ func CheckVolume(v *state.View, op Operation) error {
 	if needing := reconcile.ServicesNeeding(v, vol); len(needing) > 0 && !op.Force && vol.Removing == nil {
 		fix := "remove the mount or the service in Git, or pass --force to let it start empty"
 		if reconcile.RoleOf(v, vol) == reconcile.CopySplit {
-			fix = "run `gitopsctl volume choose " + vol.Name + " NODE` for the copy to keep"
+			fix = "run `gitopsctl volume choose " + state.ShellWord(vol.Name) + " NODE` for the copy to keep"
 		}
 		return Conflictf("volume %s on %s is used by %s: %s", vol.Name, on, strings.Join(needing, ", "), fix)
 	}

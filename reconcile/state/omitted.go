@@ -3,6 +3,8 @@ package state
 import (
 	"cmp"
 	"strings"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // OmittedSettings are the former settings of a source that was added again without them. The source waits for approval
@@ -48,9 +50,4 @@ func (o OmittedSettings) Restore(s Source) Source {
 }
 
 // ShellWord quotes an argument of an advised command, if a shell would split or expand it.
-func ShellWord(text string) string {
-	if text != "" && !strings.ContainsAny(text, " \t\n'\"\\`$&|;<>()[]{}*?!#~") {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
+func ShellWord(text string) string { return manifest.ShellWord(text) }

@@ -67,7 +67,7 @@ var gitContext = regexp.MustCompile(`^(?:https?://|git://|ssh://|git@|github\.co
 // reportGitContext does not repeat the URL, which may contain a token.
 func (c *converter) reportGitContext(in types.ServiceConfig) {
 	dir := in.Name + "-src"
-	fix := "run `git submodule add URL " + path.Join(c.plan.Dir, dir) + "`, and write `context: ./" +
+	fix := "run `git submodule add URL " + manifest.ShellWord(path.Join(c.plan.Dir, dir)) + "`, and write `context: ./" +
 		path.Join(dir, gitContext.FindStringSubmatch(in.Build.Context)[1]) + "`"
 	if in.Image == "" {
 		c.Report(manifest.Error, "build-only", in.Name, "build", "a Git URL as the build context is not fetched; %s", fix)

@@ -109,7 +109,7 @@ func (t *task) readEnvironment(k *manifest.Container, n *fields.Node) {
 		if name := path.Base(from.Str()); t.stack.Resources.HasKeys(name) {
 			maps.Copy(k.Env, t.stack.Resources.StoredKeys(name, from.Pos()))
 		} else {
-			from.Refuse("is in S3; download it, and run `gitopsctl var import --stack %s --env-file %s FILE`", t.stack.Out.Name, name)
+			from.Refuse("is in S3; download it, and run `gitopsctl var import --stack %s --env-file %s FILE`", t.stack.Out.Name, manifest.ShellWord(name))
 		}
 	}
 	for _, v := range n.All("environment") {

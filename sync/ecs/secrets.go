@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/sync/internal/fields"
 	"github.com/gitopsd/gitopsd/sync/internal/variables"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file finds the stored value for a secret that is in AWS.
@@ -70,10 +71,11 @@ func (t *task) readSecret(name string, from *fields.Node) string {
 			return value
 		}
 		problem = "is in AWS, and the stack has another secret for the variable %s; " +
-			"run `gitopsctl var set --stack %s --env-file %s %s`" + orStore
+			"run `gitopsctl var set --stack %s --env-file %[5]s %[6]s`" + orStore
 	} else if needs := t.in.Values.Needs; needs != nil {
 		needs.Missing[name] = variables.Reference{Pos: from.Pos()}
 	}
-	from.Refuse("%s", fmt.Sprintf(problem, name, t.stack.Out.Name, secret, key))
+	from.Refuse("%s", fmt.Sprintf(problem, name, t.stack.Out.Name, secret, key,
+		manifest.ShellWord(secret), manifest.ShellWord(key)))
 	return ""
 }

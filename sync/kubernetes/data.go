@@ -91,7 +91,7 @@ func (l *loader) reportUnstored(at node, problem, file, key string) string {
 		return value
 	}
 	at.add(manifest.Error, RuleMissing, "%s; store it with `gitopsctl var set --stack %s --env-file %s %s`",
-		problem, l.name, file, cmp.Or(key, "KEY"))
+		problem, l.name, manifest.ShellWord(file), manifest.ShellWord(cmp.Or(key, "KEY")))
 	return ""
 }
 

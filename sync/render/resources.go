@@ -78,7 +78,8 @@ func (r *resources) StoredKeys(name string, pos manifest.Pos) map[string]string 
 	out := r.StoredEnvFile(name)
 	if out == nil {
 		r.Report.Errorf("secret-unknown", pos, "%s is not available; add {store: NAME, path: %[1]s} to the stack's secretStores "+
-			"in gitops.yaml, or run `gitopsctl var set --stack %s --env-file %[1]s KEY`", name, r.rendering.Found.Name)
+			"in gitops.yaml, or run `gitopsctl var set --stack %s --env-file %s KEY`",
+			name, r.rendering.Found.Name, manifest.ShellWord(name))
 	}
 	return out
 }

@@ -71,7 +71,7 @@ func (w identityWatch) checkHostPath(v *state.View, spec *manifest.Service, vol 
 		return nil
 	}
 	return fmt.Errorf("host path %s had files, and no longer exists; bring it back, or run `gitopsctl volume accept %s` "+
-		"to start with an empty directory", vol.Name, workflow.Key(vol))
+		"to start with an empty directory", vol.Name, state.ShellWord(workflow.Key(vol)))
 }
 
 // mountsWithin reports whether a service mounts a host path, or a path in it.

@@ -56,14 +56,14 @@ func missingNotice(v *state.View, now reconcile.Now, vol state.Volume, problem s
 		}
 	}
 	n.Action = "mount its disk" + waysBack(v, now, vol, "") + ", or run `gitopsctl volume accept " +
-		workflow.Key(vol) + "` to continue with what is there, even an older copy or nothing"
+		state.ShellWord(workflow.Key(vol)) + "` to continue with what is there, even an older copy or nothing"
 	if vol.Kind == manifest.MountBind {
 		n.Action = "mount its disk, or commit its new path" + waysBack(v, now, vol, "") +
-			", or run `gitopsctl volume accept " + workflow.Key(vol) + "` to start with an empty directory"
+			", or run `gitopsctl volume accept " + state.ShellWord(workflow.Key(vol)) + "` to start with an empty directory"
 	}
 	if e, _ := volumeid.Get(v, vol); e.Value.IsCopiedInUse() {
 		n.Action = "put the original directory back, or stop the service, copy the directory again and run " +
-			"`gitopsctl volume accept " + workflow.Key(vol) + "`" + waysBack(v, now, vol, "") +
+			"`gitopsctl volume accept " + state.ShellWord(workflow.Key(vol)) + "`" + waysBack(v, now, vol, "") +
 			"; if the whole machine was restored from a backup, run `gitopsctl volume accept --all`"
 	}
 	return n
@@ -80,7 +80,7 @@ func waysBack(v *state.View, now reconcile.Now, vol state.Volume, restoreFlags s
 			if vol.Kind == manifest.MountBind && !b.InPlace && restoreFlags == "" { // the other paths are intact
 				target = workflow.Key(vol)
 			}
-			return ways + ", or run `gitopsctl volume restore " + target + restoreFlags + "`" +
+			return ways + ", or run `gitopsctl volume restore " + state.ShellWord(target) + restoreFlags + "`" +
 				" for the backup of " + b.LastSuccess.UTC().Format(time.RFC3339)
 		}
 	}

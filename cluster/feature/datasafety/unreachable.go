@@ -30,7 +30,7 @@ func unreachableNotices(v *state.View, now reconcile.Now) (out []api.Notice) {
 			n.Reason = state.Reason{ID: rollout.ReasonAway, Message: fmt.Sprintf(
 				"the data of %s (%s %s) is on %s, which is unreachable", service, vol.Kind, vol.Name, node)}
 			n.Action = "bring " + node + " back" + waysBack(v, now, vol, " --node-lost") +
-				", or start without the data with `gitopsctl volume forget " + workflow.Key(vol) + " --force`"
+				", or start without the data with `gitopsctl volume forget " + state.ShellWord(workflow.Key(vol)) + " --force`"
 			seen[service], out = true, append(out, n)
 		}
 	}

@@ -28,7 +28,8 @@ func (j *Job) AwaitReadOnlyPath(m manifest.Mount, real string) error {
 	case errors.Is(err, os.ErrNotExist):
 		if !hostpath.IsMissing(marker) || hadFilesOnLostNode(view, m.Source) {
 			return &reasonError{ReasonDataMissing, false, fmt.Errorf("host path %s had files, and does not exist; bring it "+
-				"back, or run `mkdir -p %[1]q` on %s to start with an empty directory", m.Source, view.NodeName(j.cfg.Node))}
+				"back, or run `mkdir -p %s` on %s to start with an empty directory",
+				m.Source, state.ShellWord(m.Source), view.NodeName(j.cfg.Node))}
 		}
 	case err != nil:
 	case isVacant(real) || hostpath.IsInMemory(real) || info.Mode().Type()&^os.ModeDir != 0:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -82,7 +83,8 @@ func (j *Job) resolveVolume(
 				otherFix = ""
 			}
 			return h, &reasonError{ReasonVolume, true, fmt.Errorf(
-				"external volume %s does not exist on this node; create it with `mkdir -p %s`%s", v.Name, h.Source, otherFix)}
+				"external volume %s does not exist on this node; create it with `mkdir -p %s`%s",
+				v.Name, state.ShellWord(h.Source), otherFix)}
 		}
 		if err := volume.Make(j.cfg.DataRoot, m.Source); err != nil {
 			return h, err

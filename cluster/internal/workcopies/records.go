@@ -106,7 +106,7 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 		if len(texts) > 0 && len(here) > 0 {
 			action := "see `gitopsctl diff " + files.Stack + "`"
 			if len(files.EditedBinary) == 0 {
-				action += "; to discard the edits, run `gitopsctl volume reset " + volume + "`"
+				action += "; to discard the edits, run `gitopsctl volume reset " + state.ShellWord(volume) + "`"
 			}
 			add(ReasonEdited, api.SeverityInfo, here[0], action, "committed files of %s were edited on %s, including %s",
 				files.Source, name, strings.Join(texts, ", "))
@@ -114,7 +114,7 @@ func writtenNotices(v *state.View) (out []api.Notice) {
 		switch {
 		case len(here)+len(away) == 0 && !mountsSource(v, files):
 			add(diff.ReasonLeftBehind, api.SeverityInfo, "", "take what you need from "+files.Path+" on "+name+
-				", then run `gitopsctl volume rm "+volume+"`",
+				", then run `gitopsctl volume rm "+state.ShellWord(volume)+"`",
 				"the files that were written to %s on %s are no longer mounted", files.Source, name)
 		case len(away) > 0:
 			service := away[0]

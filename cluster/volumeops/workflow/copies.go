@@ -139,7 +139,7 @@ func PlanCopyRestore(v *state.View, selected []state.Copy) (op Operation, record
 		switch {
 		case v.Volumes.Has(Key(vol)):
 		case elsewhere != "":
-			return op, nil, api.Conflictf("the copy is on %s, in %s; run `gitopsctl volume move %s %[1]s` first", node, c.Path, elsewhere)
+			return op, nil, api.Conflictf("the copy is on %s, in %s; run `gitopsctl volume move %s %[1]s` first", node, c.Path, state.ShellWord(elsewhere))
 		case c.Kind != state.CopyPruned:
 			return op, nil, api.Conflictf("volume %s no longer exists; deploy the service that uses it, or take the files "+
 				"from %s on %s", vol.Name, c.Path, node)

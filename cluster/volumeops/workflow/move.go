@@ -262,7 +262,7 @@ func (op *Operation) emptyVolumeHint(v *state.View) string {
 		_, hasData := volumeid.Get(v, vol)
 		if _, tasks := reconcile.VolumeUsers(v, Key(vol)); !hasData && len(tasks) == 0 {
 			return "; " + nodeName(v, vol.Node) + " has reported no data in " + vol.Name +
-				", and if it has none, run `gitopsctl volume forget " + Key(vol) + " --force` instead"
+				", and if it has none, run `gitopsctl volume forget " + state.ShellWord(Key(vol)) + " --force` instead"
 		}
 	}
 	return ""

@@ -258,7 +258,7 @@ func checkLoadable(v *state.View, op *Operation) string {
 		}
 		if at := slices.IndexFunc(op.Parts, isApart); at >= 0 {
 			return "the volumes of " + part.Service + " are on several nodes; run `gitopsctl volume move " +
-				Key(op.Parts[at].Volumes[0]) + " " + nodeName(v, part.Node) + "` first"
+				state.ShellWord(Key(op.Parts[at].Volumes[0])) + " " + nodeName(v, part.Node) + "` first"
 		}
 		hasTask := false
 		for _, e := range v.TasksOf(state.ServiceKey(op.Stack, part.Service)) {

@@ -174,7 +174,7 @@ func blockedUpdates(v *state.View) (notices []api.Notice) {
 			notices = append(notices, api.Notice{
 				Stack: name, Service: part.Service, Reason: state.Reason{ID: ReasonBackup, Message: message},
 				Action: fmt.Sprintf("bring %s back; if it is lost, run `gitopsctl volume restore %s --node-lost`, "+
-					"or give the data up with `gitopsctl volume forget %s --force`", node, name, Key(vol)),
+					"or give the data up with `gitopsctl volume forget %s --force`", node, name, state.ShellWord(Key(vol))),
 			})
 		}
 	}

@@ -77,7 +77,7 @@ func RemoveNode(v *state.View, id string, force bool, now plan.Now) (item state.
 	}
 	if len(data) > 0 && !force {
 		return nil, "", fmt.Errorf("%s holds local data (%s): move it with `gitopsctl volume move %s NODE`%s; "+
-			"--force removes the node anyway", name, state.ListSome(data), data[0], restore)
+			"--force removes the node anyway", name, state.ListSome(data), state.ShellWord(data[0]), restore)
 	}
 	if runs > 0 && !force && e.Value.Gone == nil {
 		return nil, "", fmt.Errorf("%s has %s: run `gitopsctl node drain %s` first, or use --force, "+
@@ -98,7 +98,7 @@ func RemoveNode(v *state.View, id string, force bool, now plan.Now) (item state.
 	}
 	if len(data) > 0 {
 		message += fmt.Sprintf("; it still holds %s: tasks that need the data wait until it fails over to a standby "+
-			"copy, or you give it up with `gitopsctl volume forget %s`%s", state.Count(len(data), "volume"), firstKey, restore)
+			"copy, or you give it up with `gitopsctl volume forget %s`%s", state.Count(len(data), "volume"), state.ShellWord(firstKey), restore)
 	}
 	return state.Item{state.Delete[state.Node](id, e.Version), state.Put(id, was.Version, out)}, message, nil
 }

@@ -116,7 +116,7 @@ func (r *Resolver) ReadEnv(e EnvSource, into map[string]string, lookup envfile.L
 			rule = "path-outside"
 		}
 		if file := ScopeFile(r.EnvDir, e.File); file != "" {
-			flag = " --env-file " + file
+			flag = " --env-file " + manifest.ShellWord(file)
 		}
 		r.Add(manifest.Error, rule, e.By, r.EnvUser, "env_file %s is not in the repository; commit it, "+
 			"or store it with `gitopsctl var import --stack %s%s FILE`", e.File, r.Stack, flag)

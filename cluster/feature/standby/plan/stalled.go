@@ -53,7 +53,7 @@ func (s *Standby) stalledNotice(v *state.View) api.Notice {
 func forgetCommands(volumes []state.Volume) string {
 	var commands []string
 	for _, vol := range volumes {
-		commands = append(commands, "`gitopsctl volume forget "+workflow.Key(vol)+" --force`")
+		commands = append(commands, "`gitopsctl volume forget "+state.ShellWord(workflow.Key(vol))+" --force`")
 	}
 	return strings.Join(commands, " and ")
 }
