@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature/diskspace"
 	"github.com/gitopsd/gitopsd/cluster/feature/teams"
 	"github.com/gitopsd/gitopsd/cluster/internal/disklook"
+	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
 	"github.com/gitopsd/gitopsd/cluster/internal/sitecheck"
 	"github.com/gitopsd/gitopsd/cluster/internal/workcopies"
@@ -40,6 +41,8 @@ func (n *Node) BuiltinFeatures() []feature.Feature {
 		workcopies.New(host),
 		n.policyFeature(),
 		n.pollFeature(),
+		localsource.New(host),
+		{Operations: []feature.Operation{feature.On(api.LeadNode, n.leadNode)}},
 		teams.New(host, diskspace.VolumeSizes(host)),
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// fileDrift lists this node's running tasks of one or all stacks whose mounted repository files were edited.
-func (n *Node) fileDrift(v *state.View, stack string) (out []api.TaskDrift, err error) {
+// fileDrift lists this node's running tasks of one or all stacks whose mounted repository files or secrets were edited.
+func (n *Node) fileDrift(v *state.View, stack string) (out []api.TaskDrift) {
 	diffs := map[[2]string]string{} // by path and name, because tasks share files
 	for id, e := range v.Tasks.All() {
 		t := &e.Value
@@ -18,12 +18,19 @@ func (n *Node) fileDrift(v *state.View, stack string) (out []api.TaskDrift, err 
 			continue
 		}
 		d := api.TaskDrift{Task: id, Stack: t.Stack, Service: t.Service, Node: t.Node}
+		for _, f := range n.worker.EditedSecrets(v, t) {
+			note := filediff.Note(f.Mount.Target, "an edited secret, which is not shown")
+			d.Drift = append(d.Drift, state.Drift{Kind: api.DriftFile, Path: f.Container + ".files", Have: note})
+		}
 		for _, f := range n.worker.MountedFiles(v, t) {
 			key := [2]string{f.Path, f.Mount.Source}
 			if _, known := diffs[key]; !known {
-				if diffs[key], err = filediff.Edits(n.cfg.Blobs, f.Path, f.Mount); err != nil {
-					return nil, fmt.Errorf("check the mount at %s of %s: %w", f.Mount.Target, id, err)
+				edits, err := filediff.Edits(n.cfg.Blobs, f.Path, f.Mount)
+				if err != nil {
+					out = append(out, uncheckedTasks(v, []state.Task{*t}, fmt.Errorf("the mount at %s: %w", f.Mount.Target, err))...)
+					continue
 				}
+				diffs[key] = edits
 			}
 			if diffs[key] != "" {
 				drift := state.Drift{Kind: api.DriftFile, Path: f.Container + ".files", Have: diffs[key]}
@@ -37,5 +44,5 @@ func (n *Node) fileDrift(v *state.View, stack string) (out []api.TaskDrift, err 
 			out = append(out, d)
 		}
 	}
-	return out, nil
+	return out
 }

@@ -57,7 +57,7 @@ var (
 		api.HookSet.Kind, api.HookRemove.Kind, api.ShowGenerated.Kind, api.IngressSet.Kind, api.IngressRenew.Kind,
 		api.IdentitySet.Kind, api.IdentityRemove.Kind, api.DiscardStandby.Kind, api.DismissUndoneJob.Kind,
 		api.DiscardCopy.Kind, api.RestorePath.Kind,
-		api.CheckSites.Kind,
+		api.CheckSites.Kind, api.LeadNode.Kind,
 	}
 )
 

@@ -3,12 +3,14 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -54,6 +56,40 @@ func (l *leader) confirmGone(ctx context.Context, op api.Operation) (api.Result,
 		return api.Result{Index: v.Index, Message: message}, nil
 	}
 	return l.commit(ctx, op, message, item)
+}
+
+// leadFormat is the first log format whose servers know [api.LeadNode].
+const leadFormat = 14
+
+// leadNode transfers the leadership. The former leader then has the request retried, so that only the new leader reports
+// success.
+func (n *Node) leadNode(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
+	v := n.View()
+	id, err := api.FindNode(v, r.Node)
+	if err != nil {
+		return api.Result{}, err
+	}
+	node := v.Nodes.Ref(id).Value
+	if id == n.cfg.ID {
+		return r.Commit(ctx, node.Name+" is the leader")
+	}
+	servers, err := n.cfg.Store.Servers()
+	if err != nil {
+		return api.Result{}, err
+	}
+	at := slices.IndexFunc(servers, func(s store.Server) bool { return s.ID == id && s.Voter })
+	switch {
+	case reconcile.IsNodeLost(v, id):
+		return api.Result{}, api.Conflictf("%s is unreachable; see `gitopsctl node ls`", node.Name)
+	case at < 0:
+		return api.Result{}, api.Conflictf("%s has no vote, so it cannot lead; see VOTE in `gitopsctl node ls`", node.Name)
+	case node.Format < leadFormat:
+		return api.Result{}, api.Conflictf("%s runs an older gitopsd; upgrade it first", node.Name)
+	}
+	if err := n.cfg.Store.TransferLeadership(ctx, servers[at]); err != nil && !isUnavailable(err) {
+		return api.Result{}, api.Conflictf("%s did not become the leader: %v", node.Name, err)
+	}
+	return api.Result{}, store.ErrNotLeader
 }
 
 // releaseVolume forgets a volume, or has its node delete it.

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -240,7 +241,7 @@ func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, err
 	if pacer, isPaced := n.cfg.Sources.(admission.Pacer); isPaced {
 		pacer.Expect(src.Name)
 	}
-	message += n.describeMergeRisk(ctx, src)
+	message += n.describeMergeRisk(ctx, src) + localsource.Warn(ctx, n.Host(), &src.Source)
 	return api.Result{Index: n.View().Index, Source: src.Name, Message: message}, nil
 }
 

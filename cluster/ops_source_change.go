@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
 	"github.com/gitopsd/gitopsd/cluster/internal/sourceedit"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -26,7 +27,7 @@ func (n *Node) setSource(ctx context.Context, op api.Operation) (api.Result, err
 	res.Source = op.Source
 	e, exists := n.View().Sources.Get(op.Source)
 	if src, err := forge.OpenSource(n.secrets, e.Value); exists && err == nil {
-		res.Message += n.describeMergeRisk(ctx, src)
+		res.Message += n.describeMergeRisk(ctx, src) + localsource.Warn(ctx, n.Host(), &src.Source)
 	}
 	if pacer, isPaced := n.cfg.Sources.(admission.Pacer); isPaced {
 		pacer.Expect(op.Source)

@@ -4,43 +4,83 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// Drift compares a stack's containers on all nodes with its applied revision. See [api.Live].
+// Drift compares the containers of one or all stacks with their applied revisions. It queries each node once, and all
+// at the same time. See [api.Live].
 func (n *Node) Drift(ctx context.Context, stack string) ([]api.TaskDrift, error) {
 	v := n.View()
 	if _, ok := v.Stacks.Get(stack); !ok && stack != "" {
 		return nil, api.NotFoundf("stack", stack, control.Keys(v.Stacks))
 	}
+	if api.CallerOf(ctx).Node != "" {
+		return n.localDrift(ctx, v, stack)
+	}
+	tasks := map[string][]state.Task{n.cfg.ID: nil} // by node
+	for _, e := range v.Tasks.All() {
+		if t := e.Value; t.Node != "" && (stack == "" || t.Stack == stack) {
+			tasks[t.Node] = append(tasks[t.Node], t)
+		}
+	}
+	nodes := state.Keys(tasks)
+	found := make([][]api.TaskDrift, len(nodes))
+	var group sync.WaitGroup
+	for i, id := range nodes {
+		group.Go(func() {
+			var err error
+			if found[i], err = n.queryDrift(ctx, v, id, stack); err != nil {
+				found[i] = uncheckedTasks(v, tasks[id], err)
+			}
+		})
+	}
+	group.Wait()
+	return slices.Concat(found...), ctx.Err()
+}
+
+// queryDrift returns the drift on one node.
+func (n *Node) queryDrift(ctx context.Context, v *state.View, node, stack string) (out []api.TaskDrift, err error) {
+	if node == n.cfg.ID {
+		return n.localDrift(ctx, v, stack)
+	}
+	err = n.peers.Await(ctx, v, node, func(ctx context.Context, c *api.Client) (err error) {
+		out, err = c.Drift(ctx, stack)
+		return err
+	})
+	return out, err
+}
+
+// uncheckedTasks returns an entry for each task that may still run on a node that could not be checked.
+func uncheckedTasks(v *state.View, tasks []state.Task, cause error) (out []api.TaskDrift) {
+	drift := state.Drift{Kind: api.DriftUnchecked, Have: cause.Error()}
+	if errors.Is(cause, peer.ErrAbsent) {
+		drift.Want = api.WantReachable
+	}
+	for _, t := range tasks {
+		if report, _ := v.Reports.Get(t.ID); !report.Value.HasEnded() {
+			out = append(out, api.TaskDrift{Task: t.ID, Stack: t.Stack, Service: t.Service, Node: t.Node, Drift: []state.Drift{drift}})
+		}
+	}
+	return out
+}
+
+// localDrift returns the drift on this node.
+func (n *Node) localDrift(ctx context.Context, v *state.View, stack string) ([]api.TaskDrift, error) {
 	drifts, err := n.worker.Drift(ctx)
 	if err != nil {
 		return nil, err
 	}
-	out, err := n.fileDrift(v, stack)
-	if err != nil {
-		return nil, err
-	}
-	for _, id := range n.peers.WithTasks(ctx, v, func(t state.Task) bool { return stack == "" || t.Stack == stack }) {
-		c, err := n.member.Client(id)
-		if err != nil {
-			return nil, err
-		}
-		remote, err := c.Drift(ctx, stack)
-		if err != nil {
-			return nil, fmt.Errorf("query node %s: %w", id, err)
-		}
-		out = append(out, remote...)
-	}
+	out := n.fileDrift(v, stack)
 	for _, id := range slices.Sorted(maps.Keys(drifts)) {
 		d := api.TaskDrift{Task: id, Node: n.cfg.ID, Drift: drifts[id], Healed: true}
 		if t, ok := v.Tasks.Get(id); ok {

@@ -246,6 +246,11 @@ func (s *serviceRun) checkDataNode(slot int, here bool, target *manifest.Service
 	if vol.Kind == volumes.WrittenKind {
 		return explainWrittenHome(vol, nodes.DescribeAbsent(s.v, vol.Node))
 	}
+	for _, other := range s.findHome(s.localData(), target, slot).All {
+		if vol.Kind == manifest.MountAnonymous && other.Node == vol.Node { // users know a declared volume better
+			vol = other
+		}
+	}
 	out := fmt.Sprintf("its data (%s %s) is on %s", vol.Kind, vol.Name, nodes.DescribeAbsent(s.v, vol.Node))
 	if !absent {
 		return awaitNodeReason("%s", out).Advise("See `gitopsctl node ls` for the node's problem")

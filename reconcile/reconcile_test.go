@@ -32,7 +32,7 @@ import (
 //	elect                                 another node leads from now on
 //	confirm NODE / remove NODE [force]    a person's word
 //	source NAME [yes]                     a source is added; yes: its first revision needs no approval
-//	commit ID [source=NAME] [rewind|diverged|unknown|unsigned|unreadable] [frozen=STACK] [restarts] [constrain=(SERVICE,CONSTRAINT)]… [spread=(SERVICE,LABEL)]…    a revision of the
+//	commit ID [source=NAME] [ref=NAME] [rewind|diverged|unknown|unsigned|unreadable] [frozen=STACK] [restarts] [constrain=(SERVICE,CONSTRAINT)]… [spread=(SERVICE,LABEL)]…    a revision of the
 //	                                      source is judged: what Accept says; frozen: policy denies what it does to the stack; restarts: services depend on others
 //	                                      with restart
 //	                                      also: priority=(SERVICE,N) preempt=SERVICE rebalance=SERVICE pack=SERVICE affinity=(SERVICE,OTHER) anti=(SERVICE,OTHER) max=(SERVICE,N) quota=(STACK,tasks:N|memory:N|cpu:N)
@@ -586,6 +586,7 @@ func (w *world) intake(d *datadriven.TestData) reconcile.Intake {
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	d.MaybeScanArgs(w.t, "ref", &in.Bundle.Revision.Ref)
 	if d.HasArg("restarts") {
 		for i := range in.Bundle.Stacks {
 			for _, svc := range in.Bundle.Stacks[i].Services {

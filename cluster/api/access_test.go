@@ -211,8 +211,8 @@ func TestScopes(t *testing.T) {
 	f := newFake()
 	f.blog(t)
 	f.answering()
-	f.drift = func(stack string) ([]TaskDrift, error) {
-		return []TaskDrift{{Task: stack + "/web.1.1", Stack: stack}}, nil
+	f.drift = func(string) ([]TaskDrift, error) {
+		return []TaskDrift{{Task: "shop/web.1.1", Stack: "shop"}, {Task: "blog/web.1.1", Stack: "blog"}}, nil
 	}
 	f.logs = func(_ context.Context, q LogQuery, _ func(LogLine) error) error {
 		return NotFoundf("task", q.Task, []string{"blog/web.1.1"})

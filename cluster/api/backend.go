@@ -96,7 +96,8 @@ type Measurement struct {
 // Live queries running containers on the nodes that run them. All methods are safe for concurrent use and honor their
 // context.
 type Live interface {
-	// Drift compares a stack's running tasks with its applied revision. It lists only the tasks that differ.
+	// Drift compares the running tasks of a stack, or of all if it is empty, with the applied revision. It lists only the
+	// tasks that differ or could not be checked.
 	Drift(ctx context.Context, stack string) ([]TaskDrift, error)
 	// Usage returns the recent resource usage of a stack's containers, by service and container.
 	Usage(ctx context.Context, stack string) ([]ContainerUse, error)

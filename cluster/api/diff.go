@@ -17,6 +17,10 @@ const (
 	DriftFile = "file"
 	// WantWritten is the Want of a DriftFile in a writable mount, whose changes stay.
 	WantWritten = "written"
+	// DriftUnchecked is no difference: the task or stack could not be compared. Have says why.
+	DriftUnchecked = "unchecked"
+	// WantReachable is the Want of a DriftUnchecked that is due to an absent node.
+	WantReachable = "reachable"
 )
 
 // Difference is a service or stack that does not run what Git asks for. Its Task is STACK/SERVICE or STACK.

@@ -106,19 +106,24 @@ func (r Reader) Stacks(stack string) ([]string, error) {
 	return []string{stack}, nil
 }
 
-// Drift lists the tasks that differ from the applied revision of one or all visible stacks.
+// Drift lists the tasks that differ from the applied revision of one or all visible stacks, and those that
+// could not be checked.
 func (r Reader) Drift(ctx context.Context, stack string) ([]TaskDrift, error) {
 	stacks, err := r.Stacks(stack)
 	if err != nil {
 		return nil, err
 	}
+	found, err := r.live.Drift(ctx, stack)
+	if err != nil {
+		return nil, fmt.Errorf("check for drift: %w", err)
+	}
+	byStack := map[string][]TaskDrift{}
+	for _, d := range found {
+		byStack[d.Stack] = append(byStack[d.Stack], d)
+	}
 	out := []TaskDrift{}
 	for _, name := range stacks {
-		d, err := r.live.Drift(ctx, name)
-		if err != nil {
-			return nil, fmt.Errorf("check stack %s for drift: %w", name, err)
-		}
-		out = append(out, d...)
+		out = append(out, byStack[name]...)
 	}
 	v := r.backend.View()
 	for i := range out {

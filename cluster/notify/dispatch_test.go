@@ -303,6 +303,21 @@ func TestPartlyRejectedMailIsSentOnce(t *testing.T) {
 	})
 }
 
+func TestRemovalNamesItsCommit(t *testing.T) {
+	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
+		end := state.Event{Kind: "remove", Stack: "wiki", Reason: state.Reason{ID: "prune"}}
+		start, back := end, state.Event{Kind: "accept", Stack: "wiki"}
+		start.Revision.Commit = "c2"
+		for i, want := range []string{"c2", ""} { // the second time, its source is removed
+			c.apply(state.Set(fmt.Sprint(i, "a"), []state.Event{start, back}[i]), state.Set(fmt.Sprint(i, "b"), end))
+			got := observe(c.View(), api.Evidence{}, time.Now()).occurrences["removed/wiki"]
+			if len(got) == 0 || got[len(got)-1].Commit != want {
+				t.Errorf("observed %+v, want the commit %q", got, want)
+			}
+		}
+	})
+}
+
 func TestEachRemovalIsSentOnce(t *testing.T) {
 	withCluster(t, api.NotifySettings{}, func(c *testCluster) {
 		for round := range 2 {

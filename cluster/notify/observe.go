@@ -195,9 +195,13 @@ func summarizeDeployment(v *state.View, before, after api.Deployment) string {
 func (o *observation) addEvents(v *state.View) {
 	isPreview := map[string]bool{}
 	lastPrune := map[string]uint64{} // a stack has an event when its removal starts, and one when it ends
+	removedBy := map[string]string{} // only the first of them has the commit
 	for _, e := range v.Events.All() {
 		if isStackRemoval(e.Value) {
 			lastPrune[e.Value.Stack] = e.Version
+			removedBy[e.Value.Stack] = cmp.Or(e.Value.Revision.Commit, removedBy[e.Value.Stack])
+		} else if e.Value.Kind == string(reconcile.ActAccept) {
+			delete(removedBy, e.Value.Stack) // it has returned
 		}
 	}
 	for _, e := range v.Events.All() {
@@ -220,6 +224,7 @@ func (o *observation) addEvents(v *state.View) {
 			n = describe(kindRemoved, api.NotifySeverityWarning, event.Stack, title, event.Reason)
 		case isRemoval && isStackRemoval(event) && e.Version == lastPrune[event.Stack] && v.Stacks.Ref(event.Stack) == nil:
 			n = describe(kindRemoved, api.NotifySeverityInfo, event.Stack, event.Stack+": removed", event.Reason)
+			n.Commit = removedBy[event.Stack]
 		default:
 			continue
 		}

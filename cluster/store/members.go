@@ -82,6 +82,21 @@ func (s *Store) RemoveServer(ctx context.Context, id string) error {
 	return nil
 }
 
+// TransferLeadership makes a voter the leader, once it is shown to replicate the log. Only the leader can call it.
+func (s *Store) TransferLeadership(ctx context.Context, to Server) error {
+	if err := s.Takes(ctx, to.ID); err != nil {
+		return err
+	}
+	select {
+	case err := <-s.call(func(r *raft.Raft) raft.Future {
+		return r.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Address))
+	}):
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 func (s *Store) change(ctx context.Context, do func(*raft.Raft, time.Duration) raft.IndexFuture) error {
 	ctx, cancel := context.WithTimeout(ctx, s.opts.ProposeTimeout)
 	defer cancel()

@@ -1,10 +1,12 @@
 package worker
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"hash/fnv"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -40,8 +42,8 @@ type MountedFile struct {
 	Path      string // on this node
 }
 
-// MountedFiles returns the mounts of a local task that `diff` compares with Git. It may be called from any goroutine.
-func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []MountedFile) {
+// comparedContainers returns the containers of a task whose files ignoreDrift does not exclude.
+func comparedContainers(view *state.View, task *state.Task) (out []*manifest.Container) {
 	var ignored []string
 	if e, _ := view.Stacks.Get(task.Stack); e.Value.Applied != nil {
 		release, _ := view.Releases.Get(e.Value.Applied.Release)
@@ -50,9 +52,53 @@ func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []Mounted
 	spec, _ := view.Specs.Get(task.Spec)
 	for i := range spec.Value.Service.Containers {
 		c := &spec.Value.Service.Containers[i]
-		if w.cfg.Originals == nil || slices.Contains(ignored, "files") || slices.Contains(ignored, c.Name+".files") {
-			continue
+		if !slices.Contains(ignored, "files") && !slices.Contains(ignored, c.Name+".files") {
+			out = append(out, c)
 		}
+	}
+	return out
+}
+
+// EditedSecrets returns the secret files of a local task that lack their value. Their mounts have only a target. It may
+// be called from any goroutine.
+func (w *Worker) EditedSecrets(view *state.View, task *state.Task) (out []MountedFile) {
+	for _, c := range comparedContainers(view, task) {
+		for _, use := range c.Secrets {
+			if path := w.host.SecretPath(task.ID, c, use); w.isSecretEdited(view, use, path) {
+				out = append(out, MountedFile{c.Name, manifest.Mount{Target: use.Target}, path})
+			}
+		}
+	}
+	return out
+}
+
+// isSecretEdited reports whether a secret's file is known to differ. Leased credentials change without a new spec, and a
+// container keeps a file that was deleted.
+func (w *Worker) isSecretEdited(view *state.View, use manifest.SecretUse, path string) bool {
+	_, e, isStored := view.SecretOf(use)
+	info, err := os.Lstat(path)
+	if err != nil || !isStored || e.Value.Ref != use.Ref || len(e.Value.Leased) > 0 {
+		return false
+	}
+	want, err := w.cfg.OpenSecret(e.Value)
+	if err != nil {
+		return false
+	}
+	defer clear(want)
+	if !info.Mode().IsRegular() || info.Size() != int64(len(want)) {
+		return true
+	}
+	have, err := os.ReadFile(path)
+	defer clear(have)
+	return err == nil && !bytes.Equal(have, want)
+}
+
+// MountedFiles returns the mounts of a local task that `diff` compares with Git. It may be called from any goroutine.
+func (w *Worker) MountedFiles(view *state.View, task *state.Task) (out []MountedFile) {
+	if w.cfg.Originals == nil {
+		return nil
+	}
+	for _, c := range comparedContainers(view, task) {
 		for _, m := range c.Mounts {
 			if m.Kind != manifest.MountContent || m.Seed || m.Digest == "" {
 				continue

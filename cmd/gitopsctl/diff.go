@@ -3,7 +3,9 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,24 +17,32 @@ import (
 )
 
 func (c *cli) diffCmd() *cobra.Command {
-	return &cobra.Command{
+	var onlyReachable bool
+	cmd := &cobra.Command{
 		Use:   "diff [STACK]",
 		Short: "Compare Git with what runs",
 		Long: `Compare Git with what runs, field by field and file by file. This shows a version that was rolled
-back, is being rolled out or is held, a stopped service, a network that keeps its old subnet, and
-drift: changes that were made on a node. To preview a revision before pushing it, use plan.
+back, is being rolled out or is held, a stopped service, what prune: false keeps, a network that
+keeps its old subnet, and drift: changes that were made on a node. To preview a revision before
+pushing it, use plan.
 
-Exit codes: 0 no difference, 1 differences found, 2 error.`,
+The tasks of a node that is lost, or silent for five seconds, are unchecked. So is a stack whose
+source cannot be fetched, and every stack on a node without a leader. In JSON, their drift has the
+kind "unchecked".
+
+Exit codes: 0 no difference, 1 differences found, 2 none found but something is unchecked, or error.`,
 		Example:           "  gitopsctl diff shop",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.diff(cmd.Context(), strings.Join(args, ""))
+			return c.diff(cmd.Context(), strings.Join(args, ""), onlyReachable)
 		},
 	}
+	cmd.Flags().BoolVar(&onlyReachable, "reachable", false, "leave out what is unchecked because a node is absent")
+	return cmd
 }
 
-func (c *cli) diff(ctx context.Context, stack string) error {
+func (c *cli) diff(ctx context.Context, stack string, onlyReachable bool) error {
 	if err := c.only("name"); err != nil {
 		return err
 	}
@@ -49,30 +59,71 @@ func (c *cli) diff(ctx context.Context, stack string) error {
 	} else if err != nil {
 		return err
 	}
+	versions := slices.DeleteFunc(slices.Clone(all), isUnchecked)
 	for _, d := range drifts {
 		all = append(all, api.Difference{TaskDrift: d})
 	}
+	if onlyReachable && slices.ContainsFunc(all, isOfAbsentNode) {
+		all = slices.DeleteFunc(all, isOfAbsentNode)
+		same = "no drift on the reachable nodes"
+	}
+	found := slices.DeleteFunc(slices.Clone(all), isUnchecked)
 	refused := c.noteRefusedStacks(ctx, stack)
 	switch {
 	case c.structured():
 		err = c.printData(list(all))
 	case c.output == "name":
-		for _, d := range all {
+		for _, d := range found {
 			fmt.Fprintln(c.out, cleanLine(d.Task))
 		}
-	case len(all) == 0 && refused:
-	case len(all) == 0:
-		c.noteWrapped(cmp.Or(c.unobserved(ctx, stack), same))
+	case len(all) == 0 && !refused:
+		c.noteWrapped(same)
 	default:
-		c.writeDifferences(all[:len(all)-len(drifts)])
-		for _, d := range drifts {
-			c.writeDrift(d)
+		c.writeDifferences(versions)
+		for _, d := range found[len(versions):] {
+			c.writeDrift(d.TaskDrift)
 		}
 	}
-	if err == nil && (len(all) > 0 || refused) {
+	c.noteUnchecked(all)
+	switch {
+	case err != nil:
+		return err
+	case len(found) > 0 || refused:
 		return exit(exitDifferent)
+	case len(all) > 0:
+		return errors.New("no difference found, but not everything could be checked")
 	}
-	return err
+	return nil
+}
+
+func isUnchecked(d api.Difference) bool {
+	return len(d.Drift) > 0 && d.Drift[0].Kind == api.DriftUnchecked
+}
+
+func isOfAbsentNode(d api.Difference) bool {
+	return isUnchecked(d) && d.Drift[0].Want == api.WantReachable
+}
+
+// noteUnchecked prints what could not be compared, in one line for each node and cause.
+func (c *cli) noteUnchecked(all []api.Difference) {
+	names := map[string][]string{}
+	for _, d := range all {
+		if isUnchecked(d) {
+			cause := describeNode(d.TaskDrift) + ": " + d.Drift[0].Have
+			names[cause] = append(names[cause], d.Task)
+		}
+	}
+	for _, cause := range state.Keys(names) {
+		c.noteWrapped("could not check " + state.ListSome(names[cause]) + cause)
+	}
+}
+
+// describeNode returns " on NODE", or nothing for an entry without a node.
+func describeNode(d api.TaskDrift) string {
+	if node := cmp.Or(d.NodeName, d.Node); node != "" {
+		return " on " + cleanLine(node)
+	}
+	return ""
 }
 
 // noteRefusedStacks prints why stacks that are in Git do not exist, and reports whether there are any. It does nothing
@@ -91,22 +142,6 @@ func (c *cli) noteRefusedStacks(ctx context.Context, stack string) (found bool) 
 		}
 	}
 	return found
-}
-
-// unobserved returns a message if a stack may differ from Git where no node can report it.
-func (c *cli) unobserved(ctx context.Context, stack string) string {
-	const partly = "no drift found, but not everything could be checked: "
-	status, err := c.daemon().Status(ctx, stack)
-	if err != nil {
-		return partly + err.Error()
-	}
-	for _, concern := range status.Concerns {
-		isOutage := concern.Kind == api.ConcernNode || concern.Kind == api.ConcernCluster
-		if isOutage && concern.Severity.AtLeast(api.SeverityError) {
-			return partly + concern.Message
-		}
-	}
-	return ""
 }
 
 func (c *cli) writeDifferences(all []api.Difference) {
@@ -143,11 +178,7 @@ func (c *cli) writeDrift(d api.TaskDrift) {
 	case len(d.Drift) > 0 && d.Drift[0].Kind == api.DriftFile:
 		what = "edited on the node; `gitopsctl restart " + cleanLine(d.Stack+"/"+d.Service) + "` restores the files"
 	}
-	where := ""
-	if node := cmp.Or(d.NodeName, d.Node); node != "" {
-		where = " on " + cleanLine(node)
-	}
-	fmt.Fprintf(c.out, "%s%s (%s)\n", c.paint(bold, cleanLine(d.Task)), where, what)
+	fmt.Fprintf(c.out, "%s%s (%s)\n", c.paint(bold, cleanLine(d.Task)), describeNode(d), what)
 	c.writeSides(d)
 }
 

@@ -20,6 +20,7 @@ import (
 func (c *cli) nodeCmd() *cobra.Command {
 	pause, resume := api.Operation{Kind: api.OpNodePause}, api.Operation{Kind: api.OpNodeResume}
 	confirm := api.Operation{Kind: api.OpNodeConfirmGone}
+	lead := api.Operation{Kind: api.LeadNode.Kind}
 	return parent("node", "Manage the nodes of the cluster",
 		`Manage the nodes of the cluster. Placement constraints and preferences (deploy.placement) match
 a node's labels, role and platform. To add a node, use token create.`,
@@ -31,6 +32,10 @@ a node's labels, role and platform. To add a node, use token create.`,
 		c.nodeOperation(&resume, "resume NODE", "Resume scheduling on a node",
 			`End a drain or pause. Tasks that moved to other nodes stay there.`,
 			"  gitopsctl node resume n3"),
+		c.nodeOperation(&lead, "lead NODE", "Make a server the leader",
+			`Make a voting server the leader, for example because only it has the directory of a local source.
+No task restarts. It leads until the next election, such as after its restart.`,
+			"  gitopsctl node lead n1"),
 		c.nodeLabelCmd(), c.nodeRemoveCmd(),
 		c.nodeOperation(&confirm, "confirm-gone NODE", "Confirm that an unreachable node is down",
 			`Reschedule the tasks of an unreachable node. When many nodes become unreachable at once, a

@@ -62,7 +62,7 @@ func (c *cli) waitForDeployment(ctx context.Context, stack string, res api.Resul
 	defer cancel()
 	err := c.awaitDeployment(limited, stack, res)
 	if limited.Err() != nil && ctx.Err() == nil {
-		c.unfinished(ctx, stack)
+		c.unfinished(ctx, syncOptions{target: stack, isStack: true})
 		return exitCode{exitTimeout, fmt.Errorf("timed out; the rollout continues: see `gitopsctl status %s`", stack)}
 	}
 	return err
@@ -87,7 +87,7 @@ func (c *cli) awaitDeployment(ctx context.Context, stack string, res api.Result)
 		return p.End != "", nil
 	})
 	if errors.Is(err, errNotApplied) {
-		return c.await(ctx, []string{res.Source}, stack, []api.Result{res})
+		return c.await(ctx, []syncPart{{stack: stack, result: res}})
 	}
 	if err != nil {
 		return err

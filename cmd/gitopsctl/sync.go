@@ -20,6 +20,8 @@ import (
 type syncOptions struct {
 	target string
 	wait   bool
+	// At most one of these is set. Without them, the target is a stack, a source or both.
+	isStack, isSource bool
 }
 
 // The exit codes of sync --wait.
@@ -36,6 +38,7 @@ const lookLimit = 5 * time.Second
 
 func (c *cli) syncCmd() *cobra.Command {
 	var o syncOptions
+	var stack, source string
 	cmd := &cobra.Command{
 		Use:   "sync [STACK|SOURCE]",
 		Short: "Fetch sources now and optionally wait for the rollout",
@@ -46,7 +49,11 @@ accept connections. A terminal shows live progress for each service, including i
 several stacks, the highest exit code applies. If the commit changes a stack, the earlier failures
 and waiting canaries of other stacks are shown but do not count. A rollout of an earlier commit that
 is still under way counts, unless you name another stack. A superseded commit gets the outcome of
-its successor. An unreachable Git server is tried again until the timeout.
+its successor. An unreachable Git server is tried again until the timeout. A source that cannot be
+fetched stops no other.
+
+A name that is both a stack and a source means that stack, and the stacks that the source's newest
+commit changes or blocks. --stack and --source select only one of them.
 
 It also waits for the tasks after start. If the keep of a blue-green rollout would outlast the
 timeout, and nothing waits behind it, the stack counts as Deployed after the switch.
@@ -62,13 +69,19 @@ changes to a suspended or pinned stack, or Deployed with a service or route that
 			return append(stackNames(st), sourceNames(st)...)
 		})),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				o.target = args[0]
+			o.target = cmp.Or(stack, source, strings.Join(args, ""))
+			o.isStack = stack != ""
+			o.isSource = source != ""
+			if len(args) > 0 && (o.isStack || o.isSource) {
+				return errors.New("pass either a name, --stack or --source")
 			}
 			return c.sync(cmd.Context(), o)
 		},
 	}
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait for the outcome")
+	cmd.Flags().StringVar(&stack, "stack", "", "sync the stack with this `name`, even if a source has it too")
+	cmd.Flags().StringVar(&source, "source", "", "sync the source with this `name`, even if a stack has it too")
+	cmd.MarkFlagsMutuallyExclusive("stack", "source")
 	return cmd
 }
 
@@ -87,23 +100,23 @@ func (c *cli) sync(ctx context.Context, o syncOptions) error {
 		if errors.Is(err, errSyncUnanswered) || errors.Is(err, errSourceUnreachable) {
 			return exitCode{exitTimeout, err}
 		}
-		c.unfinished(ctx, o.target)
+		c.unfinished(ctx, o)
 		return exitCode{exitTimeout, errors.New("timed out; the rollout continues: see `gitopsctl status`")}
 	}
 	return err
 }
 
 // unfinished tells what the stacks that a sync is about still wait for. What goes wrong with that is not told: that time is up is.
-func (c *cli) unfinished(ctx context.Context, target string) {
+func (c *cli) unfinished(ctx context.Context, o syncOptions) {
 	ctx, cancel := context.WithTimeout(ctx, lookLimit)
 	defer cancel()
 	st, err := c.statusOf(ctx, "")
 	if err != nil {
 		return
 	}
-	one := slices.Contains(stackNames(st), target)
 	for _, s := range st.Stacks {
-		if one && s.Name != target || !one && target != "" && s.Source != target {
+		isSelected := o.target == "" || s.Name == o.target && !o.isSource || s.Source == o.target && !o.isStack
+		if !isSelected {
 			continue
 		}
 		c.noteConcerns(slices.DeleteFunc(slices.Clone(st.Concerns), func(o api.Concern) bool { return o.Stack != s.Name })...)
@@ -127,7 +140,7 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 		return err
 	}
 	isUnknown := o.target != "" && !slices.Contains(slices.Concat(stackNames(st), sourceNames(st)), o.target)
-	if isUnknown && len(st.Only) > 0 && len(st.Sources) > 0 { // a push may add it to the token's scope
+	if isUnknown && !o.isSource && len(st.Only) > 0 && len(st.Sources) > 0 { // a push may add it to the token's scope
 		if st, err = c.syncOwnSources(ctx, st, o); err != nil {
 			return err
 		}
@@ -139,73 +152,64 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 	case len(st.Only) == 0 && len(st.Sources) == 0:
 		return errors.New("there is no source yet; add one with `gitopsctl source add NAME URL`")
 	}
-	sources, stack := sourceNames(st), ""
-	switch {
-	case o.target == "":
-		sources = slices.DeleteFunc(sources, api.IsPreviewSource) // a broken preview must not fail a deployment job
-	case slices.Contains(stackNames(st), o.target), !slices.Contains(sources, o.target): // a stack wins over a source of its name: it is the smaller of the two
-		sources, stack = []string{""}, o.target
-	default:
-		sources = []string{o.target}
-	}
-	from := map[string]string{}
-	for _, s := range st.Stacks {
-		from[s.Name] = s.Source
-	}
+	parts := selectParts(st, o)
+	c.fetchAll(ctx, parts, o.wait)
+	var fetched []syncPart
+	var failures []error
 	results := []api.Result{}
-	for i, s := range sources {
-		var res api.Result
-		err := c.patient(ctx, func() (err error) {
-			res, err = c.fetch(ctx, s, stack, o.wait)
-			if api.KindOf(err) == api.NotFound && stack != "" && from[stack] != "" { // it was removed a moment ago
-				res, err = c.fetch(ctx, from[stack], "", o.wait)
-			}
-			return err
-		})
-		if stack != "" && api.KindOf(err) == api.NotFound && len(st.Only) == 0 {
+	for _, p := range parts {
+		if p.stack != "" && api.KindOf(p.err) == api.NotFound && len(st.Only) == 0 {
 			return c.unknown(ctx, o)
 		}
-		if err != nil && o.wait && errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(err, errSourceUnreachable) {
-			err = errSyncUnanswered
+		if p.err != nil {
+			failures = append(failures, fmt.Errorf("sync %s: %w", cmp.Or(p.stack, p.source), p.err))
+			continue
 		}
-		if err != nil {
-			return fmt.Errorf("sync %s: %w", cmp.Or(s, stack), err)
-		}
-		sources[i] = res.Source
-		results = append(results, res)
+		fetched = append(fetched, p)
+		results = append(results, p.result)
 		if o.wait {
-			c.note("%s: %s", res.Source, revision(res.Revision))
+			c.note("%s: %s", p.result.Source, revision(p.result.Revision))
 		} else if !c.structured() {
-			fmt.Fprintln(c.out, cleanLine(api.ShortCommits(res.Message)))
+			fmt.Fprintln(c.out, cleanLine(api.ShortCommits(p.result.Message)))
 		}
 	}
-	if !o.wait {
-		if c.structured() {
-			return c.printData(results)
-		}
-		return nil
+	failure := errors.Join(failures...)
+	switch {
+	case failure != nil && (len(fetched) == 0 || ctx.Err() != nil):
+		return failure
+	case o.wait:
+		err = c.await(ctx, fetched)
+	case c.structured():
+		err = c.printData(results)
 	}
-	return c.await(ctx, sources, stack, results)
+	if outcome, hasCode := errors.AsType[exitCode](err); hasCode && outcome.err == nil {
+		return exitCode{outcome.code, failure} // it is higher than that of an error
+	}
+	return errors.Join(failure, err)
 }
 
 // syncOwnSources fetches the sources of a token with a scope, and returns the status once it has the target.
 func (c *cli) syncOwnSources(ctx context.Context, st api.Status, o syncOptions) (api.Status, error) {
+	parts := selectParts(st, syncOptions{})
+	c.fetchAll(ctx, parts, o.wait && len(parts) == 1) // an unreachable source may not be the target's
 	var index uint64
-	for _, source := range slices.DeleteFunc(sourceNames(st), api.IsPreviewSource) {
-		err := c.patient(ctx, func() error {
-			res, err := c.fetch(ctx, source, "", o.wait)
-			index = max(index, res.Index)
-			return err
-		})
-		if err != nil {
-			return st, fmt.Errorf("sync %s: %w", source, err)
+	var failure error
+	for _, p := range parts {
+		index = max(index, p.result.Index)
+		if p.err != nil {
+			failure = errors.Join(failure, fmt.Errorf("sync %s: %w", p.source, p.err))
 		}
+	}
+	if ctx.Err() != nil {
+		return st, cmp.Or(failure, ctx.Err())
 	}
 	for {
 		st, err := c.daemon().Status(ctx, "")
 		switch {
 		case err != nil || slices.Contains(stackNames(st), o.target):
 			return st, err
+		case st.Index >= index && failure != nil:
+			return st, failure
 		case st.Index >= index:
 			return st, c.unknown(ctx, o)
 		}
@@ -220,29 +224,38 @@ func (c *cli) syncOwnSources(ctx context.Context, st api.Status, o syncOptions) 
 const replicationPoll = 100 * time.Millisecond
 
 // await follows the stacks to their ends and chooses the exit code.
-func (c *cli) await(ctx context.Context, sources []string, stack string, results []api.Result) error {
+func (c *cli) await(ctx context.Context, parts []syncPart) error {
 	ends := []api.Progress{}
-	var earlier, untouched []string
+	var earlier, untouched, sources []string
 	printed := progressLog{}
-	stopProgress := c.startProgress(ctx, sources, stack)
+	for _, p := range parts {
+		sources = append(sources, p.result.Source)
+	}
+	onlyStack := ""
+	if len(parts) == 1 && !parts[0].withChanges {
+		onlyStack = parts[0].stack
+	}
+	stopProgress := c.startProgress(ctx, sources, onlyStack)
 	defer stopProgress()
-	for i, s := range sources {
-		found, err := c.watchEnds(ctx, s, stack, results[i].Index, printed)
+	for _, part := range parts {
+		s := part.result.Source
+		found, err := c.watchPart(ctx, part, printed)
 		if err != nil {
 			return fmt.Errorf("wait for %s: %w", s, err)
 		}
 		ends = append(ends, found...)
-		if stack == "" {
+		if part.stack == "" || part.withChanges {
 			st, err := c.daemon().Status(ctx, "")
 			if err != nil {
 				return err
 			}
-			began := c.firstChange(ctx, st, results[i])
+			began := c.firstChange(ctx, st, part.result)
 			for _, other := range st.Stacks {
-				if other.Source == results[i].Source && st.VerdictOf(other.Name).HadFailedBefore(&other, results[i].Revision, began) {
+				mayBeEarlier := other.Source == s && other.Name != part.stack
+				if mayBeEarlier && st.VerdictOf(other.Name).HadFailedBefore(&other, part.result.Revision, began) {
 					earlier = append(earlier, other.Name)
 				}
-				if other.Source == s && other.Outcome.Kind != "" && other.Outcome.Ended.Before(began) {
+				if mayBeEarlier && other.Outcome.Kind != "" && other.Outcome.Ended.Before(began) {
 					untouched = append(untouched, other.Name)
 				}
 			}
@@ -256,6 +269,25 @@ func (c *cli) await(ctx context.Context, sources []string, stack string, results
 	}
 	stopProgress()
 	return c.reportEnds(ctx, ends, earlier, untouched)
+}
+
+// watchPart waits for the stacks that a part selects.
+func (c *cli) watchPart(ctx context.Context, part syncPart, printed progressLog) (ends []api.Progress, _ error) {
+	synced := part.result
+	if !part.withChanges {
+		return c.watchEnds(ctx, synced.Source, part.stack, synced.Index, printed)
+	}
+	var stacks []string
+	err := c.until(ctx, "", synced.Index, func(st api.Status) (bool, error) {
+		stacks = changedStacks(st, part)
+		return true, nil
+	})
+	for i := 0; i < len(stacks) && err == nil; i++ {
+		var found []api.Progress
+		found, err = c.watchEnds(ctx, synced.Source, stacks[i], synced.Index, printed)
+		ends = append(ends, found...)
+	}
+	return ends, err
 }
 
 // watchEnds waits for the stacks of a source, or for one. It follows a superseded change to the end of its successor.
@@ -406,6 +438,9 @@ func (c *cli) unknown(ctx context.Context, o syncOptions) error {
 		if o.wait && (len(s.Waiting) > 0 || slices.ContainsFunc(s.Problems, isRefused)) {
 			code = exitStuck
 		}
+	}
+	if o.isStack {
+		return exitCode{code, api.NotFoundf("stack", o.target, stackNames(st))}
 	}
 	return exitCode{code, api.NotFoundf("stack or source", o.target, append(stackNames(st), sourceNames(st)...))}
 }

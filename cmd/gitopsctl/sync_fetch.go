@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -17,6 +18,43 @@ const (
 )
 
 var errSourceUnreachable = errors.New("timed out while the Git server was unreachable")
+
+// fetchLead is how long a fetch may delay the next one.
+const fetchLead = 2 * time.Second
+
+// fetchAll fills in the result or the error of each part. It fetches them in turn, but does not wait for a slow one.
+func (c *cli) fetchAll(ctx context.Context, parts []syncPart, mayRetry bool) {
+	var group sync.WaitGroup
+	defer group.Wait()
+	for i := range parts {
+		done := make(chan struct{})
+		group.Go(func() {
+			defer close(done)
+			parts[i].result, parts[i].err = c.fetchPart(ctx, parts[i], mayRetry)
+		})
+		select {
+		case <-done:
+		case <-time.After(fetchLead):
+		}
+	}
+}
+
+func (c *cli) fetchPart(ctx context.Context, p syncPart, mayRetry bool) (res api.Result, err error) {
+	err = c.patient(ctx, func() (err error) {
+		if p.stack != "" {
+			res, err = c.fetch(ctx, "", p.stack, mayRetry)
+		}
+		wasJustRemoved := api.KindOf(err) == api.NotFound && p.source != ""
+		if p.stack == "" || wasJustRemoved {
+			res, err = c.fetch(ctx, p.source, "", mayRetry)
+		}
+		return err
+	})
+	if err != nil && mayRetry && errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(err, errSourceUnreachable) {
+		err = errSyncUnanswered
+	}
+	return res, err
+}
 
 // fetch syncs a source, or that of a stack. With mayRetry it waits for a Git server that does not answer, because the
 // commit may be restarting that server.

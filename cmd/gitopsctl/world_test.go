@@ -31,6 +31,7 @@ var scriptNow = time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC)
 //	inspect JSON       the runtime's record           exec JSON      what a command does: {"stdout", "stderr", "code"}
 //	preview JSON       the answer to plan             report JSON    the answer to source test
 //	refuse KIND TEXT   the answer to every operation
+//	unfetchable NAME   the source is not found         unreachable NAME   its Git server does not answer
 //	hang               no operation returns
 //	age TIME           how long ago it heard of a leader
 //	== sync            what follows is what a sync, retry or rollback changes before it returns
@@ -59,6 +60,7 @@ type world struct {
 	preview api.Preview
 	report  api.SourceReport
 	refuse  error
+	failing map[string]error // by source
 	age     time.Duration
 }
 
@@ -69,7 +71,7 @@ var revisions = map[string]string{
 }
 
 func newWorld(text string) (*world, error) {
-	w := &world{state: state.New(), changed: make(chan struct{}), done: map[string]api.Result{}}
+	w := &world{state: state.New(), changed: make(chan struct{}), done: map[string]api.Result{}, failing: map[string]error{}}
 	var now []state.Item
 	into := &now
 	sc := bufio.NewScanner(strings.NewReader(text))
@@ -133,6 +135,14 @@ func (w *world) line(word, rest string, into *[]state.Item) error {
 		var err error
 		w.age, err = time.ParseDuration(rest)
 		return err
+	case "unfetchable":
+		w.failing[rest] = api.Invalidf("source %s: there is no repository", rest)
+		return nil
+	case "unreachable":
+		outage := api.Invalidf("source %s: connection refused", rest)
+		outage.Reason = api.ReasonSourceUnreachable
+		w.failing[rest] = outage
+		return nil
 	case "hang":
 		w.hangs = true
 		return nil
@@ -250,6 +260,9 @@ func (w *world) Operate(ctx context.Context, op api.Operation) (api.Result, erro
 	}
 	switch op.Kind {
 	case api.OpSync:
+		if err := w.failing[op.Source]; err != nil {
+			return res, err
+		}
 		change := w.onSync
 		if src, ok := v.Sources.Get(op.Source); ok {
 			change = append([]state.Item{{state.Set(op.Source, src.Value)}}, change...)
@@ -406,7 +419,7 @@ func (w *world) Usage(_ context.Context, stack string) ([]api.ContainerUse, erro
 func (w *world) Drift(_ context.Context, stack string) ([]api.TaskDrift, error) {
 	var out []api.TaskDrift
 	for _, d := range w.drift {
-		if d.Stack == stack {
+		if stack == "" || d.Stack == stack {
 			out = append(out, d)
 		}
 	}

@@ -1,17 +1,20 @@
 // Package diff compares Git with what runs. It covers versions that were rolled back, are being rolled out or are
-// held, stopped services, and networks that keep old settings.
+// held, stopped services, what is kept without pruning, and networks that keep old settings.
 // Changes that were made on a node are drift, which each node reports.
 package diff
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -28,12 +31,14 @@ const (
 // planTimeout bounds fetching and rendering a held revision.
 const planTimeout = 30 * time.Second
 
+var errNoLeader = errors.New("this node has no contact with a leader")
+
 // New returns the feature.
 func New(host feature.Host) feature.Feature {
 	list := func(ctx context.Context, r api.Reader, q api.StackQuery) ([]api.Difference, error) {
 		stacks, err := r.Stacks(q.Stack)
 		v, _ := host.Worker.OwnView(host.View())
-		c := comparison{v: v, open: host.Blobs.Open, planner: host.Planner, plans: map[string]plan{}}
+		c := comparison{v: v, open: host.Blobs.Open, planner: host.Planner, age: host.Fresh.Age, plans: map[string]plan{}}
 		out := []api.Difference{}
 		for _, name := range stacks {
 			out = append(out, c.compareStack(ctx, name)...)
@@ -48,7 +53,8 @@ type comparison struct {
 	v       *state.View
 	open    filediff.Opener
 	planner api.Planner
-	plans   map[string]plan // by source
+	age     func() time.Duration // since the last contact with the leader
+	plans   map[string]plan      // by source
 }
 
 type plan struct {
@@ -71,7 +77,48 @@ func (c *comparison) compareStack(ctx context.Context, name string) (out []api.D
 	if status.Sync != reconcile.Synced {
 		out = append(out, c.compareVersions(ctx, &status)...)
 	}
-	return append(out, c.findStopped(&status)...)
+	return slices.Concat(out, c.findKept(&status, out), c.findStopped(&status), c.findUnchecked(&status))
+}
+
+// findKept returns the stack or the services that have left Git and stay because pruning is off, unless they are listed.
+func (c *comparison) findKept(status *reconcile.StackStatus, listed []api.Difference) (out []api.Difference) {
+	stack := &c.v.Stacks.Ref(status.Name).Value
+	add := func(service string, running manifest.Revision) {
+		d := difference(status.Name, service, running, onlyRunning)
+		d.Git = status.Revision
+		d.Reason = state.Reason{ID: reconcile.ReasonPruned, Message: "no longer in Git; kept because pruning is off"}
+		if !slices.ContainsFunc(listed, func(other api.Difference) bool { return other.Task == d.Task }) {
+			out = append(out, d)
+		}
+	}
+	applied := c.v.AppliedRelease(stack)
+	switch {
+	case applied == nil || stack.Removing:
+	case stack.Unlisted && stack.Wanted.Release != "":
+		add("", stack.Applied.Revision)
+	case applied.Stack.PruneOff:
+		for key, e := range c.v.Services.Below(stack.Name + "/") {
+			if name := key[len(stack.Name)+1:]; applied.Services[name] == "" {
+				add(name, e.Value.Revision)
+			}
+		}
+	}
+	return out
+}
+
+// findUnchecked returns an entry if this node cannot know what Git asks of a stack.
+func (c *comparison) findUnchecked(status *reconcile.StackStatus) []api.Difference {
+	drift := state.Drift{Kind: api.DriftUnchecked}
+	switch src, _ := c.v.Sources.Get(status.Source); {
+	case c.age() >= peer.StallTimeout:
+		drift.Have = errNoLeader.Error()
+		drift.Want = api.WantReachable
+	case src.Value.Trouble != nil && src.Value.Trouble.ID == api.ReasonSourceUnreachable:
+		drift.Have = "source " + status.Source + " cannot be fetched"
+	default:
+		return nil
+	}
+	return []api.Difference{difference(status.Name, "", manifest.Revision{}, []state.Drift{drift})}
 }
 
 // findStopped returns the services that an operator keeps from running.
@@ -217,7 +264,17 @@ func (c *comparison) planOf(ctx context.Context, src state.Source) plan {
 	if !known {
 		ctx, cancel := context.WithTimeout(ctx, planTimeout)
 		defer cancel()
-		p.Preview, p.err = c.planner.PlanRevision(ctx, src.Name, src.Seen.Commit)
+		go func() { // a node that is cut off reaches neither the leader nor Git
+			for age := c.age(); age < peer.StallTimeout; age = c.age() {
+				if !ctxtime.Sleep(ctx, peer.StallTimeout-age) {
+					return
+				}
+			}
+			cancel()
+		}()
+		if p.Preview, p.err = c.planner.PlanRevision(ctx, src.Name, src.Seen.Commit); p.err != nil && c.age() >= peer.StallTimeout {
+			p.err = errNoLeader
+		}
 		c.plans[src.Name] = p
 	}
 	return p

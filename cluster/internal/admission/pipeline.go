@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -91,7 +92,8 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 		if isTolerated {
 			return t.Err
 		}
-		return errors.Join(t.Err, p.Do(ctx, func() error { return p.RecordError(ctx, t.Source, t.Err) }))
+		cause := localsource.Explain(p.View(), p.cfg.ID, &source.Value, t.Err)
+		return errors.Join(t.Err, p.Do(ctx, func() error { return p.RecordError(ctx, t.Source, cause) }))
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -169,7 +170,8 @@ func (rv *Reviewer) ResolveTip(ctx context.Context, s state.Source) (manifest.Re
 	if err != nil {
 		return manifest.Revision{}, err
 	}
-	return rv.cfg.Sources.Newest(ctx, src)
+	rev, err := rv.cfg.Sources.Newest(ctx, src)
+	return rev, localsource.Explain(rv.View(), rv.cfg.ID, &s, err)
 }
 
 func (rv *Reviewer) relationToAccepted(ctx context.Context, s state.Source, commit string) (reconcile.Relation, error) {

@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -28,7 +29,7 @@ func (rv *Reviewer) loadWith(
 	adjust(src.Values)
 	loaded, err := rv.cfg.Sources.Load(ctx, src, rev)
 	if err != nil {
-		return nil, err
+		return nil, localsource.Explain(view, rv.cfg.ID, &src.Source, err)
 	}
 	own := *loaded
 	if err := rv.buildUnpullable(ctx, src, rev, &own); err != nil {

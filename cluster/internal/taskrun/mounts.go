@@ -239,6 +239,11 @@ func tmpfsMount(m manifest.Mount) runtime.HostMount {
 // ReasonSecretMissing is given for a task that uses a secret without a value.
 const ReasonSecretMissing = "secret.missing"
 
+// SecretPath returns the file that a container of a task mounts as a secret.
+func (h *Host) SecretPath(task string, c *manifest.Container, s manifest.SecretUse) string {
+	return filepath.Join(h.secretsDir(), FileName(task), c.Name, url.PathEscape(s.Target))
+}
+
 // secretMount unseals a secret into the node's tmpfs.
 func (j *Job) secretMount(c *manifest.Container, s manifest.SecretUse) (runtime.HostMount, error) {
 	sec, ok := j.Secret(s)
@@ -253,7 +258,7 @@ func (j *Job) secretMount(c *manifest.Container, s manifest.SecretUse) (runtime.
 		return runtime.HostMount{}, err
 	}
 	defer clear(value)
-	path := filepath.Join(j.secretDir(), c.Name, url.PathEscape(s.Target))
+	path := j.SecretPath(j.Task.ID, c, s)
 	if err := writeOwned(path, bytes.NewReader(value), s.UID, s.GID, s.Mode); err != nil {
 		return runtime.HostMount{}, err
 	}

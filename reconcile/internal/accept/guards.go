@@ -91,12 +91,16 @@ func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 func (a *acceptance) checkRewind() (state.Reason, bool) {
 	rev := a.in.Bundle.Revision
 	wasRewound := slices.ContainsFunc(a.src.Waiting, func(why state.Reason) bool { return why.ID == ReasonRewind })
-	if wasRewound && a.in.Relation == RelationDiverged {
-		return plan.Reasonf(ReasonRewind, "%s lacks the deployed commit %s because %s was moved back",
-			rev, plan.ShortCommit(a.src.Accepted), rev.Ref), true
+	cause := rev.Ref + " was moved back"
+	if before := a.src.Accepted.Ref; before != rev.Ref {
+		cause = "the source now follows " + rev.Ref + " instead of " + before
 	}
-	return plan.Reasonf(ReasonRewind, "%s is older than the deployed commit %s because %s was moved back",
-		rev, plan.ShortCommit(a.src.Accepted), rev.Ref), a.in.Relation == RelationRewind
+	if wasRewound && a.in.Relation == RelationDiverged {
+		return plan.Reasonf(ReasonRewind, "%s lacks the deployed commit %s because %s",
+			rev, plan.ShortCommit(a.src.Accepted), cause), true
+	}
+	return plan.Reasonf(ReasonRewind, "%s is older than the deployed commit %s because %s",
+		rev, plan.ShortCommit(a.src.Accepted), cause), a.in.Relation == RelationRewind
 }
 
 func (a *acceptance) isApproved() bool {

@@ -83,7 +83,7 @@ type StackStatus struct {
 	// AbsentNode names the node that the stack needs, if that has not joined or is unreachable. It differs from Node
 	// while a move waits.
 	AbsentNode string `json:"absentNode,omitempty"`
-	// ChangedAt is the last commit that has changed a stack whose node is absent.
+	// ChangedAt is the last commit that has changed the stack, even if it was blocked.
 	ChangedAt string `json:"changedAt,omitempty"`
 	// DependsOn names the stacks that its tasks wait for.
 	DependsOn []string `json:"dependsOn,omitempty"`
@@ -211,9 +211,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 		Suspended:        s.Suspended != nil || deployment.SuspendedInGit(s.Wanted),
 		DeniedAsDeployed: s.Applied != nil && deployment.PolicyDenial(s).ID != "",
 	}
-	if st.AbsentNode != "" {
-		st.ChangedAt = s.Wanted.Revision.Commit
-	}
+	st.ChangedAt = s.Wanted.Revision.Commit
 	if latest.Kind == state.RolledBack {
 		st.StillNew = deployment.StillNew(v, s)
 	}

@@ -37,7 +37,10 @@ function PendingPlan({ stack }: { stack: Stack }) {
   );
 }
 
+const isUnchecked = ({ drift }: Pick<TaskDrift, "drift">) => drift[0]?.kind === "unchecked";
+
 function Sides({ drift, service, compose }: Omit<TaskDrift, "task">) {
+  if (isUnchecked({ drift })) return <Message text={`Could not be checked: ${drift[0]?.have}`} />;
   const keyOf = (path = "") => (compose && service ? composeKey(service, path) : path);
   const labelOf = (kind: string) => (kind === "stranger" ? "unmanaged interface" : kind);
   const changes = drift.map(({ kind, path, want, have }) =>
@@ -57,12 +60,14 @@ function Differences({ stack }: { stack: Stack }) {
   const version = JSON.stringify([
     useCluster().overview.sources.find(({ name }) => name === stack.source)?.seen?.commit,
     stack.sync,
-    stack.services.map(({ updated, revision }) => [updated, revision]),
+    stack.services.map(({ name, updated, revision }) => [name, updated, revision]),
   ]);
   const path = `/v1/diff?${new URLSearchParams({ stack: stack.name })}`;
   const load = (signal: AbortSignal) => get<Difference[]>(path, signal);
-  const query = useLoader(stack.sync === "Synced" ? null : path + version, load, "never");
-  if (stack.sync === "Synced" || query.data?.length === 0) return null;
+  // A Synced stack needs no rendering, but differs if it is stopped, or kept without pruning.
+  const isSynced = stack.sync === "Synced";
+  const query = useLoader(path + version, load, isSynced ? driftInterval : "never");
+  if (query.data?.length === 0 || (isSynced && !query.data)) return null;
   return (
     <Card title="Git against what runs">
       <Loaded query={query}>
@@ -72,9 +77,11 @@ function Differences({ stack }: { stack: Stack }) {
               <div class="column tight">
                 <p>
                   <strong>{task}</strong>{" "}
-                  <span class="muted">
-                    running <CommitID revision={running} />, Git <CommitID revision={git} />
-                  </span>
+                  {!isUnchecked({ drift }) && (
+                    <span class="muted">
+                      running <CommitID revision={running} />, Git <CommitID revision={git} />
+                    </span>
+                  )}
                 </p>
                 {drift.length > 0 ? (
                   <Sides drift={drift} service={service} compose={compose} />
