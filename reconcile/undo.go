@@ -14,6 +14,14 @@ import (
 // CauseMigrated marks a failure whose next step can take the data back too.
 const CauseMigrated = migration.CauseMigrated
 
+// DataRollback is what `rollback --with-data` would do.
+type DataRollback = migration.DataRollback
+
+// DeclareRollbackPlanner registers the planner of that command, from which a status takes its advice. Call it from init.
+func DeclareRollbackPlanner(plan func(v *state.View, stack, revision string) (DataRollback, bool)) {
+	migration.DeclareRollbackPlanner(plan)
+}
+
 // DatabasesOf returns the keys of the databases that a service of a stack uses, including those of other stacks.
 func DatabasesOf(v *state.View, stack string, client *manifest.Service) []string {
 	return migration.DatabasesOf(v, stack, client)

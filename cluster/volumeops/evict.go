@@ -146,7 +146,8 @@ func (k *keeper) isOver(v *state.View, e *copies.Entry) bool {
 	record, _ := state.Copies.OnNode(k.ID).Get(v, copies.Name(&e.Copy))
 	// Both clocks must agree, because either may jump: the node's when it is set, and the log's in another cluster.
 	hasExpired := time.Since(e.Taken) > copies.Lifetime && k.Now().Log.Sub(e.Created).Abs() > copies.Lifetime
-	return record.Value.IsDiscarded || hasExpired
+	isNeeded := func() bool { return e.Kind == state.CopyCheckpoint && !workflow.IsSpareCheckpoint(v, &e.Copy) }
+	return record.Value.IsDiscarded || hasExpired && !isNeeded()
 }
 
 // isInUse reports whether an operation is restoring a copy, or has not finished setting it aside.

@@ -45,6 +45,7 @@ func CheckpointFor(v *state.View, t state.Task, digests map[string]string) (api.
 	if !isUpdate || !hasCheckpoints(v, stack, spec) || converge.IsOneOff(&t) {
 		return request, false
 	}
+	request.IsInterim = meetsBrokenData(v, stack, spec)
 	if spec.Job() { // whatever its own image, it may migrate for another service
 		before := stableRelease(v, stack)
 		request.Previous = imagesOf(v.ServiceSpec(before.Services[t.Service]))
@@ -58,7 +59,7 @@ func CheckpointFor(v *state.View, t state.Task, digests map[string]string) (api.
 		return request, isKnown && request.Previous != imagesOf(spec)
 	}
 	request.Previous = imagesOf(v.ServiceSpec(previous.Spec))
-	request.IsInterim = request.Previous != imagesOf(stable) || hasNeverWorked(v, &svc.Value)
+	request.IsInterim = request.IsInterim || request.Previous != imagesOf(stable) || hasNeverWorked(v, &svc.Value)
 	if request.Previous != imagesOf(spec) {
 		return request, true
 	}

@@ -12,6 +12,7 @@ import (
 func init() {
 	reconcile.DeclareClaims(claims)
 	reconcile.DeclareSnapshots(string(histories), hasSnapshot)
+	reconcile.DeclareRollbackPlanner(describeRollback)
 }
 
 // hasSnapshot reports whether a backup of a service has succeeded.

@@ -100,6 +100,19 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 	return op, plan, nil
 }
 
+// describeRollback returns what a status says about the result of [PlanRollback].
+func describeRollback(v *state.View, stack, revision string) (reconcile.DataRollback, bool) {
+	op, plan, err := PlanRollback(v, stack, revision)
+	if err != nil {
+		return reconcile.DataRollback{}, false
+	}
+	r := reconcile.DataRollback{Release: op.Rollback.Release, Time: plan.Time, Lacks: plan.Lacks}
+	for _, part := range op.Parts {
+		r.Others = cmp.Or(r.Others, reconcile.OtherWriters(v, state.ServiceKey(stack, part.Service)))
+	}
+	return r, true
+}
+
 // findPoint returns the first backup after the stack left a revision. A later one may hold data that a
 // failed update changed. It returns nothing if other images had already run by then.
 func findPoint(v *state.View, stack string, target state.Outcome) Operation {

@@ -50,7 +50,7 @@ func IsSpareCheckpoint(v *state.View, c *state.Copy) bool {
 	}
 	stack, _ := applied(v, c.Stack)
 	isOpen := stack.Applied != nil && (stack.Outcome.Kind == "" || stack.Outcome.Kind == state.Stalled)
-	if isOpen && c.Created.Equal(stack.Outcome.Started) {
+	if isOpen && (c.Created.Equal(stack.Outcome.Started) || precedesFailedUpdates(v, stack, c)) {
 		return false
 	}
 	for _, e := range v.Services.Below(c.Stack + "/") {
@@ -69,6 +69,17 @@ func IsSpareCheckpoint(v *state.View, c *state.Copy) bool {
 		}
 	}
 	return true
+}
+
+// precedesFailedUpdates reports whether a checkpoint is the newest of a version that worked, and no deployment has
+// succeeded since.
+func precedesFailedUpdates(v *state.View, stack *state.Stack, c *state.Copy) bool {
+	isLaterCheckpoint := func(o state.Copy) bool {
+		return o.Kind == state.CopyCheckpoint && !o.IsInterim && o.Created.After(c.Created)
+	}
+	isLaterSuccess := func(o state.Outcome) bool { return o.Kind == state.Deployed && !o.Started.Before(c.Created) }
+	return !c.IsInterim && !c.IsRestored && !slices.ContainsFunc(state.CopiesOf(v, c.Stack), isLaterCheckpoint) &&
+		!slices.ContainsFunc(stack.History, isLaterSuccess)
 }
 
 // LackingParts describes the databases and the deleted parts that a checkpoint does not have.

@@ -1,7 +1,6 @@
 package status
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -44,6 +43,8 @@ type Update struct {
 	Checkpoint time.Time `json:"checkpoint,omitzero"`
 	// OtherWriters describes the programs outside the stack whose writes that would set aside too.
 	OtherWriters string `json:"otherWriters,omitempty"`
+	// Lacks says why that command needs --partial. Checkpoint is then zero.
+	Lacks []string `json:"lacks,omitempty"`
 }
 
 func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Update) {
@@ -75,13 +76,17 @@ func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Updat
 	return all
 }
 
-// addCheckpoint names the checkpoint with which the service left its old spec, or after a downgrade its current one.
+// addCheckpoint names the checkpoint or snapshot that a rollback of the update would restore.
 func (u *Update) addCheckpoint(v *state.View, stack string, old, current *manifest.Service) {
-	c := cmp.Or(migration.CheckpointLeftBy(v, stack, old), migration.CheckpointLeftBy(v, stack, current))
-	if restore := migration.RestoreOf(v, c); restore.IsComplete() {
-		u.Checkpoint = c.Taken
-		u.OtherWriters = restore.Others
-		u.Back = cmp.Or(restore.Commit, u.Back)
+	plan, isPossible := migration.FindDataRollback(v, stack, u.Back, old, current)
+	if !isPossible {
+		return
+	}
+	u.Back = plan.Revision
+	u.OtherWriters = plan.Others
+	u.Lacks = plan.Lacks
+	if len(plan.Lacks) == 0 {
+		u.Checkpoint = plan.Time
 	}
 }
 
@@ -102,6 +107,8 @@ func classifyUpdate(v *state.View, s *state.Stack, key string, svc *state.Servic
 		return UpdateOpen, change.StableSpec(v, s, name), svc.Target
 	case probation.HasCrashed(v, key, svc):
 		return UpdateCrashed, svc.Probation.Worked, svc.Target
+	case s.Outcome.Kind == state.Stalled && len(s.History) > 0 && s.History[0].Kind != state.Deployed:
+		return UpdateUndone, svc.Target, lookup.ReleaseByHash(v, s.History[0].Release).Services[name]
 	}
 	return "", "", ""
 }
