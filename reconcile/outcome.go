@@ -304,7 +304,7 @@ func (s *stackRun) explainUnanswered(routes *answers.Result, rolledBack *state.S
 	}
 	if stable := s.rollbackRelease(); routes.MustUndo && stable != nil {
 		if obstacle := s.rollbackObstacle(s.changeSince(stable)); obstacle != "" {
-			why.Message += "; not rolled back, because " + obstacle + migration.OfferData(s.v, s.name, "")
+			why.Message += "; not rolled back, because " + obstacle
 		}
 	}
 	if len(routes.Rivals) > 0 {

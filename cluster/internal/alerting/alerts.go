@@ -141,6 +141,7 @@ func (s *Assessment) newAlert(c api.Concern, rule Rule, findNeeds func(string) [
 	for _, inhibit := range rule.inhibitedBy {
 		inhibit(s, &a)
 	}
+	dataRollback(s, &a)
 	hasCrashed := slices.ContainsFunc(s.service(c.Subject).Tasks, func(t reconcile.TaskStatus) bool {
 		return t.ID == c.Task && t.Report.Ended.Is(state.ClassCrash)
 	})

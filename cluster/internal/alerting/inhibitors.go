@@ -98,6 +98,15 @@ func stoppedDependency(s *Assessment, a *Alert) {
 	}
 }
 
+// dataRollback covers a stall while the command that ends it has stopped the stack, whatever the rule of its reason.
+func dataRollback(s *Assessment, a *Alert) {
+	for _, e := range state.Holds.Below(s.view, a.Stack+"/") {
+		if e.Value.SkipHooks && a.IsStall {
+			a.IntendedUntil = e.At.Add(commandGrace)
+		}
+	}
+}
+
 // stoppedSince returns the log time at which a service was stopped, or zero.
 func (s *Assessment) stoppedSince(key string) time.Time {
 	stack, service, _ := strings.Cut(key, "/")

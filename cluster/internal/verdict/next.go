@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -24,6 +23,10 @@ const (
 	StepAccept       StepKind = "accept" // check --accept
 	StepRollback     StepKind = "rollback"
 	StepRollbackData StepKind = "rollback-with-data"
+
+	// Clients get no button for these.
+	stepAbort           StepKind = "abort"
+	stepRollbackPartial StepKind = "rollback-partial"
 )
 
 // Step is a command that a concern advises.
@@ -50,6 +53,8 @@ func (s Step) command() string {
 		return "`gitopsctl check " + target + " --accept`"
 	case StepRollbackData:
 		return "`gitopsctl rollback " + target + " --with-data`"
+	case stepRollbackPartial:
+		return "`gitopsctl rollback " + target + " --with-data --partial`"
 	}
 	return "`gitopsctl " + string(s.Kind) + " " + target + "`"
 }
@@ -67,47 +72,58 @@ var stepRules = []struct {
 	applies func(failure) bool
 	advise  func(failure) string
 }{
-	{"a new value has failed", func(f failure) bool { return f.stack.Outcome.Trigger.IsValue() }, nil},
+	{"its data is being worked on", failure.isHeld, func(f failure) string {
+		return "wait for the operation that has stopped it; see `gitopsctl volume operations " + f.stack.Name + "`"
+	}},
+	{"a new value has failed", func(f failure) bool { return f.stack.Outcome.Trigger.IsValue() && !f.isKeptForData() }, nil},
 	{"only the image's check fails", failure.servesUnchecked, func(failure) string {
 		return "if the program works, set `healthcheck: {disable: true}`; otherwise wait, or push a fix"
 	}},
 	{"still migrating", func(f failure) bool { return f.Phase == reconcile.UpdateMigrating }, func(f failure) string {
-		return fmt.Sprintf("wait, because it may still be migrating; if `gitopsctl logs %s/%s` shows that it fails, run %s",
-			f.stack.Name, f.Service, f.rollback().command())
+		return fmt.Sprintf("wait, because it may still be migrating; if `gitopsctl logs %s/%s` shows that it fails, %s",
+			f.stack.Name, f.Service, f.wayBack())
 	}},
 	{"it may yet go back by itself", func(f failure) bool { return f.stack.Outcome.Kind == "" }, nil},
-	{"data has a checkpoint", failure.needsData, func(f failure) string {
-		writes := "the writes since " + f.Checkpoint.UTC().Format(time.RFC3339)
-		restore := fmt.Sprintf("run %s, which sets aside %s", f.rollback().command(), writes)
-		if f.OtherWriters != "" {
-			return f.condition() + "push a fix, or " + restore + ", also those of " + f.OtherWriters
-		}
-		return f.condition() + restore + ", or push a fix"
-	}},
 	{"crashed after its deployment", func(f failure) bool { return f.Phase == reconcile.UpdateCrashed }, func(f failure) string {
-		return f.condition() + "run " + f.rollback().command() + ", or push a fix"
+		return "if it keeps crashing, push a fix, or " + f.wayBack() // it may have been a single kill
+	}},
+	{"a job has failed", func(f failure) bool { return f.needsData() && f.failedJob() != "" }, func(f failure) string {
+		return fmt.Sprintf("see `gitopsctl job logs %s/%s`, and push a fix, or %s; %s",
+			f.stack.Name, f.failedJob(), f.wayBack(), adviseOnRebuild(f.stack.Name))
+	}},
+	{"data has a copy", failure.needsData, func(f failure) string { return "push a fix, or " + f.wayBack() }},
+	{"data has no copy", failure.isKeptForData, func(f failure) string {
+		_, own := SplitReason(f.stack.Outcome.Reason)
+		return joinAdvice(fmt.Sprintf("see `gitopsctl logs %s/%s`, and push a fix, or run %s to roll back anyway",
+			f.stack.Name, f.Service, f.losslessCommand()), own)
 	}},
 }
 
-// condition begins the advice to roll back where that may be needless: a crash may have been a single kill, and the old
-// version may still serve after a failed job.
-func (f failure) condition() string {
-	cause := findService(f.stack, f.stack.Outcome.Reason.Cause.Service)
-	switch {
-	case f.Phase == reconcile.UpdateCrashed:
-		return "if it keeps crashing, "
-	case IsJob(cause) && f.stack.Down.ID == "" && !isDown(findService(f.stack, f.Service), nil):
-		return fmt.Sprintf("see `gitopsctl job logs %s/%s`, and correct the job; only if it has damaged the data, ", f.stack.Name, cause.Name)
+// failedJob returns the job for which the stack has stalled, or "".
+func (f failure) failedJob() string {
+	if cause := findService(f.stack, f.stack.Outcome.Reason.Cause.Service); IsJob(cause) {
+		return cause.Name
 	}
 	return ""
 }
 
-// needsData reports whether a failure lasts, and a checkpoint has the data of the last version that worked.
+// needsData reports whether a failure lasts, and a copy has the data of the last version that worked.
 func (f failure) needsData() bool {
+	svc := findService(f.stack, f.Service)
 	isStalled := f.stack.Outcome.Kind == state.Stalled && !reconcile.AwaitsData(f.stack.Outcome.Reason)
-	isFailing := findService(f.stack, f.Service).Step == state.StepPaused || f.Phase == reconcile.UpdateOpen && f.isForSite()
-	return !f.Checkpoint.IsZero() && (isStalled && isFailing || f.Phase == reconcile.UpdateCrashed)
+	isFailing := svc.Step == state.StepPaused || f.isForSite() && !svc.IsUndoneEarlier
+	return isStalled && isFailing && f.adviseRestore() != ""
 }
+
+// isKeptForData reports whether the new version was not rolled back, because it may have migrated data.
+func (f failure) isKeptForData() bool {
+	svc := findService(f.stack, f.Service)
+	hasMigrated := svc.NeedsDecision || f.stack.Outcome.Reason.Cause.Code == reconcile.CauseMigrated
+	return f.Phase == reconcile.UpdateMigrating || f.Phase == reconcile.UpdateOpen && svc.Step == state.StepPaused && hasMigrated
+}
+
+// isHeld reports whether an operation on its volumes, such as a rollback with data, has stopped the service.
+func (f failure) isHeld() bool { return findService(f.stack, f.Service).Reason.ID == "volume.held" }
 
 func (f failure) servesUnchecked() bool {
 	svc := findService(f.stack, f.Service)
@@ -115,14 +131,6 @@ func (f failure) servesUnchecked() bool {
 }
 
 func (f failure) isForSite() bool { return f.stack.Outcome.Reason.ID == reconcile.ReasonRouteErrors }
-
-func (f failure) rollback() Step {
-	step := Step{Kind: StepRollback, Stack: f.stack.Name, Revision: f.Back}
-	if !f.Checkpoint.IsZero() {
-		step.Kind = StepRollbackData
-	}
-	return step
-}
 
 // next returns the advice of the first rule that applies, or "".
 func (f failure) next() string {
@@ -169,7 +177,7 @@ func findFailure(s *reconcile.StackStatus, service string) (f failure, found boo
 			return failure{u, s}, true
 		}
 		isOfDeployment := hasFailed && isCause && u.Phase != reconcile.UpdateCrashed && !findService(s, u.Service).IsUndoneEarlier
-		if isOfDeployment && (!found || f.Checkpoint.IsZero() && !u.Checkpoint.IsZero()) {
+		if isOfDeployment && (!found || f.adviseRestore() == "" && failure{u, s}.adviseRestore() != "") {
 			f, found = failure{u, s}, true
 		}
 	}
@@ -224,11 +232,13 @@ func (c *Concern) findOwnFailure(s *reconcile.StackStatus) (failure, bool) {
 	}
 	f, found := findFailure(s, service)
 	isPast := isOutage && f.Phase == reconcile.UpdateUndone && findService(s, f.Service).Step == state.StepDone
-	return f, found && !isPast
+	return f, found && (!isPast || f.needsData())
 }
 
 func (c *Concern) advise(f failure) {
-	if next := f.next(); next != "" && c.Kind != ConcernRollback {
+	if c.Kind == ConcernRollback {
+		c.Next = joinAdvice(c.Next, f.mentionCopy())
+	} else if next := f.next(); next != "" {
 		c.Next = next
 		c.Action = next
 	}
@@ -253,7 +263,9 @@ func (c *Concern) addSteps(own, culprit *reconcile.StackStatus) {
 		candidates = append(candidates, Step{Kind: kind, Stack: culprit.Name})
 	}
 	for _, u := range culprit.Updates {
-		candidates = append(candidates, failure{u, culprit}.rollback(), Step{Kind: StepRetry, Stack: culprit.Name, Service: u.Service})
+		f := failure{u, culprit}
+		candidates = append(candidates, f.rollback(StepRollbackData), f.rollback(StepRollback))
+		candidates = append(candidates, Step{Kind: StepRetry, Stack: culprit.Name, Service: u.Service})
 	}
 	for _, step := range candidates {
 		outcome := &culprit.Outcome
@@ -262,7 +274,8 @@ func (c *Concern) addSteps(own, culprit *reconcile.StackStatus) {
 		}
 		step.Deployment = DeploymentID(outcome)
 		step.ThenRetry = step.Kind == StepAccept && outcome.Kind == state.RolledBack
-		if strings.Contains(c.Next, step.command()) && !slices.Contains(c.Steps, step) {
+		isNeedlessLoss := step.Kind == StepRollbackData && IsUp(culprit)
+		if strings.Contains(c.Next, step.command()) && !isNeedlessLoss && !slices.Contains(c.Steps, step) {
 			c.Steps = append(c.Steps, step)
 		}
 	}

@@ -1,6 +1,7 @@
 package verdict
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,23 +17,35 @@ func TestNextStepAfterAFailedUpdate(t *testing.T) {
 	for name, c := range map[string]struct {
 		outcome state.OutcomeKind
 		update  reconcile.Update
-		want    string // the start of the advice
-		step    StepKind
+		want    string     // the start of the advice
+		steps   []StepKind // the buttons
 	}{
 		"late crash": {
-			state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed}, "if it keeps crashing, run `gitopsctl rollback shop`,", StepRollback,
+			state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed},
+			"if it keeps crashing, push a fix, or run `gitopsctl rollback shop`", []StepKind{StepRollback},
 		},
 		"late crash with data, before later commits": {
 			state.Deployed, reconcile.Update{Phase: reconcile.UpdateCrashed, Checkpoint: taken, Back: "0123456789"},
-			"if it keeps crashing, run `gitopsctl rollback shop 01234567 --with-data`, which sets aside the writes since 2001-09-09",
-			StepRollbackData,
+			"if it keeps crashing, push a fix, or run `gitopsctl rollback shop 01234567 --with-data`, which sets aside the writes " +
+				"since 2001-09-09T01:46:40Z; `gitopsctl rollback shop 01234567` keeps the data as it is, which the old version may",
+			[]StepKind{StepRollbackData, StepRollback},
 		},
 		"failed migration": {
 			state.Stalled, reconcile.Update{Phase: reconcile.UpdateOpen, Checkpoint: taken},
-			"run `gitopsctl rollback shop --with-data`", StepRollbackData,
+			"push a fix, or run `gitopsctl rollback shop --with-data`", []StepKind{StepRollbackData},
 		},
-		"no copy":   {state.Stalled, reconcile.Update{Phase: reconcile.UpdateOpen}, "see `gitopsctl logs shop/web`", StepRetry},
-		"migrating": {state.Stalled, reconcile.Update{Phase: reconcile.UpdateMigrating, Checkpoint: taken}, "wait, ", StepRollbackData},
+		"incomplete copy": {
+			state.Stalled, reconcile.Update{Phase: reconcile.UpdateOpen, Lacks: []string{"shop_rows is too large"}},
+			"push a fix, or restore a backup: shop_rows is too large, so `gitopsctl rollback shop --with-data --partial`", nil,
+		},
+		"no copy": {
+			state.Stalled, reconcile.Update{Phase: reconcile.UpdateOpen},
+			"see `gitopsctl logs shop/web`; push a fix, or run `gitopsctl retry shop` if the commit is right; " +
+				"if you have rebuilt the tag, run `gitopsctl refresh shop`", []StepKind{StepRetry},
+		},
+		"migrating": {
+			state.Stalled, reconcile.Update{Phase: reconcile.UpdateMigrating, Checkpoint: taken}, "wait, ", []StepKind{StepRollbackData},
+		},
 	} {
 		c.update.Service, c.update.From, c.update.To = "web", "app:1", "app:2"
 		why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1"}
@@ -47,7 +60,8 @@ func TestNextStepAfterAFailedUpdate(t *testing.T) {
 			Name: "shop", Outcome: state.Outcome{Kind: c.outcome}, Services: []reconcile.ServiceStatus{svc},
 			Updates: []reconcile.Update{c.update},
 		}}})[0]
-		if !strings.HasPrefix(got.Next, c.want) || len(got.Steps) != 1 || got.Steps[0].Kind != c.step {
+		hasKind := func(step Step, kind StepKind) bool { return step.Kind == kind }
+		if !strings.HasPrefix(got.Next, c.want) || !slices.EqualFunc(got.Steps, c.steps, hasKind) {
 			t.Errorf("%s: next %q, steps %+v", name, got.Next, got.Steps)
 		}
 		if got.Update != "web, from app:1 to app:2" || got.Now != "down: web has no ready task" {

@@ -89,7 +89,12 @@ func hasTaskFailed(reason string) bool {
 
 // adviseOnStall returns the next step for a deployment that has stalled, because a task has failed.
 func adviseOnStall(stack string) string {
-	return "push a fix, or run `gitopsctl retry " + stack + "` if the commit is right"
+	return "push a fix, or run `gitopsctl retry " + stack + "` if the commit is right; " + adviseOnRebuild(stack)
+}
+
+// adviseOnRebuild names the command that gets a corrected image under the same tag. A retry would run the same digest.
+func adviseOnRebuild(stack string) string {
+	return "if you have rebuilt the tag, run `gitopsctl refresh " + stack + "`"
 }
 
 // endings word those that need attention.

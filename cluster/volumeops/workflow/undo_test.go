@@ -91,7 +91,7 @@ func TestPlanAdviceAndCommandAgree(t *testing.T) {
 			w.expectText(w.undoNotes(withTag(c.text, "crash"), map[string]string{"n1/volume/shop_large": "is too large"}), c.lack)
 			w.push("b", withTag(c.text, "crash"))
 			st := w.shopStatus()
-			_, next := st.Outcome.Reason.Split()
+			next := w.nextStep()
 			w.expectText(next, c.lack)
 			command, isPartial := printed.FindString(next), c.lack != ""
 			if command == "" || strings.Contains(command, "--partial") != isPartial || st.Updates[0].Checkpoint.IsZero() != isPartial {
@@ -139,7 +139,7 @@ func TestSharedDatabaseKeepsItsOwnCheckpoint(t *testing.T) {
 func TestUndoNotes(t *testing.T) {
 	obstacles := map[string]string{ObstacleOfOwnData + "n1/bind/srv/unwatched": "it cannot be watched"}
 	for services, want := range map[string]string{
-		"app app:TAG after=pg" + pg:        "If shop/app fails, its database shop/pg is not restored.",
+		"app app:TAG after=pg" + pg:        "If shop/app fails, the data of shop/pg is not restored.",
 		"app app:TAG bind=/var/cache/ntfy": "These can be rolled back automatically, with their data: shop/app.",
 		"app app:TAG bind=/var/log/app":    "An undo of shop/app leaves /var/log/app as the new version left it.",
 		"app app:TAG bind=/etc/localtime":  "",
@@ -263,7 +263,7 @@ func TestRestoreWarnsOfClientsThatGitDoesNotName(t *testing.T) {
 	} {
 		w := newUndoWorld(t, withTag(clientOfPg+pg+others, "1"))
 		w.push("b", withTag(clientOfPg+pg+others, "crash"))
-		_, next := w.shopStatus().Outcome.Reason.Split()
+		next := w.nextStep()
 		w.expectText(next, want)
 		w.expectText("of "+w.shopStatus().Updates[0].OtherWriters, want)
 		_, plan, err := PlanRollback(w.view(), "shop", "")
@@ -278,6 +278,6 @@ func TestRevertThatCrashesIsAdvisedToRestoreItsData(t *testing.T) {
 	w.push("b", withTag(text, "crash"))
 	w.crashingImage = "app:1"
 	w.push("c", withTag(text, "1"))
-	_, next := w.shopStatus().Outcome.Reason.Split()
+	next := w.nextStep()
 	w.expectText(next, "`gitopsctl rollback shop --with-data`")
 }

@@ -109,7 +109,7 @@ func bumpedSpec(v *state.View, b *manifest.Bundle, step reconcile.Step) *manifes
 func (f *undoForecast) describe(b *bump) string {
 	databases := reconcile.DatabasesOf(f.v, b.stack, b.spec)
 	if !b.hasOwnData() && len(databases) > 0 && SharedStorageOf(f.v, b.stack, b.spec) == "" {
-		return fmt.Sprintf("If %s fails, its database %s is not restored.", b.key(), state.ListSome(databases))
+		return fmt.Sprintf("If %s fails, the data of %s is not restored.", b.key(), state.ListSome(databases))
 	}
 	if old := downgradeTo(f.v, b.stack, b.spec); old != nil {
 		note := b.key() + " returns to an older image, on data that a newer one has used."

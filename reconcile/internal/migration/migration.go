@@ -132,15 +132,20 @@ func dataAtRisk(v *state.View, t state.Task, stable string) string {
 	if writesData(v, t, spec) {
 		return "its data"
 	}
+	var servers []string
 	for key := range v.Services.Below(t.Stack + "/") {
 		for _, other := range v.TasksOf(key) {
 			e := v.Specs.Ref(other.Value.Spec)
 			if e != nil && mayUse(spec, &e.Value.Service) && writesData(v, other.Value, &e.Value.Service) {
-				return "the data of " + other.Value.Service
+				servers = append(servers, other.Value.Service)
+				break
 			}
 		}
 	}
-	return ""
+	if len(servers) == 0 {
+		return ""
+	}
+	return "the data of " + state.ListSome(servers)
 }
 
 // mayUse reports whether a service may be a client of another one of its stack. A service that declares no
@@ -169,7 +174,7 @@ func MayMigrate(v *state.View, t state.Task) bool {
 }
 
 // MigratingData describes the data that an update may be migrating right now, or returns "". A task counts from its
-// start until it is ready or has crashed.
+// start until it is ready, has crashed, or answers with an error page while the old version serves.
 func MigratingData(v *state.View, svc *state.Service, slots []rollout.Slot) string {
 	if svc.Stable == "" || svc.Stable == svc.Target {
 		return ""
@@ -186,7 +191,7 @@ func MigratingData(v *state.View, svc *state.Service, slots []rollout.Slot) stri
 			if !t.FailAt.IsZero() && !hasAnyNewImage(v, t.Task, svc.Stable) {
 				continue
 			}
-			if what := dataAtRisk(v, t.Task, svc.Stable); what != "" {
+			if what := dataAtRisk(v, t.Task, svc.Stable); what != "" && !isBrokenBesideStable(v, svc, &t.Task) {
 				return what
 			}
 		}
@@ -205,8 +210,7 @@ func WarnOfChangedData(v *state.View, key string, svc *state.Service) string {
 	for _, t := range deployment.TasksOf(v, key) {
 		if t.Spec == svc.Target && hasStarted(&t) {
 			if what := dataAtRisk(v, t.Task, svc.Stable); what != "" {
-				return "; the new version ran and may have changed " + what + OfferData(v, t.Stack, t.Service) +
-					MentionSkipped(v, t.Stack)
+				return "; the new version ran and may have changed " + what + MentionSkipped(v, t.Stack)
 			}
 		}
 	}
@@ -222,7 +226,8 @@ func MustNotDowngrade(v *state.View, key string, svc *state.Service, target *man
 		MigratingData(v, svc, []rollout.Slot{{Tasks: deployment.TasksOf(v, key)}}) != ""
 }
 
-// ExplainPause adds the context and the next command to the reason of a paused rollout.
+// ExplainPause adds the context to the reason of a paused rollout. The way back depends on what clients get at the time
+// of reading, so package verdict chooses it.
 func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 	why, target := svc.Reason, v.Specs.Ref(svc.Target)
 	undo := state.UndoOf(v, key, svc)
@@ -238,10 +243,10 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 		why = cmp.Or(NeededUndo(v, key, svc), &undo).Why
 		why = why.Restate("%s; its data returns to the checkpoint if no client has reached it", why.Message)
 	case undo.Refusal != "":
-		why = undo.Why.Restate("%s; not rolled back, because the new image may have migrated local data, and %s",
-			undo.Why.Message, undo.Refusal).Advise("%s", adviseOnPause(v, key))
+		why = notRolledBack(undo.Why)
+		why.Message += ", and " + undo.Refusal
 	case why.ID == rollout.ReasonMigrating:
-		why = why.Advise("wait, %s", adviseOnPause(v, key))
+		why = why.Advise("wait, or push a fix")
 	case svc.Bad != "":
 		cause := ""
 		if svc.BadReason.Message != "" {
@@ -255,62 +260,23 @@ func ExplainPause(v *state.View, key string, svc *state.Service) state.Reason {
 			svc.BadRevision, cause, why.Message).
 			Advise("run `gitopsctl retry %s` to deploy the update again, or push a fix", key)
 	case svc.Stable != svc.Target && MustNotDowngrade(v, key, svc, &target.Value.Service):
-		why = notRolledBack(why, adviseOnPause(v, key))
+		why = notRolledBack(why)
 		if policy := target.Value.Service.Backup; policy != nil && len(policy.Dump) > 0 && volumes.HasSnapshot(v, key) {
 			why = why.Advise("if it cannot read the old files, as after a major upgrade, "+
 				"`gitopsctl volume restore %s` loads the last dump, without the writes since", key)
 		}
 	}
-	if !deployment.HasFailed(svc) {
-		return why
-	}
-	restore := restoreFor(v, key)
-	if !restore.exists() {
-		return why
-	}
-	why.Cause.Code = cmp.Or(why.Cause.Code, CauseMigrated)
-	switch {
-	case svc.Bad == "" && svc.Stable != svc.Target: // otherwise the earlier version has failed
-		return why
-	case restore.IsComplete():
-		return why.Advise("if it cannot read the newer data, run %s%s", restore.command(), restore.warn())
-	}
-	return why.Advise("if it cannot read the newer data, restore a backup: %s", restore.explainPartial())
-}
-
-// adviseOnPause says how to end a service's paused rollout. A stack can return only to another commit that it has
-// deployed, or to its digests before a refresh.
-func adviseOnPause(v *state.View, key string) string {
-	name := lookup.StackName(key)
-	stack := lookup.Stack(v, name)
-	hasEarlierCommit := stack.Stable != nil && stack.Stable.Revision != stack.Outcome.Revision && stack.Outcome.Trigger.Kind == ""
-	isRefresh := stack.Stable != nil && stack.Outcome.Trigger.Digests != ""
-	if !hasEarlierCommit && !isRefresh || stack.IsRollback() {
-		return adviseRollback("abort " + key)
-	}
-	switch restore := restoreFor(v, key); {
-	case restore.IsComplete():
-		return "push a fix, or run " + restore.command() + " to roll back code and data" + restore.warn()
-	case restore.exists():
-		return "push a fix, or restore a backup: " + restore.explainPartial()
-	}
-	return adviseRollback("rollback " + name)
-}
-
-func adviseRollback(command string) string {
-	return "push a fix, or run `gitopsctl " + command + "` to roll back anyway"
+	return why
 }
 
 // NotRolledBack adds why a failure was not rolled back, and the command that does it anyway.
 func NotRolledBack(why state.Reason, command string) state.Reason {
-	return notRolledBack(why, adviseRollback(command))
+	return notRolledBack(why).Advise("push a fix, or run `gitopsctl %s` to roll back anyway", command)
 }
 
-func notRolledBack(why state.Reason, next string) state.Reason {
-	if _, earlier := why.Split(); earlier == "" {
-		why.Next = next
-	}
-	why.Message += "; not rolled back, because the new image may have migrated local data: " + next
+func notRolledBack(why state.Reason) state.Reason {
+	why.Cause.Code = cmp.Or(why.Cause.Code, CauseMigrated)
+	why.Message += "; not rolled back, because the new image may have migrated local data"
 	return why
 }
 

@@ -151,7 +151,7 @@ func resolvesAgain(v *state.View, stack string, spec *manifest.Service) bool {
 func ExplainUndone(v *state.View, stack string, spec *manifest.Service) string {
 	switch c := CheckpointLeftBy(v, stack, spec); {
 	case c != nil && !hasLeftOlderImage(v, c):
-		return "; this older image met newer data" + RestoreOf(v, c).offer("restores its own")
+		return "; this older image met newer data (to restore its own, see `gitopsctl rollback --help`)"
 	case spec.Backup != nil && len(spec.Backup.Dump) > 0:
 		return " (a major upgrade by dump needs `x-gitops: {rollout: {checkpoint: false}}`)"
 	}

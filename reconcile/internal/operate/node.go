@@ -76,8 +76,12 @@ func RemoveNode(v *state.View, id string, force bool, now plan.Now) (item state.
 		restore = "; if the node is lost, run " + state.ListSome(slices.Compact(restores))
 	}
 	if len(data) > 0 && !force {
-		return nil, "", fmt.Errorf("%s holds local data (%s): move it with `gitopsctl volume move %s NODE`%s; "+
-			"--force removes the node anyway", name, state.ListSome(data), state.ShellWord(data[0]), restore)
+		move := "move it"
+		if e.Value.Gone != nil {
+			move = "bring the node back, because only then can you move it"
+		}
+		return nil, "", fmt.Errorf("%s holds local data (%s): %s with `gitopsctl volume move %s NODE`%s; "+
+			"--force removes the node anyway", name, state.ListSome(data), move, state.ShellWord(data[0]), restore)
 	}
 	if runs > 0 && !force && e.Value.Gone == nil {
 		return nil, "", fmt.Errorf("%s has %s: run `gitopsctl node drain %s` first, or use --force, "+

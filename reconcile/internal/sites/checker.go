@@ -236,7 +236,7 @@ func (r *round) siteFor(id string, t *discovery.Target) *state.Site {
 func (r *round) trialFor(t *discovery.Target, trial, site *state.Site) *state.Site {
 	isOfTask := t.Kind != discovery.KindProxied && t.Proxy == ""
 	isNeeded := isOfTask || r.groups.failsOwnTrial(t.Task) || trial.Grade == state.SiteWorking
-	if site == nil || !isNeeded || !isBaseline(site) || !r.canAnswer(t) {
+	if site == nil || !isNeeded || !needsTrial(site, trial) || !r.canAnswer(t) {
 		return nil
 	}
 	trial.IsTrial = true
@@ -284,6 +284,7 @@ func (r *round) askAfter(s *state.Site) (at time.Time) {
 	}
 	at = plan.Later(at, r.errors[state.ServiceKey(s.Stack, s.Service)])
 	at = plan.Later(at, r.suspectedSince(s))
+	at = plan.Later(at, r.besideTrial(s))
 	return plan.Later(at, plan.Later(r.demanded[""], r.demanded[s.Stack]))
 }
 

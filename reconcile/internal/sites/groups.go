@@ -233,18 +233,20 @@ func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string)
 	}
 	for _, t := range discovery.OwnTargets(state.ServiceKey(stack.Name, spec.Name), spec) {
 		id := discovery.IDAmong(g.byID, &t, stack.Source)
-		if site := g.byID[id]; site == nil || !isBaseline(site) || wasClosed(g.View, &t, site) {
+		trial := g.byID[discovery.TrialID(id, task)]
+		if site := g.byID[id]; site == nil || !needsTrial(site, trial) || wasClosed(g.View, &t, site) {
 			continue
 		}
-		all = append(all, *cmp.Or(g.byID[discovery.TrialID(id, task)], &state.Site{URL: t.ShownURL()}))
+		all = append(all, *cmp.Or(trial, &state.Site{URL: t.ShownURL()}))
 	}
 	if !discovery.IsChecked(spec) {
 		return all
 	}
 	ids := g.upstreams[state.ServiceKey(stack.Name, spec.Name)]
 	for _, id := range ids[:min(len(ids), discovery.MaxPerService)] {
-		if site := g.byID[id]; isBaseline(site) && isUnchanged(g.View, site.UpstreamOf) { // otherwise the port may be moving
-			all = append(all, *cmp.Or(g.byID[discovery.TrialID(id, task)], &state.Site{URL: site.URL}))
+		trial := g.byID[discovery.TrialID(id, task)]
+		if site := g.byID[id]; needsTrial(site, trial) && isUnchanged(g.View, site.UpstreamOf) { // otherwise the port may be moving
+			all = append(all, *cmp.Or(trial, &state.Site{URL: site.URL}))
 		}
 	}
 	return all

@@ -213,13 +213,14 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	}
 	st.ChangedAt = s.Wanted.Revision.Commit
 	if latest.Kind == state.RolledBack {
-		st.StillNew = deployment.StillNew(v, s)
+		st.StillNew = findStillNew(v, s, rel)
 	}
 	st.addServices(v, s, rel)
 	st.addHealth(v, s, rel)
 	st.addSync(v, s, &src.Value)
 	st.addNetworks(v, s)
 	st.addReasons(v, s, rel)
+	st.dropStoredOffers()
 	if st.Ready = st.Sync == Synced && st.Health == Healthy; !st.Ready {
 		st.Updates = findUpdates(v, s, rel)
 	}

@@ -1,0 +1,67 @@
+package verdict
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// stalledWorker returns a stack whose worker crashes after an update with a checkpoint, beside two services that run.
+func stalledWorker() reconcile.StackStatus {
+	why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1", Cause: state.Cause{Service: "worker"}}
+	return reconcile.StackStatus{
+		Name: "shop", Outcome: state.Outcome{Kind: state.Stalled, Reason: why},
+		Services: []reconcile.ServiceStatus{
+			{Name: "worker", Step: state.StepPaused, Health: reconcile.Degraded, Desired: 1, Reason: why},
+			{Name: "web", Step: state.StepDone, Desired: 1, Ready: 1},
+			{Name: "proxy", Step: state.StepDone, Desired: 1, Ready: 1},
+		},
+		Updates: []reconcile.Update{{Service: "worker", Phase: reconcile.UpdateOpen, Checkpoint: time.Unix(1e9, 0)}},
+	}
+}
+
+func TestWayBackDependsOnTheWholeStack(t *testing.T) {
+	works := state.Site{Service: "web", Proxy: "shop/proxy", Grade: state.SiteWorking}
+	fails := state.Site{Service: "web", Proxy: "shop/proxy", Grade: state.SiteFailing}
+	for name, c := range map[string]struct {
+		sites []state.Site
+		ports []manifest.Port // of web
+		isUp  bool
+	}{
+		"another service's site works": {sites: []state.Site{works}, isUp: true},
+		"one of two sites works":       {sites: []state.Site{fails, works}, isUp: true},
+		"a site is not known to fail":  {sites: []state.Site{{Service: "web"}}, isUp: true},
+		"an unchecked port is open":    {ports: []manifest.Port{{Published: 25}}, isUp: true},
+		"only the proxy answers":       {sites: []state.Site{fails, {Service: "proxy", Grade: state.SiteWorking}}},
+		"the answer is outdated":       {sites: []state.Site{{Service: "worker", Grade: state.SiteWorking}}},
+		"nothing has an entrance":      {},
+	} {
+		s := stalledWorker()
+		s.Sites = c.sites
+		s.Services[1].Ports = c.ports
+		got := Concerns(Evidence{Stacks: []reconcile.StackStatus{s}})[0]
+		abort := strings.Index(got.Next, "`gitopsctl abort shop/worker`")
+		restore := strings.Index(got.Next, "`gitopsctl rollback shop --with-data`, which sets aside the writes since 2001-09-09")
+		if abort < 0 || restore < 0 || abort < restore != c.isUp || strings.Contains(got.Next, "keeps all writes") != c.isUp {
+			t.Errorf("%s: %s", name, got.Next)
+		}
+		if hasButton := len(got.Steps) > 0; hasButton == c.isUp {
+			t.Errorf("%s: the buttons are %+v", name, got.Steps)
+		}
+	}
+}
+
+func TestLosslessCommand(t *testing.T) {
+	s := stalledWorker()
+	if got := LosslessCommand(&s); got != "`gitopsctl abort shop/worker`" {
+		t.Errorf("during a rollout: %s", got)
+	}
+	if got := LosslessCommand(&reconcile.StackStatus{Name: "shop"}); got != "`gitopsctl rollback shop`" {
+		t.Errorf("after a deployment: %s", got)
+	}
+}

@@ -1,0 +1,26 @@
+package status
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// findStillNew returns [StackStatus.StillNew]. Scheduled jobs are listed too, but alone they make no rollback partial.
+func findStillNew(v *state.View, s *state.Stack, rel *state.Release) []string {
+	names := deployment.StillNew(v, s)
+	if len(names) == 0 {
+		return nil
+	}
+	for name, hash := range rel.Services {
+		isNew := lookup.Service(v, state.ServiceKey(s.Name, name)).Target == hash && hash != change.StableSpec(v, s, name)
+		if isNew && v.ServiceSpec(hash).Schedule != nil {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
