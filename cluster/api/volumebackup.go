@@ -441,6 +441,8 @@ type DataRollback struct {
 	Lacks []string `json:"lacks,omitempty"`
 	// Warnings name what else is lost: the writes of other stacks, or unlogged tables.
 	Warnings []string `json:"warnings,omitempty"`
+	// Alternative says whether the stack is up, and how to keep all writes.
+	Alternative string `json:"alternative,omitempty"`
 	// From is the revision to which another rollback with data can return, if there is one.
 	From manifest.Revision `json:"from,omitzero"`
 	// Name and FromName select Revision and From in a rollback. After a refresh, they are releases instead of commits.

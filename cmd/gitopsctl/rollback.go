@@ -20,9 +20,10 @@ its secrets, variables and digests. An earlier commit gets the current secrets a
 A revision that the current policy denies is not started. One that would need approval as a commit,
 such as one that puts data at risk, needs --force. It then runs with the values that it had.
 
-With --with-data, also restore the data that the images of that revision last wrote, from a checkpoint
-or a beforeUpdate snapshot. The default revision is then the one before the last change of an image.
-The command states which writes it gives up, sets them aside, and stops the stack for the swap.
+With --with-data, also restore the newest checkpoint or beforeUpdate snapshot on which the images of
+that revision have worked. The default revision is then the one before the last change of an image.
+The command states which writes it gives up, sets them aside, and stops the stack for the swap. If the
+old version then does not work, it says so, the restored data stays, and --wait exits with 4.
 
 ` + waitExitCodes,
 		Example: "  gitopsctl rollback shop --wait\n" +
@@ -38,10 +39,7 @@ The command states which writes it gives up, sets them aside, and stops the stac
 				op.Revision = args[1]
 			}
 			if withData {
-				if err := c.rollBackWithData(cmd.Context(), op, yes, partial); err != nil || !wait {
-					return err
-				}
-				return c.waitForDeployment(cmd.Context(), op.Stack, api.Result{})
+				return c.rollBackWithData(cmd.Context(), op, yes, partial, wait)
 			}
 			return c.deploy(cmd.Context(), op, wait)
 		},

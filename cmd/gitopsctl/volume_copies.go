@@ -157,7 +157,7 @@ func (c *cli) recoverCopy(ctx context.Context, ref api.CopyRef, yes bool) error 
 	}
 	request := api.RecoverCopy.With(api.Operation{}, ref)
 	if first.Kind != state.CopyContainer {
-		return c.runVolumeOperation(ctx, request)
+		return c.runCheckedOperation(ctx, request, c.checkRestoredSites)
 	}
 	return c.changeCopy(ctx, request, ref, "returned the files of "+first.Data, func(now []api.DataCopy) (bool, error) {
 		switch {

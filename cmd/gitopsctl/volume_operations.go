@@ -125,16 +125,30 @@ Exit codes: 0 success, 2 error.`,
 
 // runVolumeOperation sends a request, waits for the operations that it starts, and prints their results.
 func (c *cli) runVolumeOperation(ctx context.Context, request api.Operation) error {
+	return c.runCheckedOperation(ctx, request, func(context.Context, string) error { return nil })
+}
+
+// runCheckedOperation is runVolumeOperation, but reports no success if check then finds a problem with the stack.
+func (c *cli) runCheckedOperation(
+	ctx context.Context, request api.Operation, check func(ctx context.Context, stack string) error,
+) error {
 	if err := c.only(); err != nil {
 		return err
 	}
 	done, err := c.awaitVolumeOperation(ctx, request)
+	result := "succeeded"
+	if err == nil {
+		if problem := check(ctx, done[0].Stack); problem != nil {
+			result = fmt.Sprintf("has put the data in place, but %v; see `gitopsctl status %s`", problem, done[0].Stack)
+			done[0].Warning = strings.TrimPrefix(done[0].Warning+"; "+problem.Error(), "; ")
+		}
+	}
 	if c.structured() && len(done) > 0 {
 		return errors.Join(err, c.printData(done))
 	}
 	for _, op := range done {
 		if op.Error == "" {
-			fmt.Fprintln(c.out, cleanLine(describeVolumeResult(op)))
+			fmt.Fprintln(c.out, cleanLine(describeVolumeEnd(op, result)))
 		}
 	}
 	return err
@@ -197,8 +211,10 @@ func describeVolumeProgress(op api.VolumeOperation) string {
 	return op.Phase
 }
 
-func describeVolumeResult(op api.VolumeOperation) string {
-	parts := []string{op.Summary + " succeeded"}
+func describeVolumeResult(op api.VolumeOperation) string { return describeVolumeEnd(op, "succeeded") }
+
+func describeVolumeEnd(op api.VolumeOperation, result string) string {
+	parts := []string{op.Summary + " " + result}
 	for _, id := range op.Snapshots {
 		parts = append(parts, fmt.Sprintf("snapshot %.8s", id))
 	}

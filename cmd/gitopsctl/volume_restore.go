@@ -25,7 +25,7 @@ func (c *cli) volumeRestoreCmd() *cobra.Command {
 		Long: `Download a snapshot, by default the newest one that is not suspect. Then stop the services that use
 the volumes, put the data in place, and start the services. In a host path, only the files that differ
 change. The old data is kept for seven days; see volume copies. A dump of a host path is loaded over
-the current data instead.
+the current data instead. Afterward, the command requests the stack's sites, and says if one fails.
 
 With --path, or a path inside a host path as TARGET, bring back only that file or directory. It is
 written beside the live one as NAME.restored-TIME, and no service stops.
@@ -86,7 +86,7 @@ has files there keeps them. If they look stale or incomplete, choose --keep or -
 			} else if choice.selection.Repository != "" {
 				action = api.ImportVolumes
 			}
-			return c.runVolumeOperation(cmd.Context(), action.With(op, choice.selection))
+			return c.runCheckedOperation(cmd.Context(), action.With(op, choice.selection), c.checkRestoredSites)
 		},
 	}
 	cmd.Flags().StringVar(&choice.from, "from", "", "use the snapshots of this `stack`, from any source (admin only)")
@@ -135,7 +135,7 @@ func (c *cli) confirmDataLoss(ctx context.Context, loss string, yes bool) error 
 	return nil
 }
 
-func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, partial bool) error {
+func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, partial, wait bool) error {
 	limited, cancel := c.limit(ctx, readLimit)
 	defer cancel()
 	plan, err := api.PlanDataRollback.Call(limited, c.daemon(),
@@ -152,12 +152,24 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, parti
 		loss += ", and does not restore " + strings.Join(plan.Untouched, ", ")
 	}
 	loss = strings.Join(append([]string{loss}, plan.Warnings...), "; ")
+	if plan.Alternative != "" {
+		c.noteWrapped(plan.Alternative)
+	}
 	if err := c.confirmDataLoss(ctx, loss, yes); err != nil {
 		return err
 	}
 	op.Revision = cmp.Or(plan.Name, plan.Revision.Commit)
-	if err := c.runVolumeOperation(ctx,
-		api.RollBackWithData.With(op, api.VolumeOperationRef{ID: plan.Backup, Partial: len(plan.Lacks) > 0})); err != nil {
+	patience := outcomeLimit
+	if wait {
+		patience = waitLimit
+	}
+	var problem error
+	request := api.RollBackWithData.With(op, api.VolumeOperationRef{ID: plan.Backup, Partial: len(plan.Lacks) > 0})
+	err = c.runCheckedOperation(ctx, request, func(ctx context.Context, stack string) error {
+		problem = c.checkRolledBackStack(ctx, stack, patience)
+		return problem
+	})
+	if err != nil {
 		return err
 	}
 	c.note("%s stays pinned until you run `gitopsctl unpin %[1]s`", op.Stack)
@@ -168,5 +180,14 @@ func (c *cli) rollBackWithData(ctx context.Context, op api.Operation, yes, parti
 		}
 		c.note("to undo this rollback, run `gitopsctl rollback %s %.8s %s`", op.Stack, cmp.Or(plan.FromName, plan.From.Commit), flags)
 	}
-	return nil
+	if !wait || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if errors.Is(problem, errNoOutcome) {
+		return exit(exitTimeout)
+	}
+	if err := c.waitForDeployment(ctx, op.Stack, api.Result{}); problem == nil {
+		return err
+	}
+	return exit(exitStuck) // also if the newer version was started again, because it runs on the restored data
 }

@@ -176,7 +176,7 @@ func rollbackCommandFor(v *state.View, c *state.Copy) string {
 	}
 	stack, _ := applied(v, c.Stack)
 	name := reconcile.RevisionName(stack, state.Applied{Revision: o.Revision, Release: o.Release})
-	if _, plan, err := PlanRollback(v, c.Stack, name); err != nil || len(plan.Lacks) > 0 {
+	if _, plan, err := planRollback(v, c.Stack, name); err != nil || len(plan.Lacks) > 0 {
 		return ""
 	}
 	return fmt.Sprintf("gitopsctl rollback %s %.8s --with-data", c.Stack, name)

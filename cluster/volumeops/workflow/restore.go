@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -59,6 +60,30 @@ func withoutDuplicates(parts []Part) (unique []Part) {
 
 // PlanRollback returns the restore that takes a stack and its data back to a revision.
 func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.DataRollback, err error) {
+	if op, plan, err = planRollback(v, name, revision); err == nil {
+		plan.Alternative = describeAlternative(v, &op, plan.Name, revision != "")
+	}
+	return op, plan, err
+}
+
+// describeAlternative says whether a stack is up, and what loses none of the writes that a rollback would set aside.
+func describeAlternative(v *state.View, op *Operation, target string, isNamed bool) string {
+	status, _ := reconcile.StatusOf(v, op.Stack)
+	way := verdict.LosslessCommand(&status)
+	switch {
+	case hasImages(v, &v.Releases.Ref(op.Rollback.Release).Value, op.Images):
+		way = "its code is back already, so doing nothing"
+	case isNamed || status.Outcome.Kind == state.Deployed:
+		way = fmt.Sprintf("`gitopsctl rollback %s %.8s`", op.Stack, target)
+	}
+	if verdict.IsUp(&status) {
+		return op.Stack + " is up, and may be accepting writes; " + way + " keeps all of them"
+	}
+	return op.Stack + " is down; " + way + " keeps the data as it is, which the old version may be unable to read"
+}
+
+// planRollback does not read the status of the stack, because that calls it.
+func planRollback(v *state.View, name, revision string) (op Operation, plan api.DataRollback, err error) {
 	stack, _ := applied(v, name)
 	target, found := rollbackTarget(v, stack, revision)
 	if !found {
@@ -102,7 +127,7 @@ func PlanRollback(v *state.View, name, revision string) (op Operation, plan api.
 
 // describeRollback returns what a status says about the result of [PlanRollback].
 func describeRollback(v *state.View, stack, revision string) (reconcile.DataRollback, bool) {
-	op, plan, err := PlanRollback(v, stack, revision)
+	op, plan, err := planRollback(v, stack, revision)
 	if err != nil {
 		return reconcile.DataRollback{}, false
 	}

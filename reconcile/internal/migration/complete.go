@@ -4,9 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -75,115 +73,4 @@ func DeployedBefore(v *state.View, c *state.Copy) (state.Outcome, bool) {
 		}
 	}
 	return state.Outcome{}, false
-}
-
-// Restore is what `rollback --with-data` would do. The zero value means that there is no data to restore.
-type Restore struct {
-	stack string
-	// Commit is set if the command must name it, because it would choose another checkpoint.
-	Commit string
-	lacks  []string
-	Others string // see [OtherWriters]
-}
-
-// RestoreOf returns the restore of a checkpoint, which may be nil.
-func RestoreOf(v *state.View, c *state.Copy) Restore {
-	if c == nil {
-		return Restore{}
-	}
-	before, isKnown := DeployedBefore(v, c)
-	if !isKnown {
-		return Restore{}
-	}
-	r := restoreTo(v, c.Stack, before)
-	isNewer := func(o state.Copy) bool {
-		return o.Kind == state.CopyCheckpoint && !o.IsInterim && o.Created.After(c.Created)
-	}
-	if slices.ContainsFunc(state.CopiesOf(v, c.Stack), isNewer) {
-		r.Commit = deployment.RevisionName(lookup.Stack(v, c.Stack), state.Applied{Revision: before.Revision, Release: before.Release})
-	}
-	return r
-}
-
-// restoreTo returns the restore of an earlier deployment's data: the beforeUpdate snapshots, and for each other volume
-// the newest checkpoint of its images.
-func restoreTo(v *state.View, stack string, target state.Outcome) Restore {
-	var updated []*manifest.Service
-	var parts []state.Copy
-	rel := lookup.ReleaseByHash(v, target.WorkingRelease())
-	for _, name := range rel.Names() {
-		key, old := state.ServiceKey(stack, name), v.ServiceSpec(rel.Services[name])
-		if current := v.FindSpec(lookup.Service(v, key).Target); current != nil && imagesOf(current) != imagesOf(old) {
-			updated = append(updated, old)
-		}
-		if hasSnapshot(v, key) {
-			parts = append(parts, state.Copy{Service: name})
-		}
-	}
-	for _, c := range state.CopiesOf(v, stack) {
-		isOfTarget := !slices.ContainsFunc(state.Keys(c.Images), func(name string) bool {
-			spec := v.FindSpec(rel.Services[name])
-			return spec != nil && !strings.HasPrefix(c.Images[name], imagesOf(spec))
-		})
-		isCandidate := c.Kind == state.CopyCheckpoint && !c.IsInterim && c.Created.After(target.Started) && isOfTarget
-		isCovered := slices.ContainsFunc(parts, func(o state.Copy) bool { return o.Volume == c.Volume }) ||
-			hasSnapshot(v, state.ServiceKey(stack, c.Service))
-		if isCandidate && !isCovered {
-			parts = append(parts, c)
-		}
-	}
-	r := Restore{stack: stack, lacks: Lacks(v, stack, updated, parts)}
-	for _, c := range parts {
-		if c.Skipped == "" && r.Others == "" {
-			r.Others = OtherWriters(v, state.ServiceKey(stack, c.Service))
-		}
-	}
-	return r
-}
-
-func hasSnapshot(v *state.View, key string) bool {
-	policy := v.ServiceSpec(lookup.Service(v, key).Target).Backup
-	return policy != nil && policy.BeforeUpdate && volumes.HasSnapshot(v, key)
-}
-
-func (r Restore) exists() bool { return r.stack != "" }
-
-// IsComplete reports whether the command works without --partial.
-func (r Restore) IsComplete() bool { return r.exists() && len(r.lacks) == 0 }
-
-// command returns the quoted command that works now.
-func (r Restore) command() string {
-	words := []string{"gitopsctl rollback", r.stack}
-	if r.Commit != "" {
-		words = append(words, r.Commit[:min(8, len(r.Commit))])
-	}
-	words = append(words, "--with-data")
-	if !r.IsComplete() {
-		words = append(words, "--partial")
-	}
-	return "`" + strings.Join(words, " ") + "`"
-}
-
-// warn returns the end of a sentence about the command, if that may affect programs outside the stack.
-func (r Restore) warn() string {
-	if r.Others == "" {
-		return ""
-	}
-	return ", which also sets aside the writes of " + r.Others
-}
-
-// explainPartial says why the command needs --partial, and what it then does.
-func (r Restore) explainPartial() string {
-	return state.ListSome(r.lacks) + ", so " + r.command() + " restores only the rest, which may not work alone"
-}
-
-// offer returns the command and its effect in parentheses, for the end of a message.
-func (r Restore) offer(effect string) string {
-	switch {
-	case !r.exists():
-		return ""
-	case !r.IsComplete():
-		return " (" + r.explainPartial() + ")"
-	}
-	return " (" + r.command() + " " + effect + r.warn() + ")"
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -47,7 +48,8 @@ func FindDataRollback(v *state.View, stack, revision string, old, current *manif
 	revisions := []string{revision}
 	if c != nil {
 		if o, isKnown := DeployedBefore(v, c); isKnown {
-			revisions = append(revisions, deployment.RevisionName(lookup.Stack(v, stack), state.Applied{Revision: o.Revision, Release: o.Release}))
+			before := state.Applied{Revision: o.Revision, Release: o.Release}
+			revisions = append(revisions, deployment.RevisionName(lookup.Stack(v, stack), before))
 		}
 	}
 	for _, name := range revisions {
@@ -59,4 +61,9 @@ func FindDataRollback(v *state.View, stack, revision string, old, current *manif
 		}
 	}
 	return DataRollback{}, false
+}
+
+func hasSnapshot(v *state.View, key string) bool {
+	policy := v.ServiceSpec(lookup.Service(v, key).Target).Backup
+	return policy != nil && policy.BeforeUpdate && volumes.HasSnapshot(v, key)
 }

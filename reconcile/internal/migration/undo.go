@@ -1,7 +1,6 @@
 package migration
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -82,44 +81,6 @@ func findErrorPage(v *state.View, t *state.Task) state.Reason {
 		}
 	}
 	return state.Reason{}
-}
-
-// lastWorking returns the newest earlier deployment of a stack that has worked, or the zero value.
-func lastWorking(v *state.View, stack string) state.Outcome {
-	for _, o := range lookup.Stack(v, stack).History {
-		if o.WorkingRelease() != "" {
-			return o
-		}
-	}
-	return state.Outcome{}
-}
-
-// checkpointOfUpdate returns the checkpoint of a service's update since the stack was last deployed, or nil. An empty
-// service stands for any.
-func checkpointOfUpdate(v *state.View, stack, service string) *state.Copy {
-	deployed := lastWorking(v, stack).Started
-	for _, c := range state.CopiesOf(v, stack) {
-		isUnused := c.Kind == state.CopyCheckpoint && c.IsUsable() && !c.IsInterim && !c.IsRestored
-		if isUnused && c.Created.After(deployed) && (service == "" || c.Images[service] != "") {
-			return &c
-		}
-	}
-	return nil
-}
-
-// restoreFor returns the restore of the checkpoint or beforeUpdate snapshot that a failed service needs.
-func restoreFor(v *state.View, key string) Restore {
-	stack, service, _ := strings.Cut(key, "/")
-	own := checkpointOfUpdate(v, stack, service)
-	if own == nil && hasSnapshot(v, key) {
-		return restoreTo(v, stack, lastWorking(v, stack))
-	}
-	return RestoreOf(v, cmp.Or(own, CheckpointLeftBy(v, stack, v.ServiceSpec(lookup.Service(v, key).Target))))
-}
-
-// OfferData returns the end of a message about old code that meets newer data, if a checkpoint can help.
-func OfferData(v *state.View, stack, service string) string {
-	return RestoreOf(v, checkpointOfUpdate(v, stack, service)).offer("restores the data from before")
 }
 
 // CheckpointLeftBy returns the checkpoint with which a service left the images of a spec, unless it was restored, or

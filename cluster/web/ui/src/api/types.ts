@@ -404,6 +404,8 @@ export interface DataRollback {
   untouched?: string[];
   warnings?: string[];
   lacks?: string[];
+  alternative?: string;
+  name?: string;
 }
 
 export interface SourceReport {

@@ -2,13 +2,13 @@ import type { ComponentChildren, FunctionComponent } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { post, toAPIError } from "../api/client";
 import { type Query, refresh, useQuery } from "../api/query";
-import type { Operation, Stack } from "../api/types";
+import type { DataRollback, Operation, Stack } from "../api/types";
 import { useCluster } from "../cluster";
 import { count, humanize } from "../format";
 import { Loaded } from "./layout";
 import { closeDialog, Dialog, dialog, toast } from "./overlay";
 import { Diff, Plan, useRevisionPlan } from "./Plan";
-import { CommitID, Message } from "./text";
+import { CommitID, Message, RestoreWarnings, Time } from "./text";
 
 interface Props {
   operation: Operation;
@@ -195,7 +195,10 @@ function ConfirmPending({ operation }: Props) {
 }
 
 function ConfirmRollback({ operation }: Props) {
-  const plan = useQuery("plan/rollback", { stack: operation.stack ?? "", revision: operation.revision ?? "" }, "never");
+  const target = { stack: operation.stack ?? "", revision: operation.revision ?? "" };
+  const plan = useQuery("plan/rollback", target, "never");
+  const restore = useQuery("volumes/rollback", target, "never").data; // it fails without a checkpoint
+  const hasCheckpoint = restore && !restore.lacks && restore.revision.commit === plan.data?.revision?.commit;
   return (
     <Confirm operation={{ ...operation, revision: plan.data?.revision?.commit }} effect={plan} danger>
       {(preview) => (
@@ -204,7 +207,70 @@ function ConfirmRollback({ operation }: Props) {
             The stack returns to <CommitID revision={preview.revision} /> and ignores new commits until you unpin it.
             Data in volumes is not rolled back.
           </p>
+          {hasCheckpoint && <DataChoice operation={operation} restore={restore} />}
           <Plan preview={preview} />
+        </>
+      )}
+    </Confirm>
+  );
+}
+
+/** Says what each way back loses, and leads to the confirmation of the one with data. */
+function DataChoice({ operation, restore }: Props & { restore: DataRollback }) {
+  const { identity } = useCluster();
+  const open = () => dialog.set(<ConfirmDataRollback {...operation} />);
+  return (
+    <>
+      <p>
+        <strong>Roll back</strong> keeps all writes, but the old version may be unable to read data that the new one has
+        migrated.
+      </p>
+      <p>
+        <strong>Roll back with data</strong> returns {restore.volumes.join(", ")} to the copy of{" "}
+        {new Date(restore.time).toLocaleString()} (<Time at={restore.time} />
+        ), and sets aside all writes since.
+      </p>
+      {identity.operations.includes("volume.rollback") && (
+        <p>
+          <button type="button" onClick={open}>
+            Roll back with data
+          </button>
+        </p>
+      )}
+    </>
+  );
+}
+
+export function ConfirmDataRollback({
+  stack = "",
+  deployment,
+  revision = "",
+}: Pick<Operation, "stack" | "deployment" | "revision">) {
+  const plan = useQuery("volumes/rollback", { stack, revision }, "never");
+  const payload = { id: plan.data?.backup };
+  const target = plan.data?.name ?? plan.data?.revision.commit;
+  const operation = { kind: "volume.rollback", stack, deployment, revision: target, payload };
+  return (
+    <Confirm operation={operation} effect={plan} label="Roll back with data" danger>
+      {({ revision, volumes, time, untouched, warnings, alternative }) => (
+        <>
+          <p>
+            The stack stops, returns to <CommitID revision={revision} />, and ignores new commits until you unpin it.
+          </p>
+          <p class="banner warn">
+            <span>
+              This sets aside all writes to {volumes.join(", ")} since {new Date(time).toLocaleString()} (
+              <Time at={time} />
+              ).
+            </span>
+          </p>
+          <RestoreWarnings warnings={warnings} />
+          {untouched && <p>It does not restore {untouched.join(", ")}.</p>}
+          {alternative && (
+            <p>
+              <Message text={alternative} />.
+            </p>
+          )}
         </>
       )}
     </Confirm>

@@ -1,11 +1,9 @@
 import { post } from "../api/client";
 import type { Step } from "../api/concerns";
-import { useQuery } from "../api/query";
 import type { Operation } from "../api/types";
 import { useCluster } from "../cluster";
-import { Action, Confirm, useDialogOperation } from "./Action";
+import { Action, ConfirmDataRollback, useDialogOperation } from "./Action";
 import { Dialog, dialog } from "./overlay";
-import { CommitID, RestoreWarnings, Time } from "./text";
 
 function ConfirmAnswer({ stack, deployment, thenRetry }: Step) {
   const { busy, run, failure } = useDialogOperation();
@@ -27,32 +25,6 @@ function ConfirmAnswer({ stack, deployment, thenRetry }: Step) {
         {thenRetry && " The version that was rolled back is deployed again."}
       </p>
     </Dialog>
-  );
-}
-
-function ConfirmDataRollback({ stack, deployment, revision = "" }: Step) {
-  const plan = useQuery("volumes/rollback", { stack, revision }, "never");
-  const payload = { id: plan.data?.backup };
-  const operation = { kind: "volume.rollback", stack, deployment, revision: plan.data?.revision.commit, payload };
-  return (
-    <Confirm operation={operation} effect={plan} label="Roll back with data" danger>
-      {({ revision, volumes, time, untouched, warnings }) => (
-        <>
-          <p>
-            The stack stops, returns to <CommitID revision={revision} />, and ignores new commits until you unpin it.
-          </p>
-          <p class="banner warn">
-            <span>
-              This sets aside all writes to {volumes.join(", ")} since {new Date(time).toLocaleString()} (
-              <Time at={time} />
-              ).
-            </span>
-          </p>
-          <RestoreWarnings warnings={warnings} />
-          {untouched && <p>It does not restore {untouched.join(", ")}.</p>}
-        </>
-      )}
-    </Confirm>
   );
 }
 
