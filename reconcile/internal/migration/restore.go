@@ -36,7 +36,7 @@ func DeclareRollbackPlanner(plan RollbackPlanner) { planRollback = plan }
 func FindDataRollback(v *state.View, stack, revision string, old, current *manifest.Service) (DataRollback, bool) {
 	wanted := old
 	c := CheckpointLeftBy(v, stack, old)
-	users := append(DatabasesOf(v, stack, old), state.ServiceKey(stack, old.Name))
+	users := append(MigratableDatabases(v, stack, old), state.ServiceKey(stack, old.Name))
 	isInSnapshot := slices.ContainsFunc(users, func(key string) bool { return hasSnapshot(v, key) })
 	if own := CheckpointLeftBy(v, stack, current); c == nil && own != nil {
 		wanted = current
