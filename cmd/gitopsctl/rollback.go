@@ -23,7 +23,8 @@ such as one that puts data at risk, needs --force. It then runs with the values 
 With --with-data, also restore the newest checkpoint or beforeUpdate snapshot on which the images of
 that revision have worked. The default revision is then the one before the last change of an image.
 The command states which writes it gives up, sets them aside, and stops the stack for the swap. If the
-old version then does not work, it says so, the restored data stays, and --wait exits with 4.
+old version then does not work, it says so, the restored data stays, and --wait exits with 4. It needs
+--force only for approvals that are not about the restored data, and checks them before it stops anything.
 
 ` + waitExitCodes,
 		Example: "  gitopsctl rollback shop --wait\n" +

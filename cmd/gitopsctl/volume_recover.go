@@ -48,6 +48,14 @@ func (c *cli) recoverAll(ctx context.Context, op api.Operation, base snapshotCho
 		}
 		results = append(results, done...)
 	}
+	for _, result := range results { // only now, because a site may need the data of another stack
+		if result.Error != "" {
+			continue
+		}
+		if problem := c.checkRestoredSites(ctx, result.Stack); problem != nil {
+			c.note("WARNING: the data of %s is in place, but %v; see `gitopsctl status %[1]s`", result.Stack, problem)
+		}
+	}
 	if c.structured() {
 		failed = errors.Join(failed, c.printData(list(results)))
 	}

@@ -27,7 +27,7 @@ var errNoOutcome = errors.New("the old version is not yet known to work")
 
 // awaitRecovery returns the problem that a stack still has after recoveryLimit, or nil as soon as it has none.
 func (c *cli) awaitRecovery(ctx context.Context, stack string, from uint64, findProblem func(api.Status) error) error {
-	ctx, cancel := c.limit(ctx, recoveryLimit)
+	ctx, cancel := context.WithTimeout(ctx, recoveryLimit)
 	defer cancel()
 	var problem error
 	err := c.until(ctx, stack, from, func(st api.Status) (bool, error) {
