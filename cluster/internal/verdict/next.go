@@ -274,13 +274,15 @@ func (c *Concern) addSteps(own, culprit *reconcile.StackStatus) {
 		}
 		step.Deployment = DeploymentID(outcome)
 		step.ThenRetry = step.Kind == StepAccept && outcome.Kind == state.RolledBack
-		isNeedlessLoss := step.Kind == StepRollbackData && IsUp(culprit)
-		if strings.Contains(c.Next, step.command()) && !isNeedlessLoss && !slices.Contains(c.Steps, step) {
+		if strings.Contains(c.Next, step.command()) && !slices.Contains(c.Steps, step) {
 			c.Steps = append(c.Steps, step)
 		}
 	}
 	c.Steps = slices.Clone(c.Steps)
 	slices.SortStableFunc(c.Steps, func(a, b Step) int { return strings.Index(c.Next, a.command()) - strings.Index(c.Next, b.command()) })
+	if len(c.Steps) > 0 && c.Steps[0].Kind == StepRollbackData && IsUp(culprit) { // the abort before it has no button
+		c.Steps = c.Steps[1:]
+	}
 }
 
 // describeNow says what the clients of a service get, or those of a stack if service is empty or a job.
