@@ -15,7 +15,8 @@ func findStillNew(v *state.View, s *state.Stack, rel *state.Release) []string {
 	if len(names) == 0 {
 		return nil
 	}
-	for name, hash := range rel.Services {
+	for _, name := range rel.Names() {
+		hash := rel.Services[name]
 		isNew := lookup.Service(v, state.ServiceKey(s.Name, name)).Target == hash && hash != change.StableSpec(v, s, name)
 		if isNew && v.ServiceSpec(hash).Schedule != nil {
 			names = append(names, name)
