@@ -42,7 +42,7 @@ func (n *Node) refreshWrites(ctx context.Context, matches func(*state.Task) bool
 
 func (n *Node) lookAtDisks(
 	ctx context.Context, b *manifest.Bundle, reviews map[string]reconcile.Review,
-) func(reconcile.MountChange) bool {
+) map[reconcile.MountChange]reconcile.MountFinding {
 	return disklook.Ask(ctx, n.Host(), b, reviews)
 }
 

@@ -15,6 +15,9 @@ var (
 	// NodeMountChanges reports for each change whether it leaves no files behind.
 	NodeMountChanges = newEndpoint[MountChanges, []bool](
 		"POST /v1/node/mount-changes", roleNode, clusterScope, "Check whether changed mounts leave files behind")
+	// NodeMountFindings is [NodeMountChanges] with the paths that a user needs to know.
+	NodeMountFindings = newEndpoint[MountChanges, []reconcile.MountFinding](
+		"POST /v1/node/mount-findings", roleNode, clusterScope, "Compare the files of changed mounts")
 	// NodeHostPaths reports what a node has at host paths, and whether it has devices and IP addresses.
 	NodeHostPaths = newEndpoint[HostPaths, map[string]state.Finding](
 		"POST /v1/node/host-paths", roleNode, clusterScope, "Check which host paths have files")
@@ -48,7 +51,7 @@ type DataStatus struct {
 	LastBackup time.Time `json:"lastBackup,omitzero"`
 }
 
-// MountChanges is the input of [NodeMountChanges].
+// MountChanges is the input of [NodeMountChanges] and [NodeMountFindings].
 type MountChanges struct {
 	Source  string                  `json:"source"`
 	Changes []reconcile.MountChange `json:"changes"`

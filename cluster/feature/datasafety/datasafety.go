@@ -47,9 +47,7 @@ func NewIdentities(host feature.Host, dataRoot string) feature.Feature {
 			control.OnLeader("volume records", runRecorder),
 		},
 		Operations: []feature.Operation{feature.On(api.AcceptVolume, accept)},
-		Routes: []api.Route{api.NodeMountChanges.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) ([]bool, error) {
-			return disklook.Inspect(ctx, host, in)
-		})},
+		Routes:     disklook.MountRoutes(host),
 		Notices: func(v *state.View) []api.Notice {
 			now := host.Now()
 			return slices.Concat(missingNotices(v, now), unreachableNotices(v, now), cloneNotices(v, now.Wall))

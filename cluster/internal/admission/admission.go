@@ -57,8 +57,8 @@ type Config struct {
 	BackupWarnings func(*state.View, *manifest.Bundle) []manifest.Problem
 	// AskNodes brings the records of what a source's tasks have written up to date. It may be nil.
 	AskNodes func(ctx context.Context, source string)
-	// LookAtDisks returns [reconcile.Intake.KeepsFiles] for a revision. It may be nil.
-	LookAtDisks func(context.Context, *manifest.Bundle, map[string]reconcile.Review) func(reconcile.MountChange) bool
+	// LookAtDisks returns [reconcile.Intake.Mounts] for a revision. It may be nil.
+	LookAtDisks func(context.Context, *manifest.Bundle, map[string]reconcile.Review) mountFindings
 	// LookAtHosts returns [reconcile.Intake.LookAtHosts]. It may be nil.
 	LookAtHosts func(context.Context) func(state.HostLook) state.HostLook
 }

@@ -38,7 +38,7 @@ type revision struct {
 	relation reconcile.Relation // relation to the commit earlier
 	earlier  string             // accepted commit when relation was computed
 
-	keepsFiles func(reconcile.MountChange) bool // what the nodes found at the last admission; may be nil
+	mounts mountFindings // what the nodes found at the last admission; may be nil
 
 	requestedValues *string // newer version of the stored values for which a sync was triggered
 }
@@ -130,7 +130,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 		if rev != s.Accepted {
 			p.askNodes(ctx, s.Name)
 		}
-		keepsFiles := p.lookAtDisks(ctx, cached)
+		mounts := p.lookAtDisks(ctx, cached)
 		stale := false
 		err = p.Do(ctx, func() error {
 			now, ok := p.View().Sources.Get(s.Name)
@@ -144,7 +144,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 			}
 			updated := *cached
 			updated.relation, updated.earlier = relation, s.Accepted.Commit
-			updated.keepsFiles = keepsFiles
+			updated.mounts = withEarlierNames(mounts, cached.mounts)
 			p.revisions[s.Name] = &updated
 			return p.accept(ctx, s.Name, relation)
 		})
@@ -226,7 +226,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 
 		MountedFiles: p.blobOpener(in.loaded).Texts(),
 		ChangedFiles: p.blobOpener(in.loaded).ChangedFiles,
-		KeepsFiles:   in.keepsFiles,
+		Mounts:       in.mounts,
 		CarriedOver:  true,
 		Compared:     true,
 	}

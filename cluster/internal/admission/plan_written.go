@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
@@ -17,8 +18,22 @@ func (rv *Reviewer) askNodes(ctx context.Context, source string) {
 	}
 }
 
+type mountFindings = map[reconcile.MountChange]reconcile.MountFinding
+
+// withEarlierNames keeps the name of a newer file that an earlier look has found. A running service keeps writing, and
+// an approval holds only for the reason that its user has seen.
+func withEarlierNames(findings, earlier mountFindings) mountFindings {
+	findings = maps.Clone(findings)
+	for change, found := range findings {
+		if found.NewerFile != "" && earlier[change].NewerFile != "" {
+			findings[change] = earlier[change]
+		}
+	}
+	return findings
+}
+
 // lookAtDisks must not run in the decision loop.
-func (rv *Reviewer) lookAtDisks(ctx context.Context, in *revision) func(reconcile.MountChange) bool {
+func (rv *Reviewer) lookAtDisks(ctx context.Context, in *revision) mountFindings {
 	if rv.cfg.LookAtDisks == nil || in.loaded.Unsigned != nil {
 		return nil
 	}

@@ -120,7 +120,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 
 		MountedFiles: rv.blobOpener(in.loaded).Texts(),
 		ChangedFiles: rv.blobOpener(in.loaded).ChangedFiles,
-		KeepsFiles:   rv.lookAtDisks(ctx, in),
+		Mounts:       rv.lookAtDisks(ctx, in),
 	}
 	if input.Reviews, err = rv.reviewPlan(ctx, v, input, in.images); err != nil {
 		return api.Preview{}, err

@@ -3,6 +3,7 @@
 package disklook
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volume"
@@ -26,13 +28,15 @@ const (
 	askTimeout = 10 * time.Second
 	// maxChanges limits the changes that one node compares. Further ones wait for approval.
 	maxChanges = 1000
+	// maxPath limits the paths in a finding, which may come from a restricted worker.
+	maxPath = 500
 )
 
-// Ask returns the value of [reconcile.Intake.KeepsFiles]. It looks only at paths that are mounted now, and at those
+// Ask returns the value of [reconcile.Intake.Mounts]. It looks only at paths that are mounted now, and at those
 // that policy has allowed. A node that does not answer may have files.
 func Ask(
 	ctx context.Context, host feature.Host, b *manifest.Bundle, reviews map[string]reconcile.Review,
-) func(reconcile.MountChange) bool {
+) map[reconcile.MountChange]reconcile.MountFinding {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	v := host.View()
@@ -41,7 +45,7 @@ func Ask(
 		return nil
 	}
 	changes := reconcile.MountChanges(v, b, stacks)
-	keeps := map[reconcile.MountChange]bool{}
+	findings := map[reconcile.MountChange]reconcile.MountFinding{}
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	for node, own := range byNode(v, changes) {
@@ -53,13 +57,28 @@ func Ask(
 			mu.Lock()
 			defer mu.Unlock()
 			for i, change := range own {
-				others, isKnown := keeps[change]
-				keeps[change] = i < len(answers) && answers[i] && (others || !isKnown)
+				var found reconcile.MountFinding
+				if i < len(answers) {
+					found = answers[i]
+				}
+				found.InUse = clip.Marked(found.InUse, maxPath)
+				found.NewerFile = clip.Marked(found.NewerFile, maxPath)
+				if other, isKnown := findings[change]; !isKnown || isWorse(found, other) {
+					findings[change] = found
+				}
 			}
 		})
 	}
 	group.Wait()
-	return func(change reconcile.MountChange) bool { return keeps[change] }
+	return findings
+}
+
+// isWorse orders the findings of several nodes, so that the result does not depend on which answers first.
+func isWorse(a, b reconcile.MountFinding) bool {
+	if a.KeepsFiles != b.KeepsFiles {
+		return b.KeepsFiles
+	}
+	return cmp.Or(cmp.Compare(a.NewerFile, b.NewerFile), cmp.Compare(a.InUse, b.InUse)) > 0
 }
 
 // byNode assigns each change to the nodes that have its data. A host path on a machine that the service does not use
@@ -87,9 +106,9 @@ func byNode(v *state.View, changes []reconcile.MountChange) map[string][]reconci
 	return nodes
 }
 
-func askNode(ctx context.Context, host feature.Host, node string, in api.MountChanges) ([]bool, error) {
+func askNode(ctx context.Context, host feature.Host, node string, in api.MountChanges) ([]reconcile.MountFinding, error) {
 	if node == host.ID {
-		return Inspect(ctx, host, in)
+		return inspect(ctx, host, in)
 	}
 	if host.Peers.IsStandalone() || reconcile.IsNodeLost(host.View(), node) {
 		return nil, nil
@@ -98,7 +117,31 @@ func askNode(ctx context.Context, host feature.Host, node string, in api.MountCh
 	if err != nil {
 		return nil, err
 	}
-	return api.NodeMountChanges.Call(ctx, client, in)
+	findings, err := api.NodeMountFindings.Call(ctx, client, in)
+	if err == nil {
+		return findings, nil
+	}
+	answers, err := api.NodeMountChanges.Call(ctx, client, in) // the node may have an earlier release
+	for _, keeps := range answers {
+		findings = append(findings, reconcile.MountFinding{KeepsFiles: keeps})
+	}
+	return findings, err
+}
+
+// MountRoutes returns the routes that answer [Ask], also for a leader with an earlier release.
+func MountRoutes(host feature.Host) []api.Route {
+	return []api.Route{
+		api.NodeMountFindings.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) ([]reconcile.MountFinding, error) {
+			return inspect(ctx, host, in)
+		}),
+		api.NodeMountChanges.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) (answers []bool, err error) {
+			findings, err := inspect(ctx, host, in)
+			for _, found := range findings {
+				answers = append(answers, found.KeepsFiles)
+			}
+			return answers, err
+		}),
+	}
 }
 
 // stacksWithNewMounts spares most commits the search for changes. It leaves out the stacks that policy denies.
@@ -122,16 +165,16 @@ func stacksWithNewMounts(v *state.View, b *manifest.Bundle, reviews map[string]r
 	return stacks
 }
 
-// Inspect answers [api.NodeMountChanges] for this node.
-func Inspect(ctx context.Context, host feature.Host, in api.MountChanges) ([]bool, error) {
+// inspect compares the files of changed mounts on this node.
+func inspect(ctx context.Context, host feature.Host, in api.MountChanges) ([]reconcile.MountFinding, error) {
 	if len(in.Changes) > maxChanges {
 		return nil, api.Invalidf("more than %d changed mounts", maxChanges)
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	result := make(chan []bool, 1)
+	result := make(chan []reconcile.MountFinding, 1)
 	go func() { // a file server may hang
-		var answers []bool
+		var answers []reconcile.MountFinding
 		for _, change := range in.Changes {
 			answers = append(answers, inspectChange(ctx, host, in.Source, change))
 		}
@@ -145,32 +188,32 @@ func Inspect(ctx context.Context, host feature.Host, in api.MountChanges) ([]boo
 	}
 }
 
-func inspectChange(ctx context.Context, host feature.Host, source string, change reconcile.MountChange) bool {
+func inspectChange(ctx context.Context, host feature.Host, source string, change reconcile.MountChange) reconcile.MountFinding {
 	v := host.View()
 	e, _ := v.Volumes.Get(state.VolumeKey(host.ID, change.Kind, change.Volume))
 	dir := locate(v, e.Value)
 	if dir == "" || !staysInside(dir, change.Below) {
-		return false
+		return reconcile.MountFinding{}
 	}
 	old, next := filepath.Join(dir, change.Below), change.HostPath
 	if change.IsNewPGDATA { // like a switch to another existing volume
 		_, err := os.Lstat(filepath.Join(old, "PG_VERSION"))
-		return err == nil
+		return reconcile.MountFinding{KeepsFiles: err == nil}
 	}
 	if change.Kind == manifest.MountBind && next == "" && hostpath.IsSystem(old) && !manifest.IsWithin(old, "/tmp") {
-		return true // only /tmp may hold data, until a reboot
+		return reconcile.MountFinding{KeepsFiles: true} // only /tmp may hold data, until a reboot
 	}
 	if logDirectory.MatchString(change.Target) && hostpath.HasOnly(ctx, old, logFile.MatchString) {
-		return true
+		return reconcile.MountFinding{KeepsFiles: true}
 	}
 	if next != "" {
 		var err error
 		if next, err = host.Worker.ResolveHostPath(source, change.Stack, change.Service, next); err != nil {
-			return false
+			return reconcile.MountFinding{}
 		}
 	}
 	_, hadFiles := volumeid.Get(v, e.Value)
-	return keepsFiles(ctx, old, next, hadFiles)
+	return compareFiles(ctx, old, next, hadFiles)
 }
 
 // A mount holds only logs if both its path and the names of its files say so. Databases number their logs.
@@ -213,19 +256,20 @@ func staysInside(dir, rel string) bool {
 	return filepath.IsLocal(rel) && (err == nil || errors.Is(err, os.ErrNotExist))
 }
 
-// keepsFiles reports whether a program loses no files if next, which may be empty, replaces old.
-func keepsFiles(ctx context.Context, old, next string, hadFiles bool) bool {
+// compareFiles finds out whether a program loses files if next, which may be empty, replaces old.
+func compareFiles(ctx context.Context, old, next string, hadFiles bool) (found reconcile.MountFinding) {
 	hasFiles, err := hostpath.HasFiles(ctx, old)
 	switch {
 	case err != nil:
-		return false
 	case next == "":
-		return !hasFiles
+		found.KeepsFiles = !hasFiles
 	case hasFiles:
-		return hostpath.HasFilesOf(ctx, next, old)
+		hasCopies, newer := hostpath.Compare(ctx, next, old)
+		found = reconcile.MountFinding{KeepsFiles: hasCopies && newer == "", InUse: old, NewerFile: newer}
 	case hadFiles && hostpath.IsMissing(old): // it was moved, but perhaps not to next
-		hasArrived, _ := hostpath.HasFiles(ctx, next)
-		return hasArrived
+		found.KeepsFiles, _ = hostpath.HasFiles(ctx, next)
+	default:
+		found.KeepsFiles = true
 	}
-	return true
+	return found
 }

@@ -1,10 +1,13 @@
 package disklook
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"testing"
 	"testing/fstest"
+	"time"
 )
 
 func TestKeepsFiles(t *testing.T) {
@@ -20,8 +23,63 @@ func TestKeepsFiles(t *testing.T) {
 		{"data", "other"}: false, {"data", "typo"}: false, {"data", "empty"}: false, {"data", ""}: false,
 		{"gone", "typo"}: false, {"parent/inner", "parent"}: false, {"parent", "parent/typo"}: false,
 	} {
-		if got := keepsFiles(t.Context(), change[0], change[1], true); got != want {
+		if got := compareFiles(t.Context(), change[0], change[1], true).KeepsFiles; got != want {
 			t.Errorf("%q: got %t", change, got)
+		}
+	}
+}
+
+func TestCopyThatIsOlderThanTheOriginal(t *testing.T) {
+	type file struct {
+		age  time.Duration
+		text string
+	}
+	type tree map[string]file
+	for name, c := range map[string]struct {
+		old, next tree
+		newer     string
+	}{
+		"copied after a stop":      {tree{"db": {time.Hour, "a"}}, tree{"db": {time.Hour, "a"}}, ""},
+		"copied without its times": {tree{"db": {time.Hour, "a"}}, tree{"db": {0, "a"}}, ""},
+		"copied with rounded times": {
+			tree{"db": {time.Hour, "a"}}, tree{"db": {time.Hour + 1900*time.Millisecond, "a"}}, "",
+		},
+		"copied without an old file": {tree{"db": {0, "a"}, "cache": {time.Hour, ""}}, tree{"db": {0, "a"}}, ""},
+		"written since": {
+			tree{"a": {time.Minute, "b"}, "db": {0, "b"}, "z": {time.Minute, "b"}},
+			tree{"a": {time.Hour, "a"}, "db": {time.Hour, "a"}, "z": {time.Hour, "a"}}, "db",
+		},
+		"appended a moment later": {tree{"db": {0, "ab"}}, tree{"db": {time.Second, "a"}}, "db"},
+		"added since":             {tree{"upload": {0, "a"}}, tree{}, "upload"},
+		"the copy has an edit too": {
+			tree{"db": {time.Minute, "b"}, "conf": {time.Hour, "a"}}, tree{"db": {time.Hour, "a"}, "conf": {0, "b"}}, "db",
+		},
+	} {
+		now := time.Now()
+		write := func(files tree) string {
+			dir := t.TempDir()
+			for i := range 20 { // so that a file more or less is within the share that may be missing
+				files[fmt.Sprint("photo", i)] = file{24 * time.Hour, "same"}
+			}
+			for name, f := range files {
+				path := filepath.Join(dir, name)
+				if err := os.WriteFile(path, []byte(f.text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				if err := os.Chtimes(path, now, now.Add(-f.age)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return dir
+		}
+		old := write(c.old)
+		want := ""
+		if c.newer != "" {
+			want = filepath.Join(old, c.newer)
+		}
+		got := compareFiles(t.Context(), old, write(c.next), true)
+		if got.NewerFile != want || got.KeepsFiles != (want == "") || got.InUse != old {
+			t.Errorf("%s: got %+v, want the newer file %q", name, got, want)
 		}
 	}
 }

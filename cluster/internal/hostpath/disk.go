@@ -8,12 +8,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// maxCompared limits the files that [HasFilesOf] looks for.
+// maxCompared limits the files that [Compare] looks for.
 const maxCompared = 10_000
+
+// timePrecision is how much a copy may round the time of a file, as tar and FAT do.
+const timePrecision = 2 * time.Second
 
 // IsMissing reports whether a path certainly does not exist.
 func IsMissing(name string) bool {
@@ -33,25 +38,57 @@ func HasOnly(ctx context.Context, dir string, matches func(string) bool) bool {
 	return err == nil && len(files) < maxCompared && len(slices.DeleteFunc(files, matches)) == 0
 }
 
-// HasFilesOf reports whether next has the files of old, apart from the few that a running program replaces.
-func HasFilesOf(ctx context.Context, next, old string) bool {
+// Compare reports whether next has the files of old, apart from the few that a running program replaces. newer is the
+// path of the newest file in old that was written after its copy in next, or after all files of next if it has no copy.
+func Compare(ctx context.Context, next, old string) (hasFiles bool, newer string) {
 	const percent = 90
 	files, err := listFiles(ctx, old, next, maxCompared)
 	if err != nil {
-		return false
+		return false, ""
 	}
 	root, err := os.OpenRoot(filepath.Dir(next))
 	if err != nil {
-		return false
+		return false, ""
 	}
 	defer root.Close()
+	lastWrite := sync.OnceValue(func() time.Time { return lastWriteTo(ctx, next) })
 	found := 0
+	var newest time.Time
 	for _, name := range files {
-		if info, err := root.Lstat(filepath.Join(filepath.Base(next), name)); err == nil && info.Mode().IsRegular() {
+		copied, err := root.Lstat(filepath.Join(filepath.Base(next), name))
+		isCopied := err == nil && copied.Mode().IsRegular()
+		if isCopied {
 			found++
 		}
+		original, err := os.Stat(old + name)
+		if err != nil || !original.ModTime().After(newest) {
+			continue
+		}
+		isChanged := isCopied && isOutdated(copied, original)
+		isAdded := !isCopied && !lastWrite().IsZero() && original.ModTime().Sub(lastWrite()) > timePrecision
+		if isChanged || isAdded {
+			newer = old + name
+			newest = original.ModTime()
+		}
 	}
-	return found*100 >= len(files)*percent
+	return found*100 >= len(files)*percent, newer
+}
+
+// isOutdated reports whether a file was written after it was copied.
+func isOutdated(copied, original fs.FileInfo) bool {
+	lead := original.ModTime().Sub(copied.ModTime())
+	return lead > timePrecision || lead > 0 && original.Size() != copied.Size()
+}
+
+// lastWriteTo returns the time of the newest among the first files of a tree, or zero if it has none.
+func lastWriteTo(ctx context.Context, top string) (last time.Time) {
+	files, _ := listFiles(ctx, top, "", maxCompared) // the readable ones are enough
+	for _, name := range files {
+		if info, err := os.Stat(top + name); err == nil && info.ModTime().After(last) {
+			last = info.ModTime()
+		}
+	}
+	return last
 }
 
 // listFiles returns the relative paths of the first regular files of a tree, without those in the directory except.

@@ -69,6 +69,8 @@ type Intake struct {
 	ChangedFiles func(was, next manifest.Mount) ([]string, error)
 	// KeepsFiles reports whether the nodes have found that one of [MountChanges] leaves no files behind. It may be nil.
 	KeepsFiles func(data.MountChange) bool
+	// Mounts has the findings of the nodes in more detail. Either field is enough to accept a change.
+	Mounts map[data.MountChange]data.MountFinding
 	// LookAtHosts fills in the findings on which the placements of a preview depend. It may be nil.
 	LookAtHosts func(state.HostLook) state.HostLook
 

@@ -64,7 +64,8 @@ func (a *acceptance) newData(st *manifest.Stack) (out []DataNote) {
 		}
 	}
 	for _, start := range a.emptyStarts(st) {
-		if start.Data.Kind == manifest.MountBind { // only its node knows, and then the stack is held
+		hasHostPath := start.Data.Kind == manifest.MountBind || start.GetsHostPath()
+		if hasHostPath || start.OnlyIfNewer { // only its node knows, and then the stack is held
 			continue
 		}
 		c := st.Service(start.Service).Main()

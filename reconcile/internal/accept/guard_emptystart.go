@@ -25,11 +25,15 @@ func (a *acceptance) checkEmptyStarts() []hold {
 			if a.isHeldAsRename(start.From, next.Name) { // that has a reason of its own
 				continue
 			}
+			start.Found = a.in.Mounts[start.Change]
+			if start.OnlyIfNewer && start.Found.NewerFile == "" {
+				continue
+			}
 			if !hasDeleted {
 				deleted, _ = a.lostVolumes(a.gone)
 				hasDeleted = true
 			}
-			isHarmless := isScratchOfJob(start.Data, next.Service(start.Service)) ||
+			isHarmless := isScratchOfJob(start.Data, next.Service(start.Service)) || start.Found.KeepsFiles ||
 				a.in.KeepsFiles != nil && a.in.KeepsFiles(start.Change)
 			if isHarmless && !slices.Contains(deleted, data.CopyKey(start.Data)) {
 				continue

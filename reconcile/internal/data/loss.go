@@ -3,6 +3,7 @@ package data
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -20,9 +21,15 @@ type EmptyStart struct {
 	Data           state.Volume // what was there
 	Pruned         bool         // the data has been deleted, rather than left behind
 	Change         MountChange  // zero if no look at the disk could make it harmless
-	setAside       string       // the ID of the copy of pruned data
-	isPod          bool
+	Found          MountFinding // the result of that look, if the caller has one
+	// OnlyIfNewer marks a change that is harmless unless the old path has newer files than the new one.
+	OnlyIfNewer bool
+	setAside    string // the ID of the copy of pruned data
+	isPod       bool
 }
+
+// GetsHostPath reports whether a host path takes the place of the data.
+func (e EmptyStart) GetsHostPath() bool { return e.Change.HostPath != "" && !e.Change.IsNewPGDATA }
 
 // Describe names the path and the fate of its data. deleted lists the volumes that the same revision prunes.
 func (e EmptyStart) Describe(deleted []string) string {
@@ -36,8 +43,13 @@ func (e EmptyStart) Describe(deleted []string) string {
 		fate = "pruning deletes " + e.Data.Name
 	}
 	switch {
-	case e.Data.Kind == manifest.MountBind && e.Change.HostPath != "" && !e.Change.IsNewPGDATA:
+	case e.Found.NewerFile != "":
+		fate = fmt.Sprintf("it uses %s, where %q is newer than the files in %s; %s",
+			e.Found.InUse, path.Base(e.Found.NewerFile), e.Change.HostPath, e.adviseCopy())
+	case e.Data.Kind == manifest.MountBind && e.GetsHostPath():
 		fate = "the files of " + e.Data.Name + " were not found in " + e.Change.HostPath + "; move them there and run `gitopsctl sync`"
+	case e.Found.InUse != "" && e.GetsHostPath() && !slices.Contains(deleted, CopyKey(e.Data)):
+		fate = "the files of " + e.Found.InUse + " were not found in " + e.Change.HostPath + "; " + e.adviseCopy()
 	case e.From == "" || e.From == e.Stack, e.Data.Kind == manifest.MountBind:
 	case e.Data.Kind == manifest.MountVolume && e.isPod: // a claim's volume is named NAMESPACE_CLAIM
 		namespace, _, _ := strings.Cut(e.Data.Name, "_")
@@ -50,9 +62,15 @@ func (e EmptyStart) Describe(deleted []string) string {
 	return fmt.Sprintf("%s at %s (%s)", state.ServiceKey(e.Stack, e.Service), e.Target, fate)
 }
 
+// adviseCopy says how the data gets to its new host path. A mix with older files would corrupt a database.
+func (e EmptyStart) adviseCopy() string {
+	return fmt.Sprintf("stop %s, replace %s with a copy of it from `cp -a`, run `gitopsctl sync`, and start %s",
+		e.From, e.Change.HostPath, e.Stack)
+}
+
 // NewlyAbandoned lists the paths where the running spec has written data that the next one would not find. The running
 // spec differs from the applied one after a rollback and while an update waits.
-// What the applied spec abandons in the same way has been approved.
+// What the applied spec abandons in the same way has been approved, but the running spec may have written there since.
 func (l *Locator) NewlyAbandoned(stack *state.Stack, applied, next User) []EmptyStart {
 	svc, _ := l.v.Services.Get(applied.Key())
 	spec := l.v.FindSpec(svc.Value.Target)
@@ -61,9 +79,13 @@ func (l *Locator) NewlyAbandoned(stack *state.Stack, applied, next User) []Empty
 	}
 	running := User{stack.Name, &l.v.ReleaseOf(stack, spec.Name, svc.Value.Target).Stack, spec}
 	approved := l.abandonedData(running, applied)
-	return slices.DeleteFunc(l.abandonedData(running, next), func(e EmptyStart) bool {
-		return slices.ContainsFunc(approved, func(o EmptyStart) bool { return o.Target == e.Target })
-	})
+	starts := l.abandonedData(running, next)
+	for i, e := range starts {
+		if slices.ContainsFunc(approved, func(o EmptyStart) bool { return o.Target == e.Target && !o.OnlyIfNewer }) {
+			starts[i].OnlyIfNewer = true
+		}
+	}
+	return starts
 }
 
 // abandonedData lists the paths where the old spec has written data that the next one would not find.
@@ -92,10 +114,16 @@ func (l *Locator) abandonedData(old, next User) (out []EmptyStart) {
 				paths = slices.Concat(postgres, rabbit)
 				canLook = len(postgres) > 0 && *cmp.Or(CoveringMount(now, postgres[0]), &manifest.Mount{}) == m.Mount
 			}
+			newPath := now.HostPathAt(m.Target)
+			isSwitch := len(paths) == 0 && newPath != "" && newPath != was.HostPathAt(m.Target) // to data that exists
+			if isSwitch {
+				paths = []string{m.Target}
+				canLook = true
+			}
 			for _, target := range paths {
 				start := EmptyStart{
 					Stack: next.Stack, Service: next.Spec.Name, From: old.Stack, Target: target, Data: m.data,
-					isPod: next.Spec.IsPod(),
+					OnlyIfNewer: isSwitch, isPod: next.Spec.IsPod(),
 				}
 				if canLook {
 					start.Change = describeChange(next, now, m, target)

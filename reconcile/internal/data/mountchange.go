@@ -21,6 +21,14 @@ type MountChange struct {
 	IsNewPGDATA bool `json:"isNewPgdata,omitempty"`
 }
 
+// MountFinding is what a node finds for a [MountChange].
+type MountFinding struct {
+	KeepsFiles bool   `json:"keepsFiles,omitempty"` // no files are left behind
+	InUse      string `json:"inUse,omitempty"`      // the path on the node that the service has now
+	// NewerFile is the newest file there that was written after the files at the new host path.
+	NewerFile string `json:"newerFile,omitempty"`
+}
+
 func describeChange(next User, now *manifest.Container, m writtenMount, target string) MountChange {
 	return MountChange{
 		Stack: next.Stack, Service: next.Spec.Name, Target: target, Kind: m.data.Kind, Volume: m.data.Name,

@@ -1,0 +1,54 @@
+package reconcile_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// acceptMounts accepts a revision for which the nodes have the same finding about each change.
+func (w *world) acceptMounts(mounts string, found reconcile.MountFinding) {
+	in := w.routedIntake("fleet", mountingStack(mounts))
+	in.Mounts = map[reconcile.MountChange]reconcile.MountFinding{}
+	for _, change := range reconcile.MountChanges(w.view(), in.Bundle, []*manifest.Stack{&in.Bundle.Stacks[0]}) {
+		in.Mounts[change] = found
+	}
+	w.propose(reconcile.Accept(w.view(), in))
+}
+
+func TestPathWithNewerFilesWaits(t *testing.T) {
+	copied := reconcile.MountFinding{KeepsFiles: true}
+	stale := reconcile.MountFinding{InUse: "/in/use", NewerFile: "/in/use/notes.db"}
+	const first, second = "bind:/srv/a:/data", "bind:/srv/b:/data"
+	for name, c := range map[string]struct {
+		deployed []string
+		found    reconcile.MountFinding
+		want     string
+	}{
+		"a current copy":   {[]string{first}, copied, ""},
+		"a stale copy":     {[]string{first}, stale, `it uses /in/use, where "notes.db" is newer than the files in /srv/b; stop shop`},
+		"of a volume":      {[]string{"volume:pg:/data"}, stale, "it uses /in/use"},
+		"no copy":          {[]string{"volume:pg:/data"}, reconcile.MountFinding{InUse: "/in/use"}, "the files of /in/use were not found"},
+		"back to old data": {[]string{second, first}, stale, "it uses /in/use"},
+		"back to others":   {[]string{second, first}, reconcile.MountFinding{}, ""},
+	} {
+		w := vipWorld(t, state.Format)
+		for _, mounts := range c.deployed {
+			w.acceptMounts(mounts, copied)
+			w.rest(func(*state.View) {})
+		}
+		for _, note := range reconcile.Data(w.view(), w.routedIntake("fleet", mountingStack(second)).Bundle) {
+			if note.StartsEmpty() {
+				t.Errorf("%s: the plan has not looked at the disk, but says %+v", name, note)
+			}
+		}
+		w.acceptMounts(second, c.found)
+		waiting := w.awaitedApprovals()
+		if len(waiting) > 0 != (c.want != "") || c.want != "" && !strings.Contains(waiting[0].Message, c.want) {
+			t.Errorf("%s: it waits for %v, want %q", name, waiting, c.want)
+		}
+	}
+}
