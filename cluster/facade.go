@@ -160,3 +160,9 @@ func (n *Node) TestSource(ctx context.Context, s api.SourceSpec) (api.SourceRepo
 func (n *Node) AuthorizeNode(node, pattern string) error {
 	return membership.AuthorizeRoute(n.View(), node, pattern)
 }
+
+// TryVariables counts the errors that the newest revision of a source has with a set of variables in place of the stored
+// one. It works on the leader.
+func (n *Node) TryVariables(ctx context.Context, set manifest.VariableSet) (int, error) {
+	return n.reviewer.TryVariables(ctx, set)
+}

@@ -128,7 +128,8 @@ func (s store) set(ctx context.Context, r feature.Request, set manifest.Variable
 	for _, v := range set.Variables {
 		e.variables[v.Name], names = v.Normalized(), append(names, v.Name)
 	}
-	return s.save(ctx, r, e, "set "+e.describe(names))
+	note := s.keepNeededPlain(ctx, e)
+	return s.save(ctx, r, e, "set "+e.describe(names)+note)
 }
 
 func (s store) remove(ctx context.Context, r feature.Request, removal api.VariableRemoval) (api.Result, error) {

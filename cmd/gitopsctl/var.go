@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -89,7 +90,8 @@ func (c *cli) varImportCmd() *cobra.Command {
 		Short: "Import variables from an env file",
 		Long: `Set all variables of a file in .env syntax in one step; - is standard input. Other stored variables
 are kept. References are resolved now: by earlier lines and, with --env-file, by the .env beside
-FILE. "gitopsctl init" lists the variables that need --plain.
+FILE. "gitopsctl init" lists the variables that need --plain. A plain variable stays plain if its
+value is unchanged, or if a field needs that.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl var import --stack shop --plain TAG,DOMAIN shop/.env\n" +
@@ -106,11 +108,40 @@ Exit codes: 0 success, 2 error.`,
 				}
 				set.Variables[i].Plain = true
 			}
+			if err := c.keepUnchangedPlain(cmd.Context(), &set); err != nil {
+				return err
+			}
 			return c.operate(cmd.Context(), api.SetVariables.With(api.Operation{}, set))
 		},
 	}
 	cmd.Flags().StringSliceVar(&plain, "plain", nil, "store the variables with these `names` in clear text")
 	return c.withScope(cmd, &set.VariableScope)
+}
+
+// keepUnchangedPlain marks the variables that are stored in clear text with the same value.
+func (c *cli) keepUnchangedPlain(ctx context.Context, set *manifest.VariableSet) error {
+	info, err := api.ListValues.Call(ctx, c.connect(), api.ValuesQuery{Source: set.Source})
+	if err != nil {
+		return err
+	}
+	envFile := func(s manifest.VariableScope) string { return path.Clean(cmp.Or(s.File, ".env")) }
+	var kept []string
+	for _, stored := range info.Sets {
+		if stored.Owner() != set.Owner() || stored.Preview != set.Preview || envFile(stored.VariableScope) != envFile(set.VariableScope) {
+			continue
+		}
+		for i, v := range set.Variables {
+			isUnchanged := slices.Contains(stored.Variables, manifest.Variable{Name: v.Name, Value: v.Value, Plain: true})
+			if isUnchanged && !v.Normalized().Plain {
+				set.Variables[i].Plain = true
+				kept = append(kept, v.Name)
+			}
+		}
+	}
+	if len(kept) > 0 {
+		c.note("unchanged, and still plain: %s", strings.Join(kept, ", "))
+	}
+	return nil
 }
 
 // readValueFile reads a file of values, or standard input for "-".
