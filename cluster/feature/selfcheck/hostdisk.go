@@ -19,7 +19,7 @@ const locateInterval = time.Minute
 // writableFile lists, under the data root, the mount points that have been writable. A disk may come up read-only.
 const writableFile = "writable-disks"
 
-// hostDisks checks the local disks under writable host paths. Other programs share them, so low space is no fault.
+// hostDisks checks the local disks under writable host paths.
 type hostDisks struct {
 	view func() *state.View
 	node string
@@ -31,16 +31,33 @@ type hostDisks struct {
 	writable    []string // see [writableFile]
 }
 
-func (h *hostDisks) check(context.Context) error {
-	v := h.view()
+// read returns the usage of the disks.
+func (h *hostDisks) read(v *state.View) []usage {
 	paths := volumedirs.WritableHostPaths(v, h.node)
 	if !slices.Equal(paths, h.paths) || time.Since(h.located) >= locateInterval {
 		h.paths = paths
 		h.mountPoints = volumedirs.LocalDisks(paths)
 		h.located = time.Now()
 	}
+	return h.mountPoints.read()
+}
+
+// findLow returns why disks are low on space, by mount point. It omits those with a check of their own.
+func (h *hostDisks) findLow() map[string]error {
+	causes := map[string]error{}
+	for _, u := range h.read(h.view()) {
+		isSame := func(o usage) bool { return o.device == u.device }
+		if err := u.low(); err != nil && !slices.ContainsFunc(h.own().read(), isSame) {
+			causes[u.dir] = err
+		}
+	}
+	return causes
+}
+
+func (h *hostDisks) check(context.Context) error {
+	v := h.view()
 	var causes []string
-	for _, u := range h.mountPoints.read() {
+	for _, u := range h.read(v) {
 		wasWritable := h.noteWritable(v, u)
 		err := u.full()
 		if err == nil {

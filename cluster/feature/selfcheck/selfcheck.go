@@ -5,9 +5,11 @@
 package selfcheck
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -64,10 +66,12 @@ type checker struct {
 	control.State
 	node   string
 	checks []check
+	// lowDisks returns the further disks that fail the check ReasonDiskLow, by mount point. It may be nil.
+	lowDisks func() map[string]error
 
-	failingSince map[string]time.Time // by reason; owned by the controller
+	failingSince map[string]time.Time // by name; owned by the controller
 	mu           sync.Mutex
-	faults       map[string]state.Entry[state.Reason] // by reason; nil before the first round
+	faults       map[string]state.Entry[state.Reason] // by name; nil before the first round
 }
 
 // New returns the feature.
@@ -89,7 +93,7 @@ func New(host feature.Host, cfg Config) feature.Feature {
 		return cfg.ListenFault()
 	}
 	shared := &hostDisks{view: host.View, node: host.ID, own: watched}
-	c := &checker{State: host.State, node: host.ID, checks: []check{
+	c := &checker{State: host.State, node: host.ID, lowDisks: shared.findLow, checks: []check{
 		{reconcile.ReasonRuntime, api.SeverityCritical, "cannot observe or restart its tasks",
 			"restart containerd there", w.CheckRuntime, true},
 		{api.ReasonDiskFull, api.SeverityCritical, "cannot write to its disk", "free space there", checkFull, true},
@@ -131,26 +135,33 @@ func (c *checker) run(ctx context.Context, _ control.State) error {
 	})
 }
 
-// runChecks returns the failures to report.
+// runChecks returns the failures to report. The name of each is its reason, and for a further disk also the mount point.
 func (c *checker) runChecks(ctx context.Context) map[string]state.Entry[state.Reason] {
 	faults := map[string]state.Entry[state.Reason]{}
+	failing := map[string]time.Time{}
+	add := func(name string, k check, err error) {
+		now := c.Now().Wall
+		since := cmp.Or(c.failingSince[name], now)
+		failing[name] = since
+		_, isStored := reconcile.NodeFaults.OnNode(c.node).Get(c.View(), name) // before a restart of the agent
+		if k.isCertain || isStored || now.Sub(since) >= grace {
+			faults[name] = state.Entry[state.Reason]{At: since, Value: state.Reason{ID: k.reason, Message: clip(err.Error())}}
+		}
+	}
 	for _, k := range c.checks {
 		limited, cancel := context.WithTimeout(ctx, checkTimeout)
 		err := k.run(limited)
 		cancel()
-		if err == nil {
-			delete(c.failingSince, k.reason)
-			continue
+		if err != nil {
+			add(k.reason, k, err)
 		}
-		now := c.Now().Wall
-		if _, ok := c.failingSince[k.reason]; !ok {
-			c.failingSince[k.reason] = now
-		}
-		_, isStored := reconcile.NodeFaults.OnNode(c.node).Get(c.View(), k.reason) // before a restart of the agent
-		if since := c.failingSince[k.reason]; k.isCertain || isStored || now.Sub(since) >= grace {
-			faults[k.reason] = state.Entry[state.Reason]{At: since, Value: state.Reason{ID: k.reason, Message: clip(err.Error())}}
+		if k.reason == ReasonDiskLow && c.lowDisks != nil {
+			for dir, err := range c.lowDisks() {
+				add(k.reason+":"+url.PathEscape(dir), k, err)
+			}
 		}
 	}
+	c.failingSince = failing
 	return faults
 }
 
@@ -159,13 +170,14 @@ func (c *checker) runChecks(ctx context.Context) map[string]state.Entry[state.Re
 func (c *checker) store(ctx context.Context, faults map[string]state.Entry[state.Reason]) bool {
 	v, records := c.View(), reconcile.NodeFaults.OnNode(c.node)
 	var items []state.Item
-	for _, k := range c.checks {
-		stored, _ := records.Get(v, k.reason)
-		switch fault, isFailing := faults[k.reason]; {
-		case isFailing && stored.Version == 0:
-			items = append(items, state.Item{records.Put(k.reason, 0, fault.Value)})
-		case !isFailing && stored.Version != 0:
-			items = append(items, state.Item{records.Delete(k.reason, stored.Version)})
+	for _, name := range state.Keys(faults) {
+		if stored, _ := records.Get(v, name); stored.Version == 0 {
+			items = append(items, state.Item{records.Put(name, 0, faults[name].Value)})
+		}
+	}
+	for name, stored := range records.All(v) {
+		if _, isFailing := faults[name]; !isFailing {
+			items = append(items, state.Item{records.Delete(name, stored.Version)})
 		}
 	}
 	if len(items) == 0 {
@@ -182,24 +194,36 @@ func (c *checker) notices(v *state.View) (notices []api.Notice) {
 	own := maps.Clone(c.faults)
 	c.mu.Unlock()
 	for id, node := range v.Nodes.All() {
-		for _, k := range c.checks {
-			fault, isFailing := reconcile.NodeFaults.OnNode(id).Get(v, k.reason)
-			if id == c.node && own != nil {
-				fault, isFailing = own[k.reason]
-			} else if isFailing {
-				fault.At = api.WallTime(v, fault.At)
-			}
-			if !isFailing || node.Value.Gone != nil {
+		faults := own
+		if id != c.node || own == nil {
+			faults = storedFaults(v, id)
+		}
+		for _, name := range state.Keys(faults) {
+			reason, disk, _ := strings.Cut(name, ":")
+			at := slices.IndexFunc(c.checks, func(k check) bool { return k.reason == reason })
+			if at < 0 || node.Value.Gone != nil {
 				continue
 			}
+			k := c.checks[at]
+			fault := faults[name]
 			message := fmt.Sprintf("node %s %s: %s", node.Value.Name, k.problem, clip(fault.Value.Message))
 			notices = append(notices, api.Notice{
 				Reason: state.Reason{ID: k.reason, Message: message},
-				Node:   node.Value.Name, Severity: k.severity, Action: k.action, Since: fault.At,
+				Node:   node.Value.Name, Severity: k.severity, Action: k.action, Since: fault.At, Occurrence: disk,
 			})
 		}
 	}
 	return notices
+}
+
+// storedFaults returns the records of a node by name, with wall times.
+func storedFaults(v *state.View, node string) map[string]state.Entry[state.Reason] {
+	faults := map[string]state.Entry[state.Reason]{}
+	for name, fault := range reconcile.NodeFaults.OnNode(node).All(v) {
+		fault.At = api.WallTime(v, fault.At)
+		faults[name] = fault
+	}
+	return faults
 }
 
 // clip returns the first line of a cause, which may come from a restricted worker.

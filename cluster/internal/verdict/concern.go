@@ -147,12 +147,15 @@ type Notice struct {
 	Users string
 	// AdminAction replaces Action in the status that an admin reads. It may quote settings that others must not see.
 	AdminAction string
+	// Occurrence tells notices with the same reason and subject apart. See [Concern.Occurrence].
+	Occurrence string
 }
 
 func (n Notice) concern() Concern {
 	c := newConcern(ConcernFeature, cmp.Or(n.Stack, "cluster"), cmp.Or(n.Severity, SeverityWarning), n.Reason)
 	c.Stack, c.Task, c.Action, c.Since = n.Stack, n.Task(n.Stack), n.Action, n.Since
 	c.Volume = n.Volume
+	c.Occurrence = n.Occurrence
 	if n.Users != "" {
 		c.users = strings.Fields(n.Users)
 	}
