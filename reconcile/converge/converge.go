@@ -25,7 +25,8 @@ import (
 const (
 	BackoffCap = 5 * time.Minute
 	StreakEnds = 10 * time.Minute // a run of this length resets the backoff
-	usefulRun  = 10 * time.Second // the same, if it ends with exit code 0
+	usefulRun  = 10 * time.Second // the same, if it ends with exit code 0 or the service has Docker's delays
+	dockerCap  = time.Minute      // BackoffCap with Docker's delays
 )
 
 // Assignment is a task of this node with its spec.
@@ -131,6 +132,8 @@ type Memory struct {
 	StaleAt time.Time // when it does, if it is ready; see ScheduleRestart
 	turn    turn
 
+	lastUseful int // the latest attempt that ran for usefulRun; see NoteExit
+
 	Interrupted int // attempt that root has stopped or restarted on the node
 
 	Renewed map[string]Renewal // by container; see NoteRenewal
@@ -212,6 +215,7 @@ const (
 	ReasonRecovered = "task.recovered"
 	ReasonCrashLoop = "task.crash-loop"
 	ReasonLease     = "task.lease"
+	reasonHook      = "task.hook"
 	// ReasonJoinedStopped is given by a task that runs without a joined service, because an operator stopped it.
 	ReasonJoinedStopped = "task.joined-stopped"
 )

@@ -20,6 +20,7 @@ import (
 //	task [init] [restart=C] [delay=D] [max-attempts=N] [window=D] [containers=(a,b)] [waits=(a,b,CONDITION)] [memory=N] [cpu=N] [address] [drift=report] [ignore=PATH] [check] [keep-unhealthy] [job] [exclusive] [fate=D/CODE …]
 //	desired run|ready|stop          what the node is told
 //	late                            its run took too long, and is to end
+//	fate D                          from now on, each attempt ends after so long
 //	gate WHY… / open                a dependency is not there yet / is there
 //	migrates yes|no                 whether it may be migrating data
 //	lease D / fence                 the node gets a lease for so long / the keeper kills what has none
@@ -93,6 +94,8 @@ func (h *host) run(t *testing.T, d *datadriven.TestData) string {
 		h.a.Desired = state.Desired(arg())
 	case "late":
 		h.a.End = state.Reason{ID: "job.deadline", Message: "it took too long"}
+	case "fate":
+		h.life = duration(t, arg())
 	case "gate":
 		var words []string
 		for _, a := range d.CmdArgs {
@@ -277,6 +280,7 @@ func (h *host) task(t *testing.T, d *datadriven.TestData) {
 			spec.Mode = manifest.ReplicatedJob
 		case "pod":
 			spec.Kind = "Deployment"
+			spec.Containers[0].ScratchVolumes = true
 		case "must-complete":
 			spec.Container(val).MustComplete = true
 		case "exclusive":
@@ -316,6 +320,7 @@ func (h *host) end(name string, code int, oom bool) {
 			h.say("!       %s ends with code %d%s", c.Name, code, how)
 			if c.Ends(&h.a.Spec) {
 				h.mem.Ends = append(h.mem.Ends, h.now)
+				h.mem.NoteExit(*c)
 			}
 		}
 	})

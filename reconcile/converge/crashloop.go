@@ -21,6 +21,9 @@ const (
 
 // NoteExit records how long a container that ended its attempt had run. It may be called repeatedly.
 func (m *Memory) NoteExit(c Container) {
+	if c.hadUsefulRun() {
+		m.lastUseful = c.Attempt
+	}
 	ran := time.Millisecond
 	if !c.Started.IsZero() && m.Health != state.HealthStarting { // a healthy attempt has already got further
 		ran = max(ran, c.Exited.Sub(c.Started))
@@ -39,6 +42,8 @@ func (m *Memory) NoteExit(c Container) {
 type Renewal struct {
 	Lasted time.Duration // the longest run of the current streak
 	Why    string        // how the last run failed, such as "exited with code 1"; empty if it did not
+
+	shortRuns int // the runs in a row that ended before usefulRun
 }
 
 // NoteRenewal records a Renew action, after which nothing else shows how the container had ended.

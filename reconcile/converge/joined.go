@@ -272,7 +272,7 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 		return plan.Reasonf(ReasonExit, "%s and is not restarted", problem).
 			Advise("run `gitopsctl restart %s/%s`", p.a.Stack, c.Name)
 	}
-	wait := backoff(c.ID, renewals-1, cmp.Or(policy.Delay, manifest.DefaultDelay).Std())
+	wait := p.restartDelay(c.ID, cmp.Or(policy.Delay, manifest.DefaultDelay), renewals-1, p.countShortRuns(c))
 	if at := c.Exited.Add(wait); p.in.Now.Before(at) && !p.isInFuture(c.Exited) && wait > 0 {
 		p.out.wake(at)
 		why := plan.Reasonf(ReasonExit, "%s; restart %d is delayed by %s", problem, renewals, wait.Round(time.Second/10))
@@ -289,13 +289,21 @@ func (p *taskPlanner) planJoinedExit(rep *state.Report, c *Container, policy *ma
 	return plan.Reasonf(ReasonExit, "%s", problem)
 }
 
+// countShortRuns returns [Renewal.shortRuns] for a container that is about to be renewed.
+func (p *taskPlanner) countShortRuns(c *Container) int {
+	if c.Phase != Exited || c.hadUsefulRun() {
+		return 0
+	}
+	return p.mem.Renewed[c.Name].shortRuns + 1
+}
+
 // renew recreates a container. failure is for [Renewal.Why].
 func (p *taskPlanner) renew(rep *state.Report, c *Container, renewals int, failure string) {
 	if p.a.Spec.Exclusive && !p.in.Now.Before(p.a.Lease) {
 		return
 	}
 	action := Action{Attempt: rep.Attempt, Streak: p.cur[0].Streak, Failures: rep.Failures, Name: c.Name, Renewals: renewals}
-	action.Renewal = Renewal{Lasted: p.longestRun(c, renewals), Why: failure}
+	action.Renewal = Renewal{Lasted: p.longestRun(c, renewals), Why: failure, shortRuns: p.countShortRuns(c)}
 	if c.ID != "" {
 		action.Containers = []string{c.ID}
 	}

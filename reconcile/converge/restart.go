@@ -71,7 +71,7 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 		streak = 1
 	}
 	// A worker that exits at its time limit is no crash loop. With max_attempts, the streak counts its restarts.
-	didWork := !failure && !c.Started.IsZero() && c.Exited.Sub(c.Started) >= usefulRun
+	didWork := !failure && c.hadUsefulRun()
 	if didWork && p.a.Spec.Restart.MaxAttempts == 0 {
 		streak = 1
 	}
@@ -83,15 +83,35 @@ func (p *taskPlanner) planRestart(rep state.Report) state.Report {
 	if main := p.container(p.a.Spec.Main().Name); main != nil && main.isLive() && p.stopRemaining() {
 		return rep
 	}
-	wait := backoff(p.a.ID, streak-1, p.a.Spec.Restart.Delay.Std())
-	if streak > 1 && !p.isInFuture(c.Exited) {
+	shortRuns := c.Attempt - p.mem.lastUseful
+	if c.hadUsefulRun() {
+		shortRuns = 0
+	}
+	wait := p.restartDelay(p.a.ID, p.a.Spec.Restart.Delay, streak-1, shortRuns)
+	if wait > 0 && !p.isInFuture(c.Exited) {
 		if at := c.Exited.Add(wait); p.in.Now.Before(at) {
 			rep.Reason.Message += fmt.Sprintf("; restart %d is delayed by %s", streak, wait.Round(time.Second/10))
+			rep.RestartUnix = at.Unix()
 			p.out.wake(at)
 			return rep
 		}
 	}
 	return p.planCreate(rep, c.Attempt+1, streak, rep.Failures)
+}
+
+// restartDelay returns the wait after a number of restarts in a row. A Compose service with the default delay follows
+// Docker, which counts only the latest runs that were short.
+func (p *taskPlanner) restartDelay(id string, base manifest.Duration, restarts, shortRuns int) time.Duration {
+	isCompose := !p.a.Spec.Main().ScratchVolumes // every other format sets that
+	if !isCompose || base != manifest.DefaultDelay || p.a.Spec.Job() {
+		return backoff(id, restarts, base.Std())
+	}
+	return min(backoff(id, min(restarts, shortRuns), base.Std()), dockerCap)
+}
+
+// hadUsefulRun reports whether a container that has exited ran for usefulRun.
+func (c Container) hadUsefulRun() bool {
+	return !c.Started.IsZero() && c.Exited.Sub(c.Started) >= usefulRun
 }
 
 // isInFuture reports whether an exit time is in the future, which means that the clock was set back.
@@ -166,7 +186,9 @@ func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 	} else if c.Name != p.a.Spec.Main().Name {
 		which = " in its container " + c.Name
 	}
-	switch {
+	switch t := p.mem.Trouble; {
+	case t != nil && t.Reason.ID == reasonHook:
+		return plan.Reasonf(reasonHook, "was killed%s, because its %s", which, t.Reason.Message)
 	case c.KilledFor != "":
 		return plan.Reasonf(ReasonKilled, "was killed by a runtime rule for running %s%s", c.KilledFor, which)
 	case c.OOM:

@@ -42,6 +42,7 @@ const (
 	CauseNotReplicating CauseCode = "not-replicating" // the node is alive, but the log does not reach it
 	CauseRuntime        CauseCode = "runtime"         // its container runtime does not answer
 	CauseStorage        CauseCode = "storage"         // it cannot write or apply the log
+	CauseSurvivedKill   CauseCode = "survived-kill"   // a process of the task has not ended after SIGKILL
 )
 
 // Restate returns the reason with another message. It keeps the ID and the cause, and the next step if the new

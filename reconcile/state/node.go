@@ -66,7 +66,7 @@ type Node struct {
 	Version      string           `json:"version,omitempty"`
 	Format       int              `json:"format,omitempty"`  // newest log format that it reads; 0 means 1
 	SealKey      string           `json:"sealKey,omitempty"` // public key that secrets for this node are sealed to
-	Boot         string           `json:"boot,omitempty"`    // the kernel's id of the machine's present boot
+	Boot         string           `json:"boot,omitempty"`    // the kernel's id of the present boot, and +TIME of the last stop-tasks
 	// Booted is the log time at which this boot was first reported. Earlier reports of running
 	// tasks are stale.
 	Booted time.Time `json:"booted,omitzero"`

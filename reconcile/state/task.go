@@ -166,6 +166,10 @@ type Report struct {
 	Credentials uint64 `json:"credentials,omitempty" since:"7"`
 	// Released is set once the node has removed the containers and network of a finished scheduled run.
 	Released bool `json:"released,omitempty" since:"8"`
+	// RestartUnix is when a delayed restart is due, in seconds on the node's clock.
+	RestartUnix int64 `json:"restartUnix,omitempty" since:"14"`
+	// Warning is a problem of a running task that does not affect its health.
+	Warning Reason `json:"warning,omitzero" since:"14"`
 }
 
 // Running reports whether the task's containers run.
