@@ -45,7 +45,8 @@ func New(host feature.Host, images runtime.Images) feature.Feature {
 func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (api.Layout, error) {
 	v := h.View()
 	node, _ := v.Nodes.Get(h.ID)
-	out := api.Layout{Node: h.ID, Boot: node.Value.Boot, DataRoot: node.Value.DataRoot}
+	boot, _, _ := strings.Cut(node.Value.Boot, "+")
+	out := api.Layout{Node: h.ID, Boot: boot, DataRoot: node.Value.DataRoot}
 	out.NodeName = v.NodeName(h.ID)
 	if q.Stack == "" {
 		out.Stacks = locateStacks(v)

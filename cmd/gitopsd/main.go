@@ -23,7 +23,7 @@ func main() {
 	err := command(buildinfo.Version(version)).ExecuteContext(ctx)
 	stop()
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "gitopsd: "+err.Error())
+		fmt.Fprintln(withPriorities(os.Stderr), "gitopsd: "+err.Error())
 		os.Exit(1)
 	}
 }

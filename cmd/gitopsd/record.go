@@ -33,6 +33,9 @@ func (o *options) self(key *seal.Key, version string) state.Node {
 	if boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id"); err == nil {
 		n.Boot = strings.TrimSpace(string(boot))
 	}
+	if stop, err := os.ReadFile(o.lastStopFile()); err == nil { // earlier reports are as stale as after a reboot
+		n.Boot += "+" + string(stop)
+	}
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err == nil {
 		n.Memory = manifest.Bytes(info.Totalram * uint64(info.Unit))

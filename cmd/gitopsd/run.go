@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -51,12 +52,21 @@ type daemon struct {
 	hasFallbackAddress bool
 }
 
+// lowerOOMScore has the kernel kill the agent after containers, unless it has taken half of the memory. A score that
+// the service manager has set stays.
+func lowerOOMScore(file string) {
+	if score, err := os.ReadFile(file); err == nil && string(score) == "0\n" {
+		_ = os.WriteFile(file, []byte("-500"), 0) // an agent in a container may lack the capability
+	}
+}
+
 // run opens the parts of the agent, wires them together and serves until ctx ends.
 func run(ctx context.Context, o *options, version string) error {
 	log, err := o.logger()
 	if err != nil {
 		return err
 	}
+	lowerOOMScore("/proc/self/oom_score_adj")
 	switch err = runDaemon(ctx, o, version, log); {
 	case ctx.Err() != nil && errors.Is(err, context.Cause(ctx)):
 		return nil

@@ -62,8 +62,14 @@ func (o *options) recordStop(log *slog.Logger) {
 	}
 }
 
+// lastStopFile holds when the node's tasks were last stopped without the agent.
+func (o *options) lastStopFile() string { return filepath.Join(o.dataDir, "last-stop") }
+
 // stopRunningTasks stops the tasks of the containerd at home, which is empty if no container is running.
 func stopRunningTasks(ctx context.Context, o *options, home string, log *slog.Logger) error {
+	if err := os.WriteFile(o.lastStopFile(), []byte(time.Now().UTC().Format(time.RFC3339Nano)), 0o600); err != nil {
+		log.Warn("failed to record the stop; the tasks may be shown as running until they have restarted", "err", err)
+	}
 	if home == "" {
 		return nil
 	}

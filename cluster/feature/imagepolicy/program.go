@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/program"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -44,7 +45,12 @@ func runProgram(ctx context.Context, dir string, env []string, stdout io.Writer,
 	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, append(os.Environ(), env...), stdout, &stderr
 	cmd.WaitDelay, cmd.SysProcAttr = time.Second, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	switch err := cmd.Run(); {
+	err := cmd.Start()
+	if err == nil {
+		program.Unprotect(cmd.Process.Pid)
+		err = cmd.Wait()
+	}
+	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, exec.ErrNotFound):

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/program"
 )
 
 // Exit codes of restic 0.17 and later.
@@ -165,6 +166,7 @@ func (r *Repository) runOnce(
 	defer runtime.UnlockOSThread()
 	err := cmd.Start()
 	if err == nil {
+		program.Unprotect(cmd.Process.Pid)
 		var watcher sync.WaitGroup
 		watching, stop := context.WithCancel(ctx)
 		watcher.Go(func() { active.watch(watching, cmd.Process.Pid, cancel) })

@@ -183,6 +183,8 @@ func Run(ctx context.Context, req Request, answer func(path string) PathInfo) (r
 	if err := cmd.Start(); err != nil {
 		return res, err
 	}
+	// A chart must not inherit the agent's low OOM score. Other systems lack the file.
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("0"), 0)
 	limited := &io.LimitedReader{R: stdout, N: maxOutput}
 	send, receive := json.NewEncoder(stdin), json.NewDecoder(limited)
 	req.Version = protocolVersion
