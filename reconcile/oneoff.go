@@ -90,6 +90,9 @@ func BeginOneOff(v *state.View, stack, service, request string, now Now) (state.
 	return BeginOneOffAt(v, stack, service, request, version, now)
 }
 
+// oneOffHooksFormat is the first log format whose nodes do not kill a one-off task for its post_start hook.
+const oneOffHooksFormat = 14
+
 // BeginOneOffAt returns the change that creates a one-off task beside the first slot of a service. It allocates
 // addresses, so it must be committed in the decision loop.
 func BeginOneOffAt(v *state.View, stack, service, request string, version OneOffVersion, now Now) (state.Item, error) {
@@ -105,6 +108,9 @@ func BeginOneOffAt(v *state.View, stack, service, request string, version OneOff
 	s := (&stackRun{decision: d, name: stack, entry: e, next: e.Value, release: *release}).newServiceRun(service)
 	s.declarations = &release.Stack
 	spec := operate.OneOffSpec(target)
+	if !target.IsPod() && v.Format >= oneOffHooksFormat {
+		spec.Main().PostStart = target.Main().PostStart
+	}
 	t := state.Task{
 		ID: OneOffID(stack, request), Stack: stack, Service: service, Spec: manifest.Hash(spec),
 		Revision: version.Revision, Release: version.Release, Desired: state.DesiredRun, Made: now.Log,

@@ -45,6 +45,15 @@ func (r *Runtime) Counters(ctx context.Context, c runtime.Container) (runtime.Co
 	return out, nil
 }
 
+// RefusedForks returns how many processes and threads a container could not start because of its limit.
+func (r *Runtime) RefusedForks(ctx context.Context, id string) (int64, error) {
+	g, err := r.cgroupOf(ctx, id)
+	if err != nil {
+		return 0, err
+	}
+	return parseStat(g.read("pids", "pids.events"))["max"], nil
+}
+
 // cgroupReader returns the contents of a control file, or "" if it is missing.
 type cgroupReader func(controller, file string) string
 

@@ -201,6 +201,9 @@ func (r *Runtime) Start(ctx context.Context, id string) error {
 	return nil
 }
 
+// killTime is how long a container may take to exit after SIGKILL.
+const killTime = 30 * time.Second
+
 // Stop implements [runtime.Runtime]. An empty signal means SIGTERM. The signal is sent only once, because many programs
 // abort their graceful shutdown at a second one. A repeated call, as after an agent restart, waits for the rest of the
 // grace period.
@@ -267,8 +270,11 @@ func (r *Runtime) Stop(ctx context.Context, id string, sig string, grace time.Du
 	}
 	timer := time.NewTimer(grace)
 	defer timer.Stop()
+	var overdue <-chan time.Time
 	for {
 		select {
+		case <-overdue:
+			return fmt.Errorf("stop container %s: %w", id, runtime.ErrSurvivedKill)
 		case err := <-gone:
 			if err != nil && !errdefs.IsNotFound(native(err)) {
 				return wrap(err, "stop container %s", id)
@@ -278,6 +284,7 @@ func (r *Runtime) Stop(ctx context.Context, id string, sig string, grace time.Du
 			if err := kill(syscall.SIGKILL, true); err != nil {
 				return wrap(err, "kill container %s", id)
 			}
+			overdue = time.After(killTime)
 		case <-ctx.Done():
 			return fmt.Errorf("stop container %s: %w", id, ctx.Err())
 		}

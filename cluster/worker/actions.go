@@ -74,6 +74,7 @@ func (w *Worker) startAction(
 		out := j.Perform(actionCtx)
 		w.log.Debug("task action ended", "task", action.Task, "action", string(action.Verb), "took", time.Since(began))
 		out.Err = w.host.MaskError(&j.Task, out.Err)
+		hookWarning := j.HookWarning()
 		isCanceled := actionCtx.Err() != nil
 		if isCanceled {
 			out.Err = nil // a canceled action is not a failure of the task
@@ -83,6 +84,9 @@ func (w *Worker) startAction(
 		}
 		w.post(ctx, func() {
 			w.recordResult(action, &j.Task.Spec, m, out)
+			if action.Attempt > 0 {
+				m.hookWarning = hookWarning
+			}
 			if out.Err == nil && !isCanceled {
 				m.credentials = j.CredentialsAfter()
 			}
@@ -134,7 +138,8 @@ func (w *Worker) recordResult(a converge.Action, spec *manifest.Service, m *task
 	}
 	t := taskrun.Classify(a.Verb, out.Err)
 	t.Reason.Message = spec.MaskValues(t.Reason.Message)
-	if m.Trouble != nil {
+	isWaiting := t.Reason.Cause.Code == state.CauseSurvivedKill // the next stop sees the exit at once
+	if m.Trouble != nil && !isWaiting {
 		t.Count = m.Trouble.Count
 	}
 	t.Count++

@@ -24,6 +24,8 @@ type taskMemory struct {
 	ended   int          // newest attempt whose exit is in Ends
 	// joinedOOM is when a joined service last ran out of memory.
 	joinedOOM time.Time
+	// hookWarning is the failure of a post_start hook that did not end the attempt.
+	hookWarning state.Reason
 
 	preparing       *preparation // nil unless a pull or create is in progress
 	stopPlanVersion [2]string    // spec and release of the stop plan on disk

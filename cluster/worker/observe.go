@@ -15,6 +15,7 @@ import (
 
 // watchRuntime forwards the runtime's events to the loop, and reconnects when the connection breaks.
 func (w *Worker) watchRuntime(ctx context.Context) {
+	var warned time.Time
 	for ctx.Err() == nil {
 		w.post(ctx, func() { w.dirty = true })
 		err := w.cfg.Runtime.Watch(ctx, func(e Event) {
@@ -28,7 +29,10 @@ func (w *Worker) watchRuntime(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		w.log.Warn("lost the connection to the container runtime; reconnecting", "err", err)
+		if time.Since(warned) >= time.Minute {
+			w.log.Warn("lost the connection to the container runtime; reconnecting", "err", err)
+			warned = time.Now()
+		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Second):

@@ -48,6 +48,7 @@ func (w *Worker) cleanUp(ctx context.Context, group *sync.WaitGroup, view *state
 	w.removeStaleContent()
 	w.forgetAbandoned(view)
 	w.sweepLayers(ctx, group, view)
+	w.countRefusedForks(ctx, group)
 }
 
 // linkWatcher is an optional interface of a [Network].

@@ -46,6 +46,7 @@ type Worker struct {
 	memory         map[string]*taskMemory  // by task
 	lastReports    map[string]state.Report // by task, from the last pass
 	memoryKills    map[string]*memoryKills // by container ID
+	refusedForks   map[string]refusedForks // by container ID
 	pendingEvents  []state.Event           // not yet proposed to the log
 	dirty          bool                    // any container may have changed
 	touched        map[string]bool         // IDs of containers that may have changed
@@ -202,10 +203,10 @@ func (w *Worker) runPendingEvents() {
 // step runs one pass: observe, decide, update the network, act and report. It returns when the next pass is due.
 func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.View) time.Time {
 	now := time.Now()
-	w.observingSince.CompareAndSwap(nil, &now)
+	isFirstTry := w.observingSince.CompareAndSwap(nil, &now)
 	if err := w.observe(ctx); err != nil {
 		w.dirty = true
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && isFirstTry {
 			w.log.Error("failed to list containers", "err", err)
 		}
 		return now.Add(time.Second) // deciding needs the complete list
@@ -259,11 +260,12 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 		if !ok {
 			old = a.Last
 		}
-		w.pendingEvents = append(w.pendingEvents, converge.Events(a.Task, old, out.Reports[a.ID])...)
+		w.pendingEvents = append(w.pendingEvents, w.logExits(converge.Events(a.Task, old, out.Reports[a.ID]))...)
 	}
 	w.pendingEvents = w.pendingEvents[max(0, len(w.pendingEvents)-state.KeepEvents):]
 	w.lastReports = out.Reports
 	w.reportFailedReloads()
+	w.reportProcesses(now)
 	w.reportImageVolumes(view, assigned)
 	w.reportCredentials(assigned)
 	w.reportDockerFacts(view, assigned)

@@ -315,6 +315,7 @@ func (m *machine) continueReplacement(slot Slot, cur *Task, old []*Task) {
 		case last == nil && cur.TakesOver && (m.hasFailedRun() || m.awaitsGate(cur)):
 		case last == nil:
 			m.addMove(Move{Verb: Run, Slot: slot.Number, Task: cur.ID})
+		case last.Report.Reason.Cause.Code == state.CauseSurvivedKill: // a rollback would wait for the same process
 		case last.Report.Phase == state.PhaseStopping:
 			since := last.Since
 			if cur.IsAuthorized { // its node may have been away, and has yet to report

@@ -35,6 +35,7 @@ import (
 // does not start it: what it depends on stalled; until go). measures=(succeeded,failed,inconclusive,error): what measurements find, the last word again and again.
 // unsigned=D: its node refuses the image for that long.
 // address: the service has a fixed address. stateful: x-gitops: stateful, and partition=N. stops=D: how long tasks take to stop.
+// survives-kill: their node reports that as the cause.
 // Pulling, starting and stopping take a second each.
 func TestRollout(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -80,6 +81,8 @@ type task struct {
 }
 
 type world struct {
+	stopCause state.CauseCode
+
 	start, now time.Time
 	versions   []*version
 	cur        *version
@@ -278,6 +281,8 @@ func (w *world) version(t *testing.T, name string, d *datadriven.TestData) {
 			number(&v.spec.Partition)
 		case "address":
 			v.spec.Networks = []manifest.Attachment{{Network: "s_default", IPv4: "10.9.0.5"}}
+		case "survives-kill":
+			w.stopCause = state.CauseSurvivedKill
 		case "stops":
 			w.stops = duration(t, val)
 		case "slots":
@@ -485,6 +490,7 @@ func (w *world) perform(out rollout.Output) bool {
 			tk.Desired, tk.Report.Phase = state.DesiredStop, state.PhaseStopping
 			w.say("stop %s: %s", short(m.Task), strings.ReplaceAll(m.Why.Message, "s/web.", ""))
 			tk.Since = w.now
+			tk.Report.Reason.Cause.Code = w.stopCause
 			w.after(tk, w.stops, func() { delete(w.tasks, tk.ID) })
 		}
 	}

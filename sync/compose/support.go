@@ -136,7 +136,7 @@ var supportTable = []support{
 	{"services.*.ports", works, "[].target [].published [].host_ip [].protocol [].mode [].name [].app_protocol",
 		"short and long syntax and ranges; published on every node unless mode is host or host_ip is set; " +
 			"a host range for one port publishes its first port; name is informational; app_protocol says whether deployments request the port"},
-	{"services.*.post_start", works, hookKeys, "with the container's capabilities; a failure kills the container"},
+	{"services.*.post_start", works, hookKeys, "with the container's capabilities; a failure on fresh files kills the container"},
 	{"services.*.pre_start", refused, "",
 		"use a separate service and depend on it with service_completed_successfully"},
 	{"services.*.pre_stop", works, hookKeys, "with the container's capabilities; limited by stop_grace_period"},

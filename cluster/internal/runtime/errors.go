@@ -12,6 +12,8 @@ var (
 	ErrImageMissing = errors.New("image not found in the registry")
 	// ErrImageDenied means that the registry requires other credentials, or hides that it has no such image.
 	ErrImageDenied = errors.New("registry denied access")
+	// ErrSurvivedKill means that a container still has a process some time after SIGKILL.
+	ErrSurvivedKill = errors.New("a process survived SIGKILL")
 	// ErrUnavailable means that the runtime or a registry does not respond. A retry may succeed.
 	ErrUnavailable = errors.New("not responding")
 )

@@ -48,6 +48,10 @@ func Classify(v converge.Verb, err error) converge.Trouble {
 	answered := !errors.Is(err, runtime.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded)
 	var reasoned *reasonError
 	switch {
+	case errors.Is(err, runtime.ErrSurvivedKill):
+		t.Reason = state.Reason{ID: ReasonStop, Message: runtime.ErrSurvivedKill.Error()}.
+			Advise("find the process in state D on that node, and repair the disk or mount that it waits for")
+		t.Reason.Cause.Code = state.CauseSurvivedKill
 	case errors.As(err, &reasoned):
 		t.Reason.ID, t.Fault = reasoned.id, reasoned.fault
 	case errors.Is(err, errNoSpace):

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -22,6 +23,8 @@ type layerRecord struct {
 	Container string           `json:"container"`
 	Inputs    string           `json:"inputs"` // hash of the image and the environment
 	Spec      manifest.Service `json:"spec"`
+	// Hooks has how long each post_start hook took when it first succeeded on these files.
+	Hooks []manifest.Duration `json:"hooks,omitempty"`
 }
 
 // LayerRoot returns the directory with the records of kept layers.
@@ -54,7 +57,7 @@ func (j *Job) claimLayer(ctx context.Context, spec *runtime.ContainerSpec) (stri
 	j.layerLock.Lock()
 	defer j.layerLock.Unlock()
 	dir := j.LayerDir(&j.Task.Task)
-	mine := layerRecord{j.Task.Task, spec.ID, spec.Spec.Name, manifest.Hash([]any{spec.Digest, spec.Spec.Env}), j.Task.Spec}
+	mine := layerRecord{j.Task.Task, spec.ID, spec.Spec.Name, manifest.Hash([]any{spec.Digest, spec.Spec.Env}), j.Task.Spec, nil}
 	// A joined service's container keeps its ID when its environment changes.
 	layer, newest := spec.ID+"-"+manifest.Hash(mine)[:8], 0
 	for name, rec := range readLayers(dir) {
@@ -67,9 +70,35 @@ func (j *Job) claimLayer(ctx context.Context, spec *runtime.ContainerSpec) (stri
 		}
 		if isFree {
 			layer, newest = name, rec.Task.Gen
+			mine.Hooks = rec.Hooks
 		}
 	}
 	return layer, j.writeLayerRecord(filepath.Join(dir, layer), manifest.Canonical(mine))
+}
+
+// findLayer returns the file and the record of a container's layer. The file is "" if the layer is not kept.
+func (j *Job) findLayer(id string) (file string, rec layerRecord) {
+	dir := j.LayerDir(&j.Task.Task)
+	for name, rec := range readLayers(dir) {
+		if rec.ID == id {
+			return filepath.Join(dir, name), rec
+		}
+	}
+	return "", layerRecord{}
+}
+
+// recordHook notes that the next post_start hook of a container has succeeded on its files.
+func (j *Job) recordHook(id string, took time.Duration) {
+	j.layerLock.Lock()
+	defer j.layerLock.Unlock()
+	file, rec := j.findLayer(id)
+	if file == "" {
+		return
+	}
+	rec.Hooks = append(rec.Hooks, manifest.Duration(took))
+	if err := j.writeLayerRecord(file, manifest.Canonical(rec)); err != nil {
+		j.log.Warn("failed to record that a hook has succeeded", "task", j.Task.ID, "err", err)
+	}
 }
 
 // writeLayerRecord does not sync the record, which would slow each start; neither are the files of the layer.

@@ -54,15 +54,6 @@ func (j *Job) maintainContainers(ctx context.Context) (isStale bool, err error) 
 	return isStale, nil
 }
 
-// postStart runs the remaining post_start hooks of a container, and kills it if one fails.
-func (j *Job) postStart(ctx context.Context, c *manifest.Container, id string) error {
-	err := j.runHooks(ctx, "post_start", c.PostStart, id, j.Task.Spec.Update.Deadline.Std())
-	if err == nil || ctx.Err() != nil {
-		return err
-	}
-	return &reasonError{ReasonHook, true, errors.Join(err, j.cfg.Runtime.Stop(ctx, id, "SIGKILL", 0))}
-}
-
 // preStop runs the remaining pre_stop hooks of a container. A failure does not prevent the stop.
 func (j *Job) preStop(ctx context.Context, c *manifest.Container, id string) {
 	if len(c.PreStop) == 0 {
@@ -71,21 +62,19 @@ func (j *Job) preStop(ctx context.Context, c *manifest.Container, id string) {
 	if now, err := j.cfg.Runtime.Get(ctx, id); err != nil || now.Phase != runtime.Running {
 		return
 	}
-	if err := j.runHooks(ctx, "pre_stop", c.PreStop, id, j.Task.Spec.StopGrace.Std()); err != nil && ctx.Err() == nil {
+	if err := j.hookRun("pre_stop", id, j.Task.Spec.StopGrace.Std()).Run(ctx, c.PreStop); err != nil && ctx.Err() == nil {
 		j.log.Warn("hook failed; stopping the container", "task", j.Task.ID, "err", j.Task.Spec.MaskValues(err.Error()))
 	}
 }
 
-// hookDir holds a file for each hook of the current attempt that has succeeded.
+// hookDir holds a file for each hook of the current attempt that is not to run again.
 func (j *Job) hookDir() string { return filepath.Join(j.TaskDir(), "hooks") }
 
-func (j *Job) runHooks(
-	ctx context.Context, kind string, hooks []manifest.LifecycleHook, id string, limit time.Duration,
-) error {
+func (j *Job) hookRun(kind, id string, limit time.Duration) HookRun {
 	exec := func(ctx context.Context, id string, req runtime.ExecRequest) (int, error) {
 		return j.ExecSealed(ctx, &j.Task, id, req)
 	}
-	return HookRun{exec, j.hookDir(), kind, id, limit}.Run(ctx, hooks)
+	return HookRun{exec, j.hookDir(), kind, id, limit}
 }
 
 // HookRun runs the hooks of one kind in one container.
@@ -100,33 +89,48 @@ type HookRun struct {
 // Run runs the hooks in order.
 func (r HookRun) Run(ctx context.Context, hooks []manifest.LifecycleHook) error {
 	deadline := time.Now().Add(r.Limit)
-	for i, h := range hooks {
-		name := r.Kind + strconv.Itoa(i)
-		mark := filepath.Join(r.dir, r.Container, name)
-		if _, err := os.Stat(mark); r.dir != "" && !errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		var out OutputTail
-		req := runtime.ExecRequest{
-			Command: h.Command, User: h.User, WorkingDir: h.WorkingDir, Stdout: &out, Stderr: &out,
-			Timeout: max(time.Until(deadline), 1), Once: name,
-		}
-		for _, key := range slices.Sorted(maps.Keys(h.Env)) {
-			req.Env = append(req.Env, key+"="+h.Env[key])
-		}
-		switch code, err := r.Exec(ctx, r.Container, req); {
-		case errors.Is(err, runtime.ErrNotFound): // the container has exited
+	for i := range hooks {
+		err := r.runOne(ctx, i, &hooks[i], time.Until(deadline))
+		if errors.Is(err, runtime.ErrNotFound) { // the container has exited
 			return nil
-		case errors.Is(err, context.DeadlineExceeded):
-			return fmt.Errorf("%s hook %d timed out after %s", r.Kind, i+1, r.Limit)
-		case err != nil:
-			return fmt.Errorf("%s hook %d: %w", r.Kind, i+1, err)
-		case code != 0:
-			return fmt.Errorf("%s hook %d exited with %d%s", r.Kind, i+1, code, out.LastLine())
+		} else if err != nil {
+			return err
 		}
-		if r.dir != "" {
-			_ = os.MkdirAll(mark, 0o700) // without it, the hook runs again after an agent restart
-		}
+	}
+	return nil
+}
+
+// mark returns the path that records the result of a hook.
+func (r HookRun) mark(i int) string { return filepath.Join(r.dir, r.Container, r.Kind+strconv.Itoa(i)) }
+
+func (r HookRun) hasRun(i int) bool {
+	_, err := os.Stat(r.mark(i))
+	return r.dir != "" && !errors.Is(err, fs.ErrNotExist)
+}
+
+// runOne runs the hook with the index i, unless it has a mark.
+func (r HookRun) runOne(ctx context.Context, i int, h *manifest.LifecycleHook, limit time.Duration) error {
+	if r.hasRun(i) {
+		return nil
+	}
+	var out OutputTail
+	req := runtime.ExecRequest{
+		Command: h.Command, User: h.User, WorkingDir: h.WorkingDir, Stdout: &out, Stderr: &out,
+		Timeout: max(limit, 1), Once: r.Kind + strconv.Itoa(i),
+	}
+	for _, key := range slices.Sorted(maps.Keys(h.Env)) {
+		req.Env = append(req.Env, key+"="+h.Env[key])
+	}
+	switch code, err := r.Exec(ctx, r.Container, req); {
+	case errors.Is(err, context.DeadlineExceeded):
+		return fmt.Errorf("%s hook %d timed out after %s", r.Kind, i+1, r.Limit)
+	case err != nil:
+		return fmt.Errorf("%s hook %d: %w", r.Kind, i+1, err)
+	case code != 0:
+		return fmt.Errorf("%s hook %d exited with %d%s", r.Kind, i+1, code, out.LastLine())
+	}
+	if r.dir != "" {
+		_ = os.MkdirAll(r.mark(i), 0o700) // without it, the hook runs again after an agent restart
 	}
 	return nil
 }

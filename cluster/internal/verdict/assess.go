@@ -30,6 +30,7 @@ func Concerns(e Evidence) []Concern {
 	for i := range e.Stacks {
 		stacks[e.Stacks[i].Name] = &e.Stacks[i]
 		all = append(all, stackConcerns(&e.Stacks[i], e.Sources)...)
+		all = append(all, taskWarnings(&e.Stacks[i])...)
 	}
 	all = addSharedCauses(all, stacks)
 	all = append(all, certificateConcerns(stacks)...)

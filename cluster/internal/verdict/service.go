@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -16,6 +17,9 @@ import (
 
 // serviceConcern returns the most serious concern of a service.
 func serviceConcern(stack *reconcile.StackStatus, svc *reconcile.ServiceStatus) (Concern, bool) {
+	if c, isStuck := stuckConcern(svc); isStuck {
+		return c, true
+	}
 	if stack.Removing || svc.Reason.ID == reconcile.ReasonPruned || svc.Health == reconcile.Suspended {
 		return Concern{}, false
 	}
@@ -210,6 +214,9 @@ func describeTask(c *Concern, t *reconcile.TaskStatus) {
 	case isBetweenCrashes && r.Failures >= converge.CrashLoopFailures && r.Ended.ID != "" && !t.Over():
 		c.Reason, c.Action = r.Ended.ID, logs
 		restarts := state.Count(max(1, r.Restarts()), "restart")
+		if r.RestartUnix != 0 {
+			restarts += "; next attempt at " + time.Unix(r.RestartUnix, 0).UTC().Format("15:04:05 MST")
+		}
 		switch {
 		case why.ID == converge.ReasonCrashLoop:
 			c.Message = key + " " + why.Message

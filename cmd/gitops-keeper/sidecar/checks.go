@@ -38,6 +38,8 @@ func serveCheck() int {
 	if err != nil {
 		return 0
 	}
+	// The orphans of a check would go to the container's first process, which may never reap them.
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // checks work without it
 	result, output := "failed", []byte(nil)
 	if fields := strings.Split(request, "\x00"); len(fields) > 3 {
 		timeout, _ := strconv.ParseInt(fields[0], 10, 64)
@@ -45,12 +47,22 @@ func serveCheck() int {
 			result, output = runCheck(fields[3:3+n], fields[3+n:], fields[1], time.Duration(timeout))
 		}
 	}
+	reapOrphans()
 	length := strconv.Itoa(len(result) + 1 + len(output))
 	header := strings.Repeat("0", lengthDigits-len(length)) + length
 	if _, err := os.Stdout.WriteString(header + result + "\x00" + string(output)); err == nil {
 		_ = syscall.Exec(os.Args[0], os.Args, ownEnv) // the agent starts another helper if this one ends
 	}
 	return 1
+}
+
+// reapOrphans collects the orphans that have ended. The others stay children of the helper until a later check.
+func reapOrphans() {
+	for {
+		if pid, _ := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); pid <= 0 {
+			return
+		}
+	}
 }
 
 // ownEnv is the helper's environment, before runCheck sets PATH.
