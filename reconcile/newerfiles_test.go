@@ -11,7 +11,11 @@ import (
 
 // acceptMounts accepts a revision for which the nodes have the same finding about each change.
 func (w *world) acceptMounts(mounts string, found reconcile.MountFinding) {
-	in := w.routedIntake("fleet", mountingStack(mounts))
+	w.acceptStacks(mountingStack(mounts), found)
+}
+
+func (w *world) acceptStacks(stacks []manifest.Stack, found reconcile.MountFinding) {
+	in := w.routedIntake("fleet", stacks)
 	in.Mounts = map[reconcile.MountChange]reconcile.MountFinding{}
 	for _, change := range reconcile.MountChanges(w.view(), in.Bundle, []*manifest.Stack{&in.Bundle.Stacks[0]}) {
 		in.Mounts[change] = found
@@ -49,6 +53,24 @@ func TestPathWithNewerFilesWaits(t *testing.T) {
 		waiting := w.awaitedApprovals()
 		if len(waiting) > 0 != (c.want != "") || c.want != "" && !strings.Contains(waiting[0].Message, c.want) {
 			t.Errorf("%s: it waits for %v, want %q", name, waiting, c.want)
+		}
+	}
+}
+
+func TestCopyGrowsStaleAfterARollback(t *testing.T) {
+	for _, newer := range []string{"", "/srv/a/db"} {
+		w := vipWorld(t, state.Format)
+		w.deployRouted("fleet", mountingStack("bind:/srv/a:/data"))
+		broken := mountingStack("bind:/srv/b:/data")
+		broken[0].Services[0].Containers[0].Image = "missing:1"
+		w.acceptStacks(broken, reconcile.MountFinding{KeepsFiles: true})
+		w.rest(func(*state.View) {})
+		if e, _ := w.view().Stacks.Get("shop"); e.Value.Outcome.Kind != state.RolledBack {
+			t.Fatalf("the outcome is %+v", e.Value.Outcome)
+		}
+		w.acceptMounts("bind:/srv/b:/data", reconcile.MountFinding{InUse: "/srv/a", NewerFile: newer})
+		if waiting := w.awaitedApprovals(); len(waiting) > 0 != (newer != "") {
+			t.Errorf("with the newer file %q, the fix waits for %v", newer, waiting)
 		}
 	}
 }

@@ -73,7 +73,7 @@ func (r *Resolver) RefuseSealed(placeholder, field string, pos manifest.Pos) {
 		r.Needs.MarkPlain(name, "labels")
 	}
 	r.Errorf(RuleSealed, pos, "variable %s is sealed, but %s is stored in clear text; if the value is not secret, "+
-		"run `gitopsctl var set --stack %s --plain %s`", name, field, r.Stack, name)
+		"run `gitopsctl var set --stack %s --plain %s=VALUE`", name, field, r.Stack, name)
 }
 
 func (r *Resolver) refuseSize(pos manifest.Pos) {
