@@ -107,7 +107,7 @@ func (j *Job) resolvConf() string {
 			search = append(search, searchDomains(string(file))...)
 		}
 		if len(options) == 0 {
-			options = []string{"ndots:1", "timeout:2", "attempts:2"}
+			options = []string{"ndots:1", "timeout:5", "attempts:2"}
 		}
 	}
 	if len(servers) == 0 { // network mode host or none: the cluster's DNS is unreachable

@@ -68,7 +68,7 @@ func TestResolverOfATask(t *testing.T) {
 	has := func(text, line string) bool { return slices.Contains(strings.Split(text, "\n"), line) }
 
 	own := mounter(t, attached(manifest.Service{DNS: manifest.DNS{Servers: []string{"9.9.9.9"}, Search: []string{".", "example.com"}}})).resolvConf()
-	if want := "nameserver 10.5.0.1\nsearch svc.internal example.com\noptions ndots:1 timeout:2 attempts:2\n"; own != want {
+	if want := "nameserver 10.5.0.1\nsearch svc.internal example.com\noptions ndots:1 timeout:5 attempts:2\n"; own != want {
 		t.Errorf("on a network of ours: got\n%swant\n%s", own, want)
 	}
 	short := mounter(t, attached(manifest.Service{})).resolvConf()

@@ -18,14 +18,11 @@ import (
 const (
 	// ednsSize is the EDNS UDP payload size that avoids fragmentation, from DNS Flag Day 2020.
 	ednsSize = 1232
-	// maxForwards bounds the concurrent upstream queries. Further queries get SERVFAIL, and clients retry.
-	maxForwards = 256
-	// maxForwardsPerClient keeps a client with unresponsive resolvers from using all slots.
-	maxForwardsPerClient = maxForwards / 4
-	// upstreamTimeout is for one server, forwardTimeout for all: a client's own timeout is 5 s by default.
-	upstreamTimeout = 2 * time.Second
-	forwardTimeout  = 4500 * time.Millisecond
-	// Tasks wait 2 s for a response. These delays let a third server answer within that time.
+	// forwardTimeout is for all servers together. A client's own timeout is 5 s by default.
+	forwardTimeout = 4500 * time.Millisecond
+	// tcpTimeout leaves the time to use a truncated response, if the server ignores TCP.
+	tcpTimeout = 2 * time.Second
+	// These delays let a third server answer within 2 s.
 	staggerDelay = 500 * time.Millisecond
 	negativeHold = 1500 * time.Millisecond
 )
@@ -33,12 +30,11 @@ const (
 // forwarder queries upstream servers.
 type forwarder struct {
 	resolvConf string
-	slots      chan struct{}
+	queues     queues
 
-	mu       sync.Mutex
-	inFlight map[netip.Addr]int // queries in flight, by client
-	servers  []string
-	read     fileStamp
+	mu      sync.Mutex
+	servers []string
+	read    fileStamp
 }
 
 type fileStamp struct {
@@ -47,35 +43,8 @@ type fileStamp struct {
 }
 
 func newForwarder(resolvConf string) *forwarder {
-	return &forwarder{resolvConf: resolvConf, slots: make(chan struct{}, maxForwards), inFlight: map[netip.Addr]int{}}
+	return &forwarder{resolvConf: resolvConf, queues: queues{byClient: map[netip.Addr]*clientQueue{}}}
 }
-
-// enter takes a slot for a client's query, if one is free. leave releases it.
-func (f *forwarder) enter(client netip.Addr) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.inFlight[client] >= maxForwardsPerClient {
-		return false
-	}
-	select {
-	case f.slots <- struct{}{}:
-		f.inFlight[client]++
-		return true
-	default:
-		return false
-	}
-}
-
-func (f *forwarder) leave(client netip.Addr) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	<-f.slots
-	if f.inFlight[client]--; f.inFlight[client] == 0 {
-		delete(f.inFlight, client)
-	}
-}
-
-var errBusy = errors.New("too many concurrent DNS queries")
 
 // forward queries the servers until one responds. Negative responses count. It never queries an address for which own
 // is true, because forwarding to a gateway would loop.
@@ -83,12 +52,12 @@ func (f *forwarder) forward(
 	ctx context.Context, client netip.Addr, req *dns.Msg, servers []string, own func(netip.Addr) bool,
 	exchange func(context.Context, *dns.Msg, string) (*dns.Msg, error),
 ) (*dns.Msg, error) {
-	if !f.enter(client) {
-		return nil, errBusy
+	leave, err := f.queues.enter(ctx, client)
+	if err != nil {
+		return nil, err
 	}
-	defer f.leave(client)
+	defer leave()
 	if len(servers) == 0 {
-		var err error
 		if servers, err = f.hostServers(); err != nil {
 			return nil, err
 		}
@@ -169,7 +138,7 @@ func queryStaggered(
 
 // roundTrip sends one query. Unlike the library's ExchangeContext, it returns when ctx is canceled.
 func roundTrip(ctx context.Context, namespace, protocol string, query *dns.Msg, server string) (*dns.Msg, error) {
-	client := &dns.Client{Net: protocol, Timeout: upstreamTimeout, UDPSize: ednsSize}
+	client := &dns.Client{Net: protocol, Timeout: forwardTimeout, UDPSize: ednsSize}
 	conn, err := openIn(namespace, func() (*dns.Conn, error) { return client.DialContext(ctx, server) })
 	if err != nil {
 		return nil, err
@@ -197,6 +166,8 @@ func exchangeFrom(ctx context.Context, namespace string, req *dns.Msg, server st
 		m, err = roundTrip(ctx, namespace, "udp", upstreamQuery, server)
 	}
 	if err == nil && m.Truncated {
+		ctx, cancel := context.WithTimeout(ctx, tcpTimeout)
+		defer cancel()
 		whole, failed := roundTrip(ctx, namespace, "tcp", upstreamQuery, server)
 		if failed == nil {
 			m = whole

@@ -11,7 +11,7 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Each server is written as its response and delay. Tasks give up after 2 s.
+// Each server is written as its response and delay.
 func TestStaggeredQueries(t *testing.T) {
 	for name, c := range map[string]struct{ servers, want string }{
 		"first answers":             {"NOERROR 10ms,NXDOMAIN 1ms", "NOERROR 10ms"},

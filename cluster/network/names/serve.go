@@ -190,7 +190,7 @@ const maxStreams = 128
 
 func (s *server) listen(ctx context.Context, addr netip.AddrPort) (*gatewayServer, error) {
 	gateway, at := addr.Addr(), addr.String()
-	lc := net.ListenConfig{Control: freebind}
+	lc := net.ListenConfig{Control: prepareSocket}
 	packets, err := lc.ListenPacket(ctx, "udp4", at)
 	if err != nil {
 		return nil, err
@@ -215,14 +215,18 @@ func (s *server) listen(ctx context.Context, addr netip.AddrPort) (*gatewayServe
 	return &gatewayServer{packets, stream, servers}, nil
 }
 
-// freebind allows listening on an address before its bridge has it, and keeps the socket valid when the bridge is
-// recreated.
-func freebind(_, _ string, c syscall.RawConn) error {
+// prepareSocket allows listening on an address before its bridge has it, and keeps the socket valid when the bridge is
+// recreated. It also makes room for a burst of queries, of which the default buffer holds about 250.
+func prepareSocket(_, _ string, c syscall.RawConn) error {
+	const bufferSize = 2 << 20
 	var serr error
-	if err := c.Control(func(fd uintptr) { serr = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_FREEBIND, 1) }); err != nil {
-		return err
-	}
-	return serr
+	err := c.Control(func(fd uintptr) {
+		if syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUFFORCE, bufferSize) != nil {
+			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, bufferSize) // up to the host's limit
+		}
+		serr = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_FREEBIND, 1)
+	})
+	return cmp.Or(err, serr)
 }
 
 func (s *server) handle(ctx context.Context, gateway netip.Addr, w dns.ResponseWriter, req *dns.Msg) {
@@ -248,7 +252,14 @@ func (s *server) handle(ctx context.Context, gateway netip.Addr, w dns.ResponseW
 		servers = d.table.Resolvers
 	}
 	isOwn := func(a netip.Addr) bool { return d.gateways[a] != nil || a == DockerResolver }
-	m, err := s.forward.forward(ctx, client, req, servers, isOwn, d.clients[client].exchange)
+	queue := client
+	if d.clients[client] == nil { // unknown addresses share a queue, which bounds the number of queues
+		queue = gateway
+	}
+	m, err := s.forward.forward(ctx, queue, req, servers, isOwn, d.clients[client].exchange)
+	if errors.Is(err, errBusy) {
+		return // the client repeats an unanswered query after a pause, but a failed one at once
+	}
 	if err != nil {
 		s.log.Debug("failed to forward a DNS query", "name", req.Question[0].Name, "error", err)
 		m = new(dns.Msg)

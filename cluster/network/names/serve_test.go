@@ -304,27 +304,6 @@ func TestForwardToAPlainRouter(t *testing.T) {
 	}
 }
 
-// A client whose servers are silent has no place more than its own: others are answered meanwhile.
-func TestOneClientLeavesRoomForOthers(t *testing.T) {
-	f := newForwarder("none")
-	loud, other := netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("10.0.0.3")
-	took := 0
-	for range maxForwards {
-		if f.enter(loud) {
-			took++
-		}
-	}
-	if took == 0 || !f.enter(other) {
-		t.Errorf("one client took %d places of %d, and there is none for another one", took, maxForwards)
-	}
-	for range took {
-		f.leave(loud)
-	}
-	if f.leave(other); len(f.inFlight) != 0 || len(f.slots) != 0 || !f.enter(loud) {
-		t.Errorf("%d clients and %d places are held when all have their answers", len(f.inFlight), len(f.slots))
-	}
-}
-
 // TestForwardToTheHostsResolvers has names that are none of ours go where the host's resolv.conf says, though that is a stub on the loopback, and follow it when it changes.
 func TestForwardToTheHostsResolvers(t *testing.T) {
 	conf := filepath.Join(t.TempDir(), "resolv.conf")
