@@ -66,6 +66,7 @@ func (s *service) run(ctx context.Context, leader control.Leader) error {
 	var checker reconcile.SiteChecker
 	var restedAt time.Time
 	slotsByNode := map[string]chan struct{}{}
+	turns := pacer{}
 	for ctx.Err() == nil {
 		v := leader.View()
 		began := time.Now()
@@ -80,10 +81,14 @@ func (s *service) run(ctx context.Context, leader control.Leader) error {
 				slots = make(chan struct{}, maxConcurrent)
 				slotsByNode[task.Value.Node] = slots
 			}
+			inTurn := turns.enqueue(step.Services[id])
 			requests.Go(func() {
-				slots <- struct{}{}
-				result := s.ask(ctx, v, api.SiteProbe{Request: request, Mode: step.Modes[id]})
-				<-slots
+				var result api.SiteProbeResult
+				inTurn(func() {
+					slots <- struct{}{}
+					result = s.ask(ctx, v, api.SiteProbe{Request: request, Mode: step.Modes[id]})
+					<-slots
+				})
 				s.post(ctx, func(c *reconcile.SiteChecker) {
 					c.Receive(id, result.Answer)
 					c.ReceiveCertificate(id, result.Certificate)

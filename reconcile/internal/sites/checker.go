@@ -33,6 +33,7 @@ type Step struct {
 	Items    []state.Item                 // to propose before the next call
 	Requests map[string]discovery.Request // to send, by the ID to pass to [Checker.Receive]
 	Modes    map[string]Mode              // of those requests
+	Services map[string]string            // the key of the service behind each of those requests
 	Wake     time.Time                    // when to call again at the latest, or zero
 }
 
@@ -66,6 +67,7 @@ func (c *Checker) Next(v *state.View, now plan.Now, files func(manifest.Mount) m
 	r.needs = Needs{Groups: &r.groups, files: files}
 	r.Requests = map[string]discovery.Request{}
 	r.Modes = map[string]Mode{}
+	r.Services = map[string]string{}
 	r.activities = map[[2]string]activity{}
 	targets := c.catalog.Targets(v, files)
 	r.targets = targets
@@ -196,6 +198,7 @@ func (r *round) send(id string, t *discovery.Target, unready *state.Task) {
 	}
 	if answer == "" {
 		r.Requests[id] = request
+		r.Services[id] = t.Service
 		return
 	}
 	w.open.answer = answer

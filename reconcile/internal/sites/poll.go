@@ -61,6 +61,7 @@ func (r *round) poll(id string, t *discovery.Target) {
 		r.open(s, w, &request{mode: mode})
 		r.Requests[id] = to
 		r.Modes[id] = mode
+		r.Services[id] = t.Service
 	}
 }
 
