@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -70,6 +69,8 @@ var routes = map[string]func(*request) error{
 	"/containers/{id}/json":  (*request).inspectContainer,
 	"/containers/{id}/logs":  (*request).streamLogs,
 	"/containers/{id}/stats": (*request).streamStats,
+	"/images/json":           (*request).listImages,
+	"/images/{rest...}":      (*request).inspectImage,
 	"/networks":              (*request).listNetworks,
 	"/networks/{id}":         (*request).inspectNetwork,
 	"/swarm":                 (*request).inspectSwarm,
@@ -86,9 +87,7 @@ var routes = map[string]func(*request) error{
 		return api.Deniedf("", "gitopsd's Docker API does not expose the files or processes of containers; "+
 			"use `gitopsctl cp`, `top` or `exec`")
 	},
-	"/": func(r *request) error {
-		return &api.Error{Kind: api.NotFound, Message: fmt.Sprintf("gitopsd's Docker API has no %.100q", r.URL.Path)}
-	},
+	"/": (*request).unserved,
 }
 
 // controlRoutes are the POST requests that `dockerAPI: control` permits.

@@ -128,6 +128,7 @@ func (r *request) info() error {
 		SystemTime:      time.Now().Format(time.RFC3339Nano),
 		LoggingDriver:   "local",
 		Containers:      len(r.containers),
+		Images:          len(r.images()),
 		Swarm: swarm.Info{
 			NodeID:           self.id,
 			NodeAddr:         self.addr(),

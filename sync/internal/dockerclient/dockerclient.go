@@ -44,7 +44,7 @@ var clients = []client{
 	{"control", "or use x-gitops: backup", "docker-volume-backup nautical-backup"},
 	{"", "routes get their own certificates; run `gitopsctl init --routes`", "acme-companion letsencrypt-nginx-proxy-companion"},
 	{"control", "", "traefik-certs-dumper"},
-	{"logs", "", "dozzle promtail logspout alloy vector filebeat crowdsec"},
+	{"logs", "", "dozzle promtail logspout alloy vector filebeat crowdsec beszel-agent"},
 	{"read", "", "traefik caddy nginx-proxy docker-gen prometheus cadvisor homepage glances netdata telegraf " +
 		"uptime-kuma diun beszel docker-socket-proxy socket-proxy dashdot flame homarr"},
 }
