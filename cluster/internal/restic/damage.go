@@ -18,7 +18,7 @@ func (e DamageError) Unwrap() error { return e.error }
 // repository that is corrupt, missing or truncated. Semicolons separate its lines.
 var damageReport = regexp.MustCompile(`ciphertext verification failed|wrong data returned|decompressing blob|` +
 	`id [0-9a-f]+ not found in repository|<(data|tree)/[0-9a-f]+> not found in repository|` +
-	`<(data|index)/[0-9a-f]+>[^;]*(invalid data returned|no such file|does not exist|too short)`)
+	`<(data|index)/[0-9a-f]+>[^;]*(invalid data returned|no such file|does not exist|too.short)`)
 
 // lostParent matches what a backup prints if a repair has removed blocks of the snapshot that it compares with.
 var lostParent = regexp.MustCompile(`not found in the repository index|is not known; the repository could be damaged`)

@@ -34,6 +34,7 @@ func TestOnlyARepositoryThatAnswersIsDamaged(t *testing.T) {
 		"corrupt directory": {"ls", "decrypting blob <tree/d9edcc08> from 2157d51e failed: ciphertext verification failed", true},
 		"missing pack":      {"dump", missing, true},
 		"truncated pack":    {"dump", "ReadFull(<data/7cf1dd2ed9>): file is too short", true},
+		"truncated object":  {"dump", "ReadFull(<data/7cf1dd2ed9>): restic-file-too-short", true},
 		"corrupt index":     {"ls", "LoadRaw(<index/4d417755b1>): invalid data returned", true},
 		"missing index":     {"ls", "id e7c9b3d10b not found in repository", true},
 		"unmounted":         {"dump|cat", missing, false},
@@ -68,5 +69,13 @@ case "$*" in forget*|*--force*) exit;; esac; echo '`+message+`' >&2; exit 3`)
 		if got := strings.Join(commands, " "); got != want || errors.Is(err, ErrIncomplete) != (want == "backup") {
 			t.Errorf("after %q: ran %q, want %q; error %v", message, got, want, err)
 		}
+	}
+}
+
+func TestOnlyABackupCanBeIncomplete(t *testing.T) {
+	installScript(t, "echo 'unable to remove <snapshot/0123abcd>' >&2; exit 3")
+	err := new(Repository).run(t.Context(), nil, nil, "forget", "0123abcd")
+	if err == nil || errors.Is(err, ErrIncomplete) || !strings.Contains(err.Error(), "unable to remove") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -180,7 +180,7 @@ func (r *Repository) runOnce(
 		if stderr.add(lines.rest); errors.Is(err, errAbandoned) {
 			stderr = append(stderr, err.Error())
 		}
-		return explain(ctx, err, r.mask(strings.Join(stderr, "; ")))
+		return explain(ctx, args[0], err, r.mask(strings.Join(stderr, "; ")))
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func (r *Repository) mask(text string) string {
 	return text
 }
 
-func explain(ctx context.Context, err error, output string) error {
+func explain(ctx context.Context, command string, err error, output string) error {
 	code := -1
 	if exit := new(exec.ExitError); errors.As(err, &exit) {
 		code = exit.ExitCode()
@@ -228,7 +228,7 @@ func explain(ctx context.Context, err error, output string) error {
 		return errNoRepository
 	case code == exitLocked:
 		return fmt.Errorf("%w: %s", errLocked, output)
-	case code == exitIncomplete:
+	case code == exitIncomplete && command == "backup": // forget has this code if it may not delete
 		return fmt.Errorf("%w: %s", ErrIncomplete, output)
 	}
 	if err := CheckVersion(ctx); err != nil {
