@@ -246,6 +246,9 @@ func mergeFilters(first, second *manifest.Filters) *manifest.Filters {
 		ResponseHeaders: merge(first.ResponseHeaders, second.ResponseHeaders),
 		Compress:        first.Compress || second.Compress,
 		ErrorPages:      cmp.Or(first.ErrorPages, second.ErrorPages),
+
+		AddRequestHeaders:  merge(first.AddRequestHeaders, second.AddRequestHeaders),
+		AddResponseHeaders: merge(first.AddResponseHeaders, second.AddResponseHeaders),
 	}
 }
 

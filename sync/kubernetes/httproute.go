@@ -15,12 +15,14 @@ import (
 func (c *converter) readHTTPRoute(o *object) {
 	spec := o.top().get("spec")
 	listeners := c.readParents(spec)
+	earlier := matchOrder{}
 	for _, rule := range spec.get("rules").items() {
 		base, backends := readFilters(rule), rule.get("backendRefs").items()
 		if len(backends) > 0 {
 			backends = slices.DeleteFunc(backends, func(n node) bool { return n.get("weight").number(1, maxWeight) == 0 })
 			if rule.get("backendRefs").whole(); len(backends) == 0 {
 				rule.get("backendRefs").notice("has only weights of 0, so there is no route")
+				rule.get("matches").whole()
 				continue
 			}
 		}
@@ -51,15 +53,16 @@ func (c *converter) readHTTPRoute(o *object) {
 		if !c.reserveRoutes(rule, len(listeners)*len(matches)*c.countBackends(backends)) {
 			continue
 		}
+		conditions := earlier.readMatches(rule, matches)
 		for _, l := range listeners {
-			for _, match := range matches {
+			for _, condition := range conditions {
 				r := maps.Clone(l.keys)
 				maps.Copy(r, base)
-				readMatch(r, match)
+				maps.Copy(r, condition)
 				if isRedirect {
 					r["redirect"] = completeRedirect(redirect, r)
 				}
-				if len(backends) == 1 && l.port == 0 {
+				if len(backends) == 1 && l.port == 0 && !c.hasSeveralWorkloads(backends[0]) {
 					c.addRoute(r, l.exposures, rule, backends[0].get("name"), backends[0].get("port").str())
 				} else {
 					c.addSplit(r, l.exposures, rule, c.readBackends(backends))
@@ -67,6 +70,11 @@ func (c *converter) readHTTPRoute(o *object) {
 			}
 		}
 	}
+}
+
+func (c *converter) hasSeveralWorkloads(backend node) bool {
+	s := c.services[backend.obj.ref("", backend.get("name").str())]
+	return s != nil && len(s.backends) > 1
 }
 
 // readParents returns where a route applies: at its hosts for each Gateway, and at the ports of each Service.
@@ -202,9 +210,9 @@ func readFilters(rule node) route {
 	for _, filter := range rule.get("filters").items() {
 		switch filter.get("type").oneOf("RequestHeaderModifier", "ResponseHeaderModifier", "URLRewrite", "RequestRedirect") {
 		case "RequestHeaderModifier":
-			r["requestHeaders"] = readHeaderChanges(filter.get("requestHeaderModifier"))
+			readHeaderChanges(r, filter.get("requestHeaderModifier"), "requestHeaders", "addRequestHeaders")
 		case "ResponseHeaderModifier":
-			r["responseHeaders"] = readHeaderChanges(filter.get("responseHeaderModifier"))
+			readHeaderChanges(r, filter.get("responseHeaderModifier"), "responseHeaders", "addResponseHeaders")
 		case "URLRewrite":
 			filter.get("urlRewrite.path.type").oneOf("ReplacePrefixMatch")
 			r["stripPrefix"] = filter.get("urlRewrite.path.replacePrefixMatch").oneOf("/") == "/"
@@ -215,13 +223,19 @@ func readFilters(rule node) route {
 	return r
 }
 
-func readHeaderChanges(n node) map[string]any {
-	out := map[string]any{}
-	for _, header := range slices.Concat(n.get("set").items(), n.get("add").items()) {
-		out[header.get("name").str()] = header.get("value").str()
+func readHeaderChanges(r route, modifier node, setKey, addKey string) {
+	set := readHeaderValues(modifier.get("set"))
+	for _, name := range modifier.get("remove").strings() {
+		set[name] = ""
 	}
-	for _, name := range n.get("remove").strings() {
-		out[name] = ""
+	r[setKey] = set
+	r[addKey] = readHeaderValues(modifier.get("add"))
+}
+
+func readHeaderValues(list node) map[string]any {
+	out := map[string]any{}
+	for _, header := range list.items() {
+		out[header.get("name").str()] = header.get("value").str()
 	}
 	return out
 }

@@ -88,7 +88,9 @@ func (c *converter) giveRoute(w *workload, r route, exposures []exposure, at nod
 	}
 	delete(r, "allowFrom")
 	routes, _ := w.keys["routes"].([]any)
-	id := manifest.Hash(r) // objects of several exposures can have the same route
+	unordered := maps.Clone(r)
+	delete(unordered, "order")
+	id := manifest.Hash(unordered) // objects of several exposures can have the same route
 	if earlier, ok := w.routes[id]; ok {
 		r, allowed = earlier.route, earlier.union(allowed)
 	} else if allowed.isNobody() {

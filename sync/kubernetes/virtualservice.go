@@ -218,7 +218,8 @@ func (c *converter) readDestinations(list node) (all []destination) {
 		hasWeight = true
 		d.service = c.findService(n.obj.namespace, host.str())
 		if d.service == nil || len(d.service.backends) == 0 {
-			host.refuse("is %.80q, which is no Service with pods in this stack; correct it, or remove the destination", host.str())
+			host.refuse("is %.80q, which is no Service with pods in this stack; correct it, or remove the destination; "+
+				"this object is in the namespace %s, which metadata.namespace sets", host.str(), n.obj.namespace)
 			continue
 		}
 		d.selectSubset(name)

@@ -54,6 +54,9 @@ type Route struct {
 	// to the virtual IP. Frontend is a name in [Stack.ClusterIPs].
 	Frontend     string `json:"frontend,omitempty" since:"13"`
 	FrontendPort uint16 `json:"frontendPort,omitzero" since:"13"`
+
+	// Order decides among equally specific routes that match a request. The lowest wins.
+	Order int `json:"order,omitzero" since:"14"`
 }
 
 // MatchesAll reports whether the route has no condition on the path or the headers.
@@ -71,6 +74,10 @@ type Filters struct {
 	ResponseHeaders map[string]string `json:"responseHeaders,omitempty"`
 	Compress        bool              `json:"compress,omitzero"`
 	ErrorPages      *ErrorPages       `json:"errorPages,omitempty"`
+
+	// AddRequestHeaders and AddResponseHeaders are appended afterward, and keep the existing values.
+	AddRequestHeaders  map[string]string `json:"addRequestHeaders,omitempty" since:"14"`
+	AddResponseHeaders map[string]string `json:"addResponseHeaders,omitempty" since:"14"`
 }
 
 // ErrorPages has another service supply the body of error responses.

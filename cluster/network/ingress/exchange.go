@@ -75,6 +75,7 @@ func (x *exchange) WriteHeader(status int) {
 		x.status = status
 		if x.route != nil && x.route.Filters != nil {
 			setHeaders(header, x.route.Filters.ResponseHeaders)
+			addHeaders(header, x.route.Filters.AddResponseHeaders)
 		}
 		// The transport may read the rest of a body after the handler, so no request may follow on the connection.
 		isUploading := x.in.ProtoMajor == 1 && x.try.backend != nil && x.body != nil && !x.body.ended.Load()

@@ -43,6 +43,12 @@ func setHeaders(header http.Header, values map[string]string) {
 	}
 }
 
+func addHeaders(header http.Header, values map[string]string) {
+	for name, value := range values {
+		header[name] = append(slices.Clip(header[name]), value)
+	}
+}
+
 // forwardFiltered adds error pages and compression. It copies the proxy, which thus stays on the stack of other routes.
 func (x *exchange) forwardFiltered(proxy httputil.ReverseProxy) {
 	proxy.ModifyResponse = func(r *http.Response) error {

@@ -30,16 +30,21 @@ func (s *site) add(r *route) {
 	}
 	if r.Exact || r.pattern != nil {
 		i, _ := slices.BinarySearchFunc(s.special, r, func(a, b *route) int {
-			return cmp.Or(b.rank()-a.rank(), strings.Compare(a.PathRegex, b.PathRegex), len(b.Headers)-len(a.Headers))
+			return cmp.Or(b.rank()-a.rank(), strings.Compare(a.PathRegex, b.PathRegex), compareConditions(a, b))
 		})
 		s.special = slices.Insert(s.special, i, r)
 		return
 	}
 	i := s.search(r.Path)
-	for i < len(s.routes) && s.routes[i].Path == r.Path && len(s.routes[i].Headers) >= len(r.Headers) {
+	for i < len(s.routes) && s.routes[i].Path == r.Path && compareConditions(s.routes[i], r) <= 0 {
 		i++
 	}
 	s.routes, s.longest = slices.Insert(s.routes, i, r), max(s.longest, len(r.Path))
+}
+
+// compareConditions orders the routes of one path by precedence.
+func compareConditions(a, b *route) int {
+	return cmp.Or(len(b.Headers)-len(a.Headers), a.Order-b.Order)
 }
 
 func (r *route) restrictsAccess() bool {

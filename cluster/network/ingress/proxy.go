@@ -232,6 +232,7 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 	x.setForwarded(r.Out.Header)
 	if f := x.route.Filters; f != nil {
 		setHeaders(r.Out.Header, f.RequestHeaders)
+		addHeaders(r.Out.Header, f.AddRequestHeaders)
 		r.Out.Host = cmp.Or(f.RequestHeaders["Host"], r.Out.Host)
 	}
 	for name, values := range x.identity {

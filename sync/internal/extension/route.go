@@ -124,6 +124,7 @@ func (r *routeReader) readMatch(s *manifest.Service) {
 	in, out := r.in, &r.out
 	out.Host, out.Internal = strings.ToLower(strings.TrimSuffix(in.Host, ".")), in.Internal
 	out.Path, out.StripPrefix, out.AccessLog = strings.TrimSuffix(in.Path, "/"), in.StripPrefix, in.AccessLog
+	out.Order = in.Order
 	hasVirtualIP := s.NetworkMode == "" && s.Endpoint != manifest.EndpointDNSRR && !s.FixedAddress()
 	isClean := out.Path == "" || path.Clean(out.Path) == out.Path
 	switch {

@@ -16,6 +16,7 @@ type route struct {
 	Exact     bool                       `yaml:"exact" doc:"Match only this path, and nothing below it."`
 	PathRegex string                     `yaml:"pathRegex" doc:"RE2 expression that the decoded path must match. Excludes path."`
 	Headers   map[string]yamlfile.Scalar `yaml:"headers" doc:"Request headers that must have these values."`
+	Order     int                        `yaml:"order" min:"0" max:"1000000" doc:"The lowest wins among routes with the same path and number of headers. Default 0."`
 	Port      int                        `yaml:"port" min:"1" max:"65535" doc:"Container port. Default: the only one in expose or ports, the probe's, the image's only EXPOSE port, or 80."`
 	Protocol  string                     `yaml:"protocol" enum:"http https h2c grpc" doc:"Protocol of the tasks. Default http."`
 
@@ -55,6 +56,9 @@ type AccessRule struct {
 	ResponseHeaders map[string]yamlfile.Scalar `yaml:"responseHeaders" doc:"Headers to set on responses. An empty value removes one."`
 	Compress        bool                       `yaml:"compress" doc:"Compress responses with gzip or zstd."`
 	ErrorPages      *errorPages                `yaml:"errorPages" doc:"Have another service supply the body of error responses."`
+
+	AddRequestHeaders  map[string]yamlfile.Scalar `yaml:"addRequestHeaders" doc:"Headers to add to requests, beside existing values."`
+	AddResponseHeaders map[string]yamlfile.Scalar `yaml:"addResponseHeaders" doc:"Headers to add to responses, beside existing values."`
 }
 
 type errorPages struct {

@@ -64,8 +64,16 @@ func (r *routeReader) readRule() {
 		ResponseHeaders: r.headersToSet("responseHeaders", r.in.ResponseHeaders),
 		Compress:        r.in.Compress,
 		ErrorPages:      r.errorPages(),
+
+		AddRequestHeaders:  r.headersToSet("addRequestHeaders", r.in.AddRequestHeaders),
+		AddResponseHeaders: r.headersToSet("addResponseHeaders", r.in.AddResponseHeaders),
 	}
-	if filters.Compress || filters.ErrorPages != nil || len(filters.RequestHeaders)+len(filters.ResponseHeaders) > 0 {
+	if _, addsHost := filters.AddRequestHeaders["Host"]; addsHost {
+		r.refuse("addRequestHeaders", "a request has only one Host header; set it instead of adding it")
+	}
+	setsHeaders := len(filters.RequestHeaders)+len(filters.ResponseHeaders) > 0
+	addsHeaders := len(filters.AddRequestHeaders)+len(filters.AddResponseHeaders) > 0
+	if filters.Compress || filters.ErrorPages != nil || setsHeaders || addsHeaders {
 		r.out.Filters = &filters
 	}
 }
