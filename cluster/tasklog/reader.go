@@ -26,7 +26,7 @@ const (
 type Query struct {
 	Since    time.Time // not older than this; zero = no bound
 	Until    time.Time // not newer than this; zero = no bound
-	Tail     int       // only the newest so many records of the selection; 0 = all
+	Tail     int       // only the newest so many lines of the selection; 0 = all
 	Follow   bool      // go on with what comes later
 	Attempts Attempts
 	Over     func() bool // with Follow: nothing comes any more, so that Read ends with what is there; nil = never
@@ -231,14 +231,24 @@ func (r *reader) skipToTail(list []segment) ([]segment, error) {
 	return list, nil
 }
 
+// pieceLength is the length of each record that a line continues after. A record that ends a line is shorter.
+const pieceLength = int64(len(timeLayout) + len(" stdout P \n") + MaxText)
+
 // lastLines finds where the last n whole lines of f begin. left is how many fewer lines the file has.
 func lastLines(f *os.File, n int) (at int64, left int, err error) {
 	end, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
 		return 0, 0, err
 	}
+	// count takes the records from the last one on, and reports whether one ends the line before the wanted ones.
+	count := func(start int64) bool {
+		if at > 0 && at-start != pieceLength {
+			n--
+		}
+		return n < 0
+	}
 	buf := make([]byte, 32<<10)
-	for n++; end > 0; { // the newline before the first of the lines counts too
+	for end > 0 {
 		block := buf[:min(int64(len(buf)), end)]
 		end -= int64(len(block))
 		if _, err := f.ReadAt(block, end); err != nil {
@@ -248,12 +258,16 @@ func lastLines(f *os.File, n int) (at int64, left int, err error) {
 			if i = bytes.LastIndexByte(block[:i], '\n'); i < 0 {
 				break
 			}
-			if n--; n == 0 {
-				return end + int64(i) + 1, 0, nil
+			if count(end + int64(i) + 1) {
+				return at, 0, nil
 			}
+			at = end + int64(i) + 1
 		}
 	}
-	return 0, n - 1, nil
+	if count(0) {
+		return at, 0, nil
+	}
+	return 0, n, nil
 }
 
 // lineBuffer cuts a growing file into lines. At the end of the file it keeps an unfinished line until the rest is there.

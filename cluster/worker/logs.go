@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
@@ -34,10 +35,12 @@ func (w *Worker) Logged(stack string) []string {
 	return out
 }
 
-// keepLogs is how many removed tasks of a slot keep their logs, in addition to those of [state.KeepFailures]. The logs
-// of a removed stack, service or slot stay for keepRemoved after their last line.
+// At least keepLogs removed tasks of a slot keep their logs, in addition to those of [state.KeepFailures]. Up to maxLogs
+// do so while they need no more space than keepLogs full ones. The logs of a removed stack, service or slot stay for
+// keepRemoved after their last line.
 const (
 	keepLogs    = 2
+	maxLogs     = 200
 	keepRemoved = 7 * 24 * time.Hour
 )
 
@@ -52,23 +55,46 @@ func failedTasks(s state.Stack) []string {
 	return out
 }
 
-// lastModified returns when anything below a directory last changed, or the current time if that is unknown.
-func lastModified(dir string) time.Time {
-	var last time.Time
+// measureLog returns the size of a directory's files, and when anything in it last changed. That is the current time if
+// it is unknown.
+func measureLog(dir string) (size int64, last time.Time) {
 	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		info, err := d.Info()
-		if err == nil && info.ModTime().After(last) {
+		if err != nil {
+			return err
+		}
+		size += info.Size()
+		if info.ModTime().After(last) {
 			last = info.ModTime()
 		}
-		return err
+		return nil
 	})
 	if err != nil {
-		return time.Now()
+		return size, time.Now()
 	}
-	return last
+	return size, last
+}
+
+func isLogExpired(dir string) bool {
+	_, last := measureLog(dir)
+	return time.Since(last) > keepRemoved
+}
+
+// logBudget returns the space for the logs of a slot's removed tasks. Jobs get none, because each run has its own log.
+func logBudget(view *state.View, stack, slot string) (bytes int64) {
+	svc, _ := view.Services.Get(state.ServiceKey(stack, strings.TrimSuffix(slot, filepath.Ext(slot))))
+	spec := view.ServiceSpec(svc.Value.Target)
+	if spec.Job() {
+		return 0
+	}
+	for i := range spec.Containers {
+		limits := &spec.Containers[i].Logging
+		bytes += int64(cmp.Or(limits.MaxSize, tasklog.DefaultMaxSize)) * int64(cmp.Or(limits.MaxFile, tasklog.DefaultMaxFiles))
+	}
+	return keepLogs * bytes
 }
 
 // isSlotRemoved reports whether a slot, such as web.3, has no task and its service was removed or scaled below it.
@@ -89,13 +115,14 @@ func (w *Worker) removeOldLogs(view *state.View) {
 	if err != nil {
 		return
 	}
+	sizes := map[string]int64{}
 	for _, stack := range stacks {
 		tasks, err := os.ReadDir(filepath.Join(w.cfg.LogDir, stack.Name()))
 		if err != nil {
 			continue
 		}
 		of, known := view.Stacks.Get(stack.Name())
-		if dir := filepath.Join(w.cfg.LogDir, stack.Name()); !known && time.Since(lastModified(dir)) > keepRemoved {
+		if dir := filepath.Join(w.cfg.LogDir, stack.Name()); !known && isLogExpired(dir) {
 			if err := os.RemoveAll(dir); err != nil {
 				w.log.Warn("failed to remove the logs of a removed stack", "err", err)
 			}
@@ -108,25 +135,37 @@ func (w *Worker) removeOldLogs(view *state.View) {
 			if _, ok := view.Tasks.Get(id); ok || i < 0 || slices.Contains(failed, id) {
 				continue
 			}
-			if tasklog.HasCursor(w.host.LogDir(id, "")) { // not shipped yet
-				continue
-			}
 			if gen, err := strconv.Atoi(t.Name()[i+1:]); err == nil {
 				gone[t.Name()[:i]] = append(gone[t.Name()[:i]], gen)
 			}
 		}
 		for slot, gens := range gone {
 			slices.Sort(gens)
-			isRemoved := isSlotRemoved(view, stack.Name(), slot)
-			for i, gen := range gens {
-				dir := filepath.Join(w.cfg.LogDir, stack.Name(), fmt.Sprintf("%s.%d", slot, gen))
-				if i >= len(gens)-keepLogs && (!isRemoved || time.Since(lastModified(dir)) <= keepRemoved) {
-					continue
-				}
-				if err := os.RemoveAll(dir); err != nil {
-					w.log.Warn("failed to remove an old log", "err", err)
-				}
-			}
+			w.trimSlotLogs(view, stack.Name(), slot, gens, sizes)
+		}
+	}
+	w.logSizes = sizes
+}
+
+// trimSlotLogs removes the oldest logs of a slot's removed tasks, and adds the sizes that it has used to sizes.
+func (w *Worker) trimSlotLogs(view *state.View, stack, slot string, gens []int, sizes map[string]int64) {
+	idOf := func(gen int) string { return fmt.Sprintf("%s/%s.%d", stack, slot, gen) }
+	isExpired := isSlotRemoved(view, stack, slot) && isLogExpired(w.host.LogDir(idOf(gens[len(gens)-1]), ""))
+	space := logBudget(view, stack, slot)
+	for i, gen := range slices.Backward(gens) {
+		id := idOf(gen)
+		dir := w.host.LogDir(id, "")
+		if sizes[id] = w.logSizes[id]; sizes[id] == 0 {
+			sizes[id], _ = measureLog(dir)
+		}
+		space -= sizes[id]
+		count := len(gens) - i
+		isKept := !isExpired && (count <= keepLogs || count <= maxLogs && space > 0)
+		if isKept || tasklog.HasCursor(dir) { // such a log is not shipped yet
+			continue
+		}
+		if err := os.RemoveAll(dir); err != nil {
+			w.log.Warn("failed to remove an old log", "err", err)
 		}
 	}
 }

@@ -59,6 +59,7 @@ type Worker struct {
 	frontends      frontendIndex
 	edits          editState
 	gates          converge.Gates
+	logSizes       map[string]int64           // of removed tasks, by ID
 	localStops     map[string]state.LocalStop // by service key
 
 	// networkObstacles has the outdated networks that are in the way of each one in networkErrors.

@@ -437,7 +437,7 @@ func (c *cli) followRun(ctx context.Context, o logsOptions) error {
 		ended <- c.until(following, stack, 0, reached(reconcile.TaskStatus.Over))
 		stop()
 	}()
-	p, same := logPrinter{c: c, o: o, one: true, stack: stack, open: map[string]bool{}}, 0
+	p, same := logPrinter{c: c, o: o, one: true, stack: stack}, 0
 	err = c.daemon().Logs(following, q, func(l api.LogLine) error {
 		if !l.Time.Equal(q.Since) {
 			q.Since, same = l.Time, 0
@@ -453,11 +453,12 @@ func (c *cli) followRun(ctx context.Context, o logsOptions) error {
 	if same > 0 {
 		q.Tail = -1
 	}
-	return c.daemon().Logs(ctx, q, func(l api.LogLine) error {
+	err = c.daemon().Logs(ctx, q, func(l api.LogLine) error {
 		if l.Time.Equal(q.Since) && same > 0 {
 			same--
 			return nil
 		}
 		return p.line(l)
 	})
+	return cmp.Or(err, p.finish())
 }

@@ -39,6 +39,9 @@ func (c *cli) logsCmd() *cobra.Command {
 line starts with the task name. A Kubernetes pod can be named as STACK/POD; if it has several
 containers, each line names its container.
 
+The log of a service continues across backups, stops and restarts, and begins anew with an update.
+With --since, it also includes the tasks that were replaced.
+
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl logs shop/web --follow\n" +
 			"  gitopsctl logs shop/web.1 --previous --tail 50",
@@ -62,7 +65,7 @@ func (o *logsOptions) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.BoolVarP(&o.follow, "follow", "f", false, "keep running and print new entries")
 	f.StringVar(&o.since, "since", "", "show lines since this `time`: 10m, 2026-01-02 or 2026-01-02T15:04:05Z")
-	f.IntVarP(&o.tail, "tail", "n", -1, "show this `number` of recent lines per task; -1 shows all")
+	f.IntVarP(&o.tail, "tail", "n", -1, "show this `number` of recent lines per replica; -1 shows all")
 	f.BoolVarP(&o.timestamps, "timestamps", "t", false, "show timestamps")
 }
 
@@ -95,7 +98,7 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 	}
 	ctx, cancel = c.limit(ctx, 0)
 	defer cancel()
-	p := logPrinter{c: c, o: o, one: one, stack: q.Stack, open: map[string]bool{}}
+	p := logPrinter{c: c, o: o, one: one, stack: q.Stack}
 	if q.Container == "" {
 		p.status = st
 	}
@@ -104,6 +107,7 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 	} else {
 		err = c.unlessSilent(ctx, q, p.line)
 	}
+	err = cmp.Or(err, p.finish())
 	if err == nil && !p.hasPrinted && !q.Follow && q.Since.IsZero() && q.Tail != 0 {
 		c.explainEmptyLog(st, q)
 	}
@@ -168,7 +172,7 @@ type logPrinter struct {
 	stack      string
 	status     api.Status // for the names of containers; empty if lines need none
 	hasPrinted bool
-	open       map[string]bool // task and stream whose last piece was no whole line
+	unfinished []api.LogLine // long lines whose last piece has not arrived
 }
 
 // containerOf returns the name of a line's container, if its pod has several.
@@ -184,7 +188,6 @@ func (p *logPrinter) line(l api.LogLine) error {
 		return nil
 	}
 	p.hasPrinted = true
-	container := p.containerOf(l)
 	if p.c.output == "json" {
 		err := output.JSONLine(p.c.out, struct {
 			Task    string    `json:"task"`
@@ -195,31 +198,31 @@ func (p *logPrinter) line(l api.LogLine) error {
 			Text    string    `json:"text"`
 
 			Container string `json:"container,omitempty"`
-		}{l.Task, l.Time, l.Stream, l.Attempt, l.Partial, string(l.Text), container})
+		}{l.Task, l.Time, l.Stream, l.Attempt, l.Partial, string(l.Text), p.containerOf(l)})
 		return errors.Join(err, p.c.flush())
 	}
+	if whole, isReady := p.join(l); isReady {
+		return p.print(whole)
+	}
+	return nil
+}
+
+func (p *logPrinter) print(l api.LogLine) error {
 	out, ok := p.c.out.(flusher)
 	if !ok {
 		out = flusher{bufio.NewWriter(p.c.out)}
 	}
-	key := l.Task + l.Stream
-	if !p.open[key] {
-		prefix := container
-		if !p.one {
-			prefix = strings.TrimSpace(strings.TrimPrefix(l.Task, p.stack+"/") + " " + container)
-		}
-		if prefix != "" && !p.o.noPrefix {
-			_, _ = out.WriteString(prefix + " | ")
-		}
-		if p.o.timestamps {
-			_, _ = out.WriteString(l.Time.UTC().Format(time.RFC3339Nano) + " ")
-		}
+	prefix := p.containerOf(l)
+	if !p.one {
+		prefix = strings.TrimSpace(strings.TrimPrefix(l.Task, p.stack+"/") + " " + prefix)
 	}
-	// Pieces of one line follow each other but for those of other tasks and streams; only without a prefix can they be joined.
-	p.open[key] = l.Partial && p.one && (container == "" || p.o.noPrefix)
+	if prefix != "" && !p.o.noPrefix {
+		_, _ = out.WriteString(prefix + " | ")
+	}
+	if p.o.timestamps {
+		_, _ = out.WriteString(l.Time.UTC().Format(time.RFC3339Nano) + " ")
+	}
 	_, _ = out.Write(l.Text)
-	if !p.open[key] {
-		_ = out.WriteByte('\n')
-	}
+	_ = out.WriteByte('\n')
 	return out.Flush()
 }

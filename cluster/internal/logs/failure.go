@@ -1,6 +1,7 @@
 package logs
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -12,7 +13,7 @@ import (
 // This file selects and masks the lines that explain a failure.
 
 func (rd *Reader) localQuery(d logDir, q api.LogQuery) tasklog.Query {
-	local := tasklog.Query{Since: q.Since, Tail: q.Tail, Attempts: d.attempts}
+	local := tasklog.Query{Since: q.Since, Tail: cmp.Or(d.tail, q.Tail), Attempts: d.attempts}
 	if !q.Failure {
 		return local
 	}

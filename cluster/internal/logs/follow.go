@@ -3,6 +3,7 @@ package logs
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +18,9 @@ import (
 // PollInterval is how often a following query checks for new tasks.
 const PollInterval = time.Second
 
+// maxClockSkew is how far the clock of a peer may be behind without a loss of lines.
+const maxClockSkew = time.Minute
+
 // followedLog is a local log that is being followed.
 type followedLog struct {
 	task string
@@ -27,6 +31,10 @@ type followedLog struct {
 // followTasks streams the output of current and future tasks until ctx ends. Later tasks are read
 // from their first line.
 func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api.LogLine) error) error {
+	if err := rd.readEarlier(ctx, q, line); err != nil {
+		return err
+	}
+	began := time.Now()
 	var mu sync.Mutex
 	each := func(l api.LogLine) error {
 		mu.Lock()
@@ -37,7 +45,7 @@ func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api
 	g, gctx := errgroup.WithContext(ctx)
 	poll := time.NewTicker(PollInterval)
 	defer poll.Stop()
-	for gctx.Err() == nil {
+	for isLater := false; gctx.Err() == nil; isLater = true {
 		v := rd.View()
 		for _, d := range rd.logDirs(v, q) {
 			if local[d.path] != nil {
@@ -64,6 +72,9 @@ func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api
 			}
 		}
 		asked := q
+		if isLater && includesEarlier(q) { // a node that gets a task again must not send those of its past
+			asked.Since = slices.MaxFunc([]time.Time{q.Since, began.Add(-maxClockSkew)}, time.Time.Compare)
+		}
 		for _, id := range rd.peersFor(ctx, v, q) {
 			if !remote[id] {
 				remote[id] = true
@@ -81,6 +92,14 @@ func (rd *Reader) followTasks(ctx context.Context, q api.LogQuery, line func(api
 		return err
 	}
 	return nil
+}
+
+// readEarlier reads the logs of removed tasks, which come before those that a query follows.
+func (rd *Reader) readEarlier(ctx context.Context, q api.LogQuery, line func(api.LogLine) error) error {
+	v := rd.View()
+	q.Follow = false
+	dirs := rd.earlierLogs(ctx, v, q, rd.logDirs(v, q))
+	return rd.readMerged(ctx, dirs, nil, rd.formerPeers(ctx, v, q, rd.peersFor(ctx, v, q)), q, line)
 }
 
 // followPeer streams logs from one peer. It retries while the peer does not know the tasks yet, and

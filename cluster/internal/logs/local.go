@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
@@ -16,6 +17,8 @@ import (
 type logDir struct {
 	task, path string
 	attempts   tasklog.Attempts
+	tail       int       // if positive, it replaces that of the query
+	begins     time.Time // of its first selected line; zero if unknown
 }
 
 // logDirs returns the local logs that match a query.
@@ -40,7 +43,10 @@ func (rd *Reader) allLogDirs(v *state.View, q api.LogQuery) []logDir {
 		tasks = v.TasksOf(state.ServiceKey(q.Stack, q.Service))
 	}
 	var dirs []logDir
-	gone := rd.cfg.Local.Logged(q.Stack)
+	var gone []string
+	if q.Previous {
+		gone = rd.cfg.Local.Logged(q.Stack)
+	}
 	for id, t := range tasks {
 		if t.Value.Node != rd.cfg.ID || (q.Previous && t.Value.Desired == state.DesiredStop) {
 			continue

@@ -68,10 +68,12 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 		dirs, others = rd.retainedLogs(ctx, v, q)
 		dirs = selectContainer(dirs, q.Container)
 	}
+	dirs = append(dirs, rd.earlierLogs(ctx, v, q, dirs)...)
+	former := rd.formerPeers(ctx, v, q, others)
 	var err error
 	switch {
-	case len(dirs)+len(others) > 0:
-		err = rd.readMerged(ctx, dirs, others, q, line)
+	case len(dirs)+len(others)+len(former) > 0:
+		err = rd.readMerged(ctx, dirs, others, former, q, line)
 	case q.Task != "":
 		q.Follow = waits && isOfExec(q.Task)
 		err = rd.readRemovedTask(ctx, v, q, line)

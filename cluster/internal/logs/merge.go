@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
@@ -18,21 +19,23 @@ type bufferedLog struct {
 	lines chan api.LogLine // closed at the end
 	err   error            // valid once lines is closed
 	next  api.LogLine
+	start func() // fills lines
 }
 
-// readMerged reads local and remote logs in time order, with bounded memory.
+// readMerged reads local and remote logs in time order, with bounded memory. The former peers have no task, so
+// their errors are ignored.
 func (rd *Reader) readMerged(
-	ctx context.Context, dirs []logDir, others []string, q api.LogQuery, line func(api.LogLine) error,
+	ctx context.Context, dirs []logDir, others, former []string, q api.LogQuery, line func(api.LogLine) error,
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	defer cancel()
 	var logs []*bufferedLog
-	open := func(read func(line func(api.LogLine) error) error) {
-		l := &bufferedLog{lines: make(chan api.LogLine, ReadAhead)}
+	open := func(begins time.Time, read func(line func(api.LogLine) error) error) {
+		l := &bufferedLog{lines: make(chan api.LogLine, ReadAhead), next: api.LogLine{Time: begins}}
 		logs = append(logs, l)
-		reading.Go(func() {
+		fill := func() {
 			defer close(l.lines)
 			l.err = read(func(one api.LogLine) error {
 				select {
@@ -42,10 +45,14 @@ func (rd *Reader) readMerged(
 					return ctx.Err()
 				}
 			})
-		})
+		}
+		l.start = sync.OnceFunc(func() { reading.Go(fill) })
+		if begins.IsZero() {
+			l.start()
+		}
 	}
 	for _, d := range dirs {
-		open(func(line func(api.LogLine) error) error {
+		open(d.begins, func(line func(api.LogLine) error) error {
 			err := tasklog.Read(ctx, d.path, rd.localQuery(d, q), func(e tasklog.Entry) error {
 				if q.Masked && !rd.mask(d.task, &e) {
 					return nil
@@ -58,13 +65,13 @@ func (rd *Reader) readMerged(
 			return nil
 		})
 	}
-	for _, id := range others {
-		open(func(line func(api.LogLine) error) error {
+	for _, id := range slices.Concat(others, former) {
+		open(time.Time{}, func(line func(api.LogLine) error) error {
 			c, err := rd.cfg.Peers.Client(id)
 			if err == nil {
 				err = c.Logs(ctx, q, line)
 			}
-			if api.KindOf(err) == api.NotFound {
+			if api.KindOf(err) == api.NotFound || slices.Contains(former, id) {
 				return nil // the peer has no logs yet
 			}
 			return err
@@ -73,26 +80,23 @@ func (rd *Reader) readMerged(
 	return merge(logs, line)
 }
 
-// merge calls line in time order for the lines of several sorted logs.
-func merge(logs []*bufferedLog, line func(api.LogLine) error) error {
-	var left []*bufferedLog
-	for _, l := range logs {
-		if next, ok := <-l.lines; ok {
-			l.next = next
-			left = append(left, l)
-		} else if l.err != nil {
-			return l.err
+// merge calls line in time order for the lines of several sorted logs. It opens each only when its time has come, because
+// a service may have hundreds.
+func merge(waiting []*bufferedLog, line func(api.LogLine) error) error {
+	byTime := func(a, b *bufferedLog) int { return a.next.Time.Compare(b.next.Time) }
+	slices.SortStableFunc(waiting, byTime)
+	var open []*bufferedLog
+	for len(open)+len(waiting) > 0 {
+		var l *bufferedLog
+		if len(open) > 0 {
+			l = slices.MinFunc(open, byTime)
 		}
-	}
-	for len(left) > 0 {
-		first := 0
-		for i, l := range left {
-			if l.next.Time.Before(left[first].next.Time) {
-				first = i
-			}
-		}
-		l := left[first]
-		if err := line(l.next); err != nil {
+		if len(waiting) > 0 && (l == nil || byTime(waiting[0], l) <= 0) {
+			l = waiting[0]
+			waiting = waiting[1:]
+			open = append(open, l)
+			l.start()
+		} else if err := line(l.next); err != nil {
 			return err
 		}
 		var ok bool
@@ -102,7 +106,7 @@ func merge(logs []*bufferedLog, line func(api.LogLine) error) error {
 		if l.err != nil {
 			return l.err
 		}
-		left = slices.Delete(left, first, first+1)
+		open = slices.DeleteFunc(open, func(other *bufferedLog) bool { return other == l })
 	}
 	return nil
 }

@@ -137,6 +137,7 @@ func (j *Job) createContainers(ctx context.Context, ns string, containers []*man
 			out.Err = fmt.Errorf("create container %s: %w", c.Name, err)
 			return out
 		}
+		j.recordSpecInLog(c.Name)
 	}
 	return out
 }

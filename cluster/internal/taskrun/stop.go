@@ -35,6 +35,7 @@ func (j *Job) stopContainers(ctx context.Context, ids []string) error {
 				if err := tasklog.MarkStop(j.LogDir(j.Task.ID, c.Name)); err != nil {
 					j.log.Warn("failed to mark a stop in the log", "task", j.Task.ID, "err", err)
 				}
+				j.recordSpecInLog(c.Name) // an earlier release may have created the container
 				j.preStop(ctx, c, id)
 				j.delayStop(ctx, c, id)
 			},
