@@ -59,6 +59,7 @@ var classes = []struct {
 	{"sent as an event", hasKind(api.ConcernRollback, api.ConcernDrift), silent},
 	{"becomes another concern", hasReason(api.ReasonRoutePending, "node.agent-stopped"), silent},
 	{"failed delivery", hasReason("notify.failed"), silent},
+	{"program may not need the call", hasReason("docker.unserved"), silent},
 	{"note", isNote, silent},
 	{"advice for a setup that works", hasReason("team.shared"), silent},
 
