@@ -172,6 +172,7 @@ type logPrinter struct {
 	stack      string
 	status     api.Status // for the names of containers; empty if lines need none
 	hasPrinted bool
+	//inplace:ok a private list
 	unfinished []api.LogLine // long lines whose last piece has not arrived
 }
 

@@ -84,7 +84,7 @@ func (rd *Reader) readMerged(
 // a service may have hundreds.
 func merge(waiting []*bufferedLog, line func(api.LogLine) error) error {
 	byTime := func(a, b *bufferedLog) int { return a.next.Time.Compare(b.next.Time) }
-	slices.SortStableFunc(waiting, byTime)
+	waiting = slices.SortedStableFunc(slices.Values(waiting), byTime)
 	var open []*bufferedLog
 	for len(open)+len(waiting) > 0 {
 		var l *bufferedLog
