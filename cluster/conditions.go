@@ -46,6 +46,15 @@ func stoppedAgents(v *state.View, seen []reconcile.Sighting) (out []api.Notice) 
 	return out
 }
 
+// overcommittedNodes reports the nodes whose tasks reserve more than they have.
+func overcommittedNodes(v *state.View) (out []api.Notice) {
+	reasons := reconcile.Overcommitted(v)
+	for _, node := range state.Keys(reasons) {
+		out = append(out, api.Notice{Node: node, Reason: reasons[node], Action: "lower the reservations in Git"})
+	}
+	return out
+}
+
 // noQuorumError explains a missing leader, naming the voters that this node cannot reach.
 func (n *Node) noQuorumError() error {
 	_, voters := n.Voters()

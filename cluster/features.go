@@ -73,6 +73,7 @@ func (n *Node) Notices(v *state.View) (notices []api.Notice) {
 		}
 	}
 	notices = append(notices, n.unreadable.notices(v)...)
+	notices = append(notices, overcommittedNodes(v)...)
 	if pool := n.member.Gossip(); pool != nil {
 		notices = append(notices, stoppedAgents(v, membership.Liveness(pool.Members(), nil, n.cfg.Now()))...)
 	}

@@ -399,7 +399,7 @@ func TestRollbackToWhatPolicyDenies(t *testing.T) {
 	if _, err := r.Operate(t.Context(), restart); api.KindOf(err) != api.Denied {
 		t.Errorf("a restart of the denied version: %v", err)
 	}
-	r.push("rules", revision{id: "p3", policy: fstest.MapFS{}})
+	r.push("rules", revision{id: "p3", policy: fstest.MapFS{"policy.yaml": {Data: []byte("level: enforce")}}})
 	r.until("the denial has ended", func(v *state.View) bool { return !showsDenial(v) })
 	op.ID = "again"
 	if _, err := r.Operate(t.Context(), op); err != nil {

@@ -79,7 +79,12 @@ type wireBundle struct {
 	Secrets map[string]map[string][]byte `json:"secrets,omitzero"`
 	// Files holds mounted content that no file of the repository has, such as that of ConfigMaps, by digest.
 	Files map[string][]byte `json:"files,omitempty"`
+	// Settings is sent to daemons from settingsFormat.
+	Settings json.RawMessage `json:"settings,omitempty"`
 }
+
+// settingsFormat is the log format of the first release whose plans compare the settings of a source.
+const settingsFormat = 14
 
 // Limits of wireBundle.Files. A plan shows no diff of a larger file.
 const (
@@ -143,9 +148,13 @@ func (c *Client) PlanBundle(ctx context.Context, b *manifest.Bundle) (Preview, e
 	}
 	hasFormat := slices.ContainsFunc(b.Stacks, func(s manifest.Stack) bool { return s.Format != "" || len(s.Metadata) > 0 })
 	files := renderedFiles(b)
-	if len(values)+len(files) > 0 || hasFormat || slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" }) {
+	hasSubject := slices.ContainsFunc(b.Problems, func(p manifest.Problem) bool { return p.Subject != "" })
+	if len(values)+len(files)+len(b.SourceSettings) > 0 || hasFormat || hasSubject {
 		// An older daemon refuses a request with a field that it does not know.
 		v, err := c.Version(ctx)
+		if err == nil && v.Format >= settingsFormat {
+			req.Settings = b.SourceSettings
+		}
 		if err != nil || v.Format < state.LifetimesFormat {
 			req.Bundle = withoutLifetimes(b)
 		}
@@ -209,6 +218,7 @@ func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
 		p, err := s.cfg.Planner.PlanBundle(ctx, req.Bundle)
 		return finish(caller, p), err
 	}
+	req.Bundle.SourceSettings = req.Settings
 	for i := range req.Bundle.Stacks {
 		st := &req.Bundle.Stacks[i]
 		st.Origins, st.Dir, st.Files = req.Places[st.Name].Origins, req.Places[st.Name].Dir, req.Places[st.Name].Files

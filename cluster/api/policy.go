@@ -12,6 +12,9 @@ const (
 	RulePolicyLimits = "policy.limits"
 )
 
+// ReasonPolicyLoosened is the reason ID of the event for a policy that allows more than the one before it.
+const ReasonPolicyLoosened = "policy.loosened"
+
 // GetPolicy describes the policy that is in force.
 var GetPolicy = newEndpoint[struct{}, PolicyInfo]("GET /v1/policy", RoleViewer, stackScope,
 	"List the rules and exemptions that are in force")

@@ -219,6 +219,8 @@ func (o *observation) addEvents(v *state.View) {
 		case event.Kind == api.EventSecurity && event.Stack != "":
 			title := titleOf(state.ServiceKey(event.Stack, event.Service), event.Reason)
 			n = describe(kindSecurity, api.NotifySeverityWarning, event.Stack, title, event.Reason)
+		case event.Reason.ID == api.ReasonPolicyLoosened:
+			n = describe(kindSecurity, api.NotifySeverityInfo, "", "the policy was loosened", event.Reason)
 		case isRemoval && event.Reason.ID == worker.ReasonVolumeRemoved:
 			title := cmp.Or(event.Stack, "cluster") + ": volume deleted"
 			n = describe(kindRemoved, api.NotifySeverityWarning, event.Stack, title, event.Reason)

@@ -100,7 +100,9 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	}
 	p.planKey = r.baseKey(v)
 	p.expires = time.Now().Add(policy.RenewEvery)
-	if len(stacks) == 0 && len(p.Stacks) > 0 && p.planned == p.Head && p.plannedBase != base {
+	hasSettings := slices.ContainsFunc(plan.Steps, isAboutSettings)
+	hasLostChanges := len(stacks) == 0 && !hasSettings && (len(p.Stacks) > 0 || p.hasSettings)
+	if hasLostChanges && p.planned == p.Head && p.plannedBase != base {
 		// The base may have moved because of this very merge, in any style. The reviewed plan must stay.
 		p.plan = strings.TrimSuffix(p.plan, obsoleteNote) + obsoleteNote
 		return nil
@@ -109,6 +111,7 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	report.Markdown(&text, plan)
 	p.plan, p.planned, p.plannedBase = text.String(), p.Head, base
 	p.Stacks, p.Check, p.Summary = stacks, forge.Success, report.Headline(plan)
+	p.hasSettings = hasSettings
 	p.Unknown = ""
 	if unknown := plan.Unknowns(); len(unknown) > 0 {
 		p.Unknown = fmt.Sprintf("%.500s", unknown[0].Message)
@@ -179,6 +182,9 @@ func isHeld(plan api.Preview) bool {
 		slices.ContainsFunc(plan.Steps, func(s reconcile.Step) bool { return s.Stack == "" && !s.Changes() })
 }
 
+// isAboutSettings reports whether a step changes the settings of a source, or the policy.
+func isAboutSettings(s reconcile.Step) bool { return s.Stack == "" && s.Action == reconcile.ActUpdate }
+
 // stepsByStack groups the steps without what differs between two dry runs of the same change.
 func stepsByStack(plan api.Preview) map[string][]reconcile.Step {
 	out := map[string][]reconcile.Step{}
@@ -203,7 +209,10 @@ var revisionFlag = regexp.MustCompile(" --revision [0-9a-f]+`")
 func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 	isOther := func(stack string) bool { return stack != "" && !slices.Contains(stacks, stack) }
 	isOtherProblem := func(p manifest.Problem) bool { return isOther(p.Stack) }
-	plan.Steps = slices.DeleteFunc(slices.Clone(plan.Steps), func(s reconcile.Step) bool { return isOther(s.Stack) })
+	plan.Steps = slices.DeleteFunc(slices.Clone(plan.Steps), func(s reconcile.Step) bool {
+		isSame := func(b reconcile.Step) bool { return isAboutSettings(b) && slices.Equal(b.Fields, s.Fields) }
+		return isOther(s.Stack) || isAboutSettings(s) && slices.ContainsFunc(base.Steps, isSame)
+	})
 	plan.Problems = slices.DeleteFunc(slices.Clone(plan.Problems), func(p manifest.Problem) bool {
 		isSame := func(b manifest.Problem) bool { b.Line = p.Line; return b == p }
 		isSaidOnce := p.Rule == api.RuleVariableUnset || p.Rule == api.RuleUnused

@@ -61,6 +61,7 @@ type pull struct {
 	plan          string    // Markdown
 	planned       string    // the commit that plan and Stacks belong to
 	plannedBase   string
+	hasSettings   bool            // plan changes the settings of the source, or the policy
 	pipeline      *forge.Pipeline // of Head; nil until it is looked up after a poll
 	labelChecked  bool
 	previewSynced string              // the commit that was admitted in this term

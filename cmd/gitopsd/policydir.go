@@ -76,6 +76,7 @@ type policyWatcher struct {
 	opts    *options
 	node    *cluster.Node
 	refusal atomic.Pointer[api.Notice]
+	foreign atomic.Pointer[[]manifest.Problem] // the files of other programs in the directory
 }
 
 // watchPolicyDir returns the feature that activates each change of the policy directory.
@@ -87,11 +88,19 @@ func (o *options) watchPolicyDir(node *cluster.Node) feature.Feature {
 	return feature.Feature{Controllers: []control.Controller{control.OnNode("policy-directory", w.run)}, Notices: w.notices}
 }
 
-func (w *policyWatcher) notices(*state.View) []api.Notice {
+func (w *policyWatcher) notices(v *state.View) (notices []api.Notice) {
 	if notice := w.refusal.Load(); notice != nil {
-		return []api.Notice{*notice}
+		notices = append(notices, *notice)
 	}
-	return nil
+	if foreign := w.foreign.Load(); foreign != nil {
+		for _, p := range *foreign {
+			notices = append(notices, api.Notice{
+				Severity: api.SeverityInfo, Node: v.NodeName(w.node.Host().ID),
+				Reason: state.Reason{ID: p.Rule, Message: filepath.Join(w.opts.policyDir, p.File) + ": " + p.Message},
+			})
+		}
+	}
+	return notices
 }
 
 func (w *policyWatcher) run(ctx context.Context, _ control.State) error {
@@ -100,6 +109,7 @@ func (w *policyWatcher) run(ctx context.Context, _ control.State) error {
 	work := control.Periodic{Name: "policy-directory", Pause: policySettle}
 	return work.Run(ctx, func(ctx context.Context, _ *state.View) (time.Duration, error) {
 		src, err := w.opts.readPolicyDir()
+		w.foreign.Store(new(policy.Notices(os.DirFS(w.opts.policyDir))))
 		content := manifest.Hash(src) + fmt.Sprint(err)
 		isDue := content != handled || w.refusal.Load() != nil && time.Now().After(retryAt)
 		wait := policyPoll

@@ -54,4 +54,13 @@ func TestPolicyDirectoryIsWatched(t *testing.T) {
 	}
 	write("exemptions: []\n")
 	until(t, node, "the stack is blocked again", is(state.DecisionBlocked))
+
+	falco := []byte("- rule: shell\n  condition: spawned_process\n")
+	if err := os.WriteFile(filepath.Join(o.policyDir, "falco.yaml"), falco, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	wait.Until(t, time.Minute, "the notice of a file without effect", func() bool {
+		notices := w.notices(node.View())
+		return len(notices) == 1 && notices[0].ID == "policy/foreign-file" && notices[0].Severity == api.SeverityInfo
+	})
 }

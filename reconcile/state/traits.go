@@ -68,6 +68,7 @@ var reasonTraits = map[string]Traits{
 	"source.rewind":         {NoFault, ByApproval, 0, ""},
 	"source.unsigned":       {FaultChange, ByCommit, 0, ""},
 	"prune.budget":          {NoFault, ByApproval, ClassPublic, ""},
+	"policy.emptied":        {NoFault, ByApproval, ClassPublic, ""},
 	"change.budget":         {NoFault, ByApproval, ClassPublic, ""},
 	"stack.renamed":         {NoFault, ByApproval, ClassHold, ""},
 	"stack.unlisted":        {NoFault, ByApproval, ClassHold, ""},

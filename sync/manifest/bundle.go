@@ -12,6 +12,9 @@ type Bundle struct {
 	Found []FoundStack `json:"found,omitempty"`
 	// Settings are the source-wide settings of gitops.yaml.
 	Settings Settings `json:"settings,omitzero"`
+	// SourceSettings has, as canonical JSON, the keys of gitops.yaml that act through no stack. Plans compare it. It is
+	// nil if they are unknown.
+	SourceSettings json.RawMessage `json:"-"`
 	// Automation holds the rules for writing back to Git.
 	Automation Automation `json:"-"`
 	// StoreReads lists the references to secret stores, including those of broken stacks.
@@ -30,6 +33,8 @@ type Bundle struct {
 	FormerMounts map[string][]FormerMount `json:"formerMounts,omitempty"`
 	// Policy is the encoded policy of a revision that has one instead of stacks.
 	Policy json.RawMessage `json:"policy,omitempty"`
+	// EmptiesPolicy is set if that policy is empty, and the one that its source had before is not.
+	EmptiesPolicy bool `json:"-"`
 }
 
 // FoundStack names a stack of the revision and its directory.

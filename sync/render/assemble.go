@@ -15,6 +15,9 @@ func (l *Loader) assemble(plans []Plan, rendered []*Rendering) *manifest.Bundle 
 		Source: l.opts.Source, Revision: l.opts.Revision, Settings: l.settings.SourceSettings(),
 		Blobs: map[string]manifest.BlobRef{},
 	}
+	if !l.hasBadSettings {
+		b.SourceSettings = l.settings.Document()
+	}
 	kept, partNotices := WithoutParts(rendered)
 	kept = l.dropUnselected(kept, plans, rendered)
 	problems := append(l.sourceProblems(plans, rendered), partNotices...)

@@ -20,6 +20,9 @@ const (
 
 const deletionPrefix = "Deletes volume "
 
+// headlinedWarnings are the warnings of steps that are risks as they stand.
+var headlinedWarnings = []string{"plan.loosened", "node.overcommitted"}
+
 // risk is something in a plan that needs a decision before it is merged.
 type risk struct{ text, next string }
 
@@ -47,7 +50,7 @@ func losses(p api.Preview) (all []risk) {
 
 // otherRisks lists the data that a plan deletes, what will fail, what starts without its data and what stays down.
 func otherRisks(p api.Preview) []risk {
-	var deleted, removals, failing, empty, down []risk
+	var deleted, removals, failing, loosened, empty, down []risk
 	add := func(list *[]risk, text string) { *list = append(*list, risk{text: text}) }
 	for _, text := range missingImages(p) {
 		add(&failing, text)
@@ -87,6 +90,9 @@ func otherRisks(p api.Preview) []risk {
 			if warning.ID == reconcile.ReasonDowntime && !isPause(s, warning) {
 				add(&down, "Downtime: "+warning.Message)
 			}
+			if slices.Contains(headlinedWarnings, warning.ID) {
+				add(&loosened, warning.Message)
+			}
 			if warning.ID == "files.replaced" || warning.ID == "files.left-behind" { // the step names them
 				add(&empty, "Files that "+subject(s)+" wrote may be missing from its new tasks")
 			}
@@ -102,9 +108,9 @@ func otherRisks(p api.Preview) []risk {
 			add(&empty, "Directory "+d.Name+" "+d.Message)
 		}
 	}
-	all := slices.Compact(slices.Concat(deleted, failing, empty, removals, down))
+	all := slices.Compact(slices.Concat(deleted, failing, loosened, empty, removals, down))
 	if len(all) > maxRisks { // a removal must not be among those that are only counted
-		all = slices.Compact(slices.Concat(deleted, removals, failing, empty, down))
+		all = slices.Compact(slices.Concat(deleted, removals, failing, loosened, empty, down))
 	}
 	if more := len(all) - maxRisks; more > 0 {
 		all = append(all[:maxRisks], risk{text: fmt.Sprintf("And %d more", more)})
@@ -194,6 +200,7 @@ func WithoutRisk(headline string) string {
 // otherWarnings returns the warnings of a step that are not among the risks.
 func otherWarnings(s reconcile.Step) []state.Reason {
 	return slices.DeleteFunc(slices.Clone(s.Warnings), func(w state.Reason) bool {
-		return w.ID == reconcile.ReasonDowntime || w.ID == reconcile.ReasonLoss || w.ID == api.ReasonImageMissing
+		return w.ID == reconcile.ReasonDowntime || w.ID == reconcile.ReasonLoss || w.ID == api.ReasonImageMissing ||
+			slices.Contains(headlinedWarnings, w.ID)
 	})
 }

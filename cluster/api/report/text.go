@@ -358,15 +358,16 @@ func counts(p api.Preview) string {
 }
 
 func policyCounts(p api.Preview) string {
+	released := len(p.Steps) - p.Summary.Blocked - p.Summary.Update - p.Summary.Waiting
 	switch {
 	case isInvalidPolicy(p):
 		return "The last valid policy stays in force."
 	case p.Denied():
 		return "A test or a rule fails, but a merge would still put this policy in force."
-	case p.Empty():
+	case p.Summary.Blocked+released == 0:
 		return "No stack would be blocked or released."
 	}
-	return fmt.Sprintf("%d would be blocked, %d released.", p.Summary.Blocked, len(p.Steps)-p.Summary.Blocked)
+	return fmt.Sprintf("%d would be blocked, %d released.", p.Summary.Blocked, released)
 }
 
 // isInvalidPolicy reports whether a policy cannot come into force. A failing test does not prevent that.
@@ -382,6 +383,8 @@ func verdictOf(p api.Preview) string {
 		return "Verdict: invalid."
 	case p.IsPolicy && p.Denied():
 		return "Verdict: faulty."
+	case p.IsPolicy && p.Summary.Waiting > 0:
+		return "Verdict: approval required."
 	case p.IsPolicy && len(p.Unknowns()) > 0:
 		return "Verdict: valid, but not fully checked."
 	case p.IsPolicy:

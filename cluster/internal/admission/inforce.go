@@ -30,6 +30,9 @@ const (
 // exemptionWarning is how long before its end an exemption is announced.
 const exemptionWarning = 14 * 24 * time.Hour
 
+// maxAnnounced limits the loosened settings that one event names.
+const maxAnnounced = 8
+
 // publishTime is how long an edited policy directory may take to come into force.
 const publishTime = 15 * time.Second
 
@@ -40,13 +43,15 @@ func PolicyVersion(v *state.View) string {
 	return source.PolicyHash + files.Value
 }
 
-// publishPolicyFiles keeps [policyFiles] equal to the active policy, and adds each change to the audit trail.
+// publishPolicyFiles keeps [policyFiles] equal to the active policy, and adds each change to the audit trail. A change
+// that loosens something gets a second event, which destinations receive.
 func (p *Pipeline) publishPolicyFiles(ctx context.Context) error {
 	v, engine := p.View(), p.engine.Load()
 	if engine == nil || engine == p.filesOf || v.Format < policyRecordsFormat {
 		return nil
 	}
-	if stored, _ := policyFiles.Get(v, ""); stored.Value == engine.Files() {
+	stored, _ := policyFiles.Get(v, "")
+	if stored.Value == engine.Files() {
 		p.filesOf = engine
 		return nil
 	}
@@ -62,7 +67,31 @@ func (p *Pipeline) publishPolicyFiles(ctx context.Context) error {
 		event.Reason.Message = "the default policy is in force"
 	}
 	item := state.Item{policyFiles.Set("", engine.Files()), state.Set(state.EventKey(p.Now().Log, 0), event)}
-	return control.ProposeAll(ctx, p.Leader, "leader", []state.Item{item})
+	if lifted := p.liftedSince(ctx, stored.Value, engine); len(lifted) > 0 {
+		if more := len(lifted) - maxAnnounced; more > 0 {
+			lifted = append(lifted[:maxAnnounced], fmt.Sprintf("And %d more", more))
+		}
+		message := event.Reason.Message + ". " + strings.Join(lifted, ". ") + "."
+		event.Reason = state.Reason{ID: api.ReasonPolicyLoosened, Message: fmt.Sprintf("%.2000s", message)}
+		item = append(item, state.Set(state.EventKey(p.Now().Log, 1), event))
+	}
+	if err := control.ProposeAll(ctx, p.Leader, "leader", []state.Item{item}); err != nil {
+		return err
+	}
+	p.filesOf = engine
+	return nil
+}
+
+// liftedSince describes what a policy loosens of the one with the given [policy.Engine.Files].
+func (p *Pipeline) liftedSince(ctx context.Context, files string, next *policy.Engine) []string {
+	earlier := p.filesOf
+	if earlier == nil && files == "" {
+		earlier, _ = next.With(ctx, policy.Source{}) // nil if the term has ended
+	}
+	if earlier == nil {
+		return []string{"It may allow more than the earlier policy, which this leader never had"}
+	}
+	return earlier.LiftedBy(next, stackSources(p.View()))
 }
 
 // Describe returns the policy that is in force on this node.

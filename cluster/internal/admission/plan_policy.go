@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -13,7 +14,8 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// planPolicy previews a revision of the policy: the stacks that it would block or release, and its new findings.
+// planPolicy previews a revision of the policy: its changes, the stacks that it would block or release, and its new
+// findings.
 func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Preview, error) {
 	out := api.Preview{Source: b.Source, Revision: b.Revision, Problems: b.Problems, IsPolicy: true}
 	next, proposal, problems := rv.compileBundle(ctx, b)
@@ -23,6 +25,7 @@ func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Pre
 	ctx = worker.Unreviewed(ctx)
 	v := rv.View()
 	out.Problems = slices.Concat(out.Problems, failedTests(ctx, next, proposal), limitWarnings(v, rv.engine.Load(), next))
+	out.Steps = rv.policySteps(v, b, next)
 	for _, source := range stackSources(v) {
 		current, err := rv.currentRevision(ctx, v, source)
 		if err != nil {
@@ -45,6 +48,29 @@ func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Pre
 	}
 	out.Summary = api.Summarize(out.Steps)
 	return out, nil
+}
+
+// policySteps describes the changes to the policy itself, and the approval that they would wait for.
+func (rv *Reviewer) policySteps(v *state.View, b *manifest.Bundle, next *policy.Engine) (steps []reconcile.Step) {
+	if source, ok := PolicySource(v); ok && emptiesPolicy(v, source, next) {
+		in := reconcile.Intake{Source: source.Name, Relation: reconcile.RelationForward, Now: rv.Now().Log}
+		in.Bundle = &manifest.Bundle{Source: source.Name, Revision: b.Revision, EmptiesPolicy: true}
+		plan, _ := reconcile.Preview(v, in, rv.Now()) // it fails only for an unknown source
+		steps = plan.Steps
+	}
+	if changes := cmp.Or(rv.engine.Load(), next).ChangesTo(next); len(changes) > 0 {
+		steps = append(steps, reconcile.Step{
+			Action: reconcile.ActUpdate, Cause: reconcile.CauseRevision, Source: b.Source, Revision: b.Revision,
+			Reason: state.Reason{ID: ReasonNewPolicy, Message: "the policy changes"}, Fields: changes,
+		})
+	}
+	return steps
+}
+
+// emptiesPolicy reports whether the next policy of a source is empty, and the one that it has in force is not.
+func emptiesPolicy(v *state.View, source state.Source, next *policy.Engine) bool {
+	inForce, _ := policyFiles.Get(v, "")
+	return next.Files() == "" && inForce.Value != "" && source.Accepted.Commit != ""
 }
 
 // compileBundle returns the engine and the files of a bundle's policy, or why it may not come into force.

@@ -121,6 +121,7 @@ func Revision(v *state.View, in Intake) plan.Plan {
 		a.reportError(*broken)
 	default:
 		a.markAccepted(&next)
+		a.storeSettings()
 		a.findTies()
 		a.acceptStacks()
 		a.prune()

@@ -82,6 +82,9 @@ func (a *acceptance) revisionReasons() (reasons []state.Reason) {
 	if why, holds := a.checkPruneBudget(); holds {
 		reasons = append(reasons, why.Advise(ifIntended, approve))
 	}
+	if why, holds := a.checkEmptiedPolicy(); holds {
+		reasons = append(reasons, why.Advise(ifIntended, approve))
+	}
 	if why, holds := a.checkChangeBudget(); holds {
 		reasons = append(reasons, why.Advise(afterReview, approve))
 	}

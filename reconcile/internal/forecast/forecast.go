@@ -70,7 +70,7 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 	}
 	addLosses(steps, revision, in.MountedFiles)
 	addAllowListWarnings(steps, revision, in.MountedFiles)
-	p.Steps = steps
+	p.Steps = append(sourceSettingSteps(v, in), steps...)
 	return p, nil
 }
 

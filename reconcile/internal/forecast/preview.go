@@ -233,8 +233,8 @@ func serviceSteps(before, after *state.View, s plan.Step) []plan.Step {
 			out[i].Reason.Message += "; it runs only if the revision fails"
 		}
 	}
-	if had && (len(out) == 0 || changesAccessRules(before, &old.Value, &rel.Value.Stack)) {
-		out = append(out, stackSettingSteps(before, s, old.Value, rel.Value)...)
+	if had {
+		out = append(out, stackSettingSteps(before, after, s, len(out) > 0)...)
 	}
 	return out
 }
@@ -285,21 +285,6 @@ func restartedDependents(before, after *state.View, stack string, rel state.Rele
 	return out
 }
 
-// stackSettingSteps describes changes to networks, volumes and stack settings.
-func stackSettingSteps(before *state.View, s plan.Step, old state.Stack, rel state.Release) []plan.Step {
-	was, ok := before.Releases.Get(old.Applied.Release)
-	if !ok {
-		return nil
-	}
-	fields := manifest.Fields(manifest.Canonical(was.Value.Stack), manifest.Canonical(rel.Stack))
-	if len(fields) == 0 {
-		return nil
-	}
-	step := stepLike(s, plan.ActUpdate, plan.CauseRevision, plan.Reasonf(plan.ReasonRevision, "no task restarts"))
-	step.Fields = fields
-	return []plan.Step{step}
-}
-
 func serviceRemovalSteps(v *state.View, s plan.Step) []plan.Step {
 	var out []plan.Step
 	for key := range v.Services.Below(s.Stack + "/") {
@@ -324,9 +309,14 @@ func describeStrategy(s *manifest.Service, replicas int) string {
 		batch = fmt.Sprintf("%d at a time", p)
 	}
 	way := batch + ", " + order
+	const untilPromoted = "which waits until you run `gitopsctl promote`"
 	switch {
+	case s.BlueGreen != nil && s.BlueGreen.Promote:
+		way = "all alongside the current tasks (blueGreen), " + untilPromoted
 	case s.BlueGreen != nil:
 		way = "all alongside the current tasks (blueGreen)"
+	case slices.ContainsFunc(s.Canary, func(step manifest.CanaryStep) bool { return step.Promote }):
+		way = fmt.Sprintf("canary with %s, %s, then %s", state.Count(len(s.Canary), "step"), untilPromoted, way)
 	case len(s.Canary) > 0:
 		way = fmt.Sprintf("canary with %s, then %s", state.Count(len(s.Canary), "step"), way)
 	}
@@ -382,13 +372,6 @@ func describeDigests(v *state.View, stack string, spec *manifest.Service) string
 		}
 	}
 	return out.String()
-}
-
-// changesAccessRules reports whether a release has other access rules than the applied one. A plan always shows them,
-// because they affect other stacks.
-func changesAccessRules(v *state.View, stack *state.Stack, next *manifest.Stack) bool {
-	applied := v.AppliedRelease(stack)
-	return applied != nil && manifest.Hash(applied.Stack.AccessRules) != manifest.Hash(next.AccessRules)
 }
 
 // describeRoutes lists the routes of a new service in a plan.

@@ -102,6 +102,7 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
 		}
 	}
+	d.warnOfOvercommit(steps, before, after)
 	var withoutChange []plan.Step
 	if len(nowhere) > 0 {
 		withoutChange = simulate(before, now, nil).Steps

@@ -1,0 +1,41 @@
+package accept
+
+import (
+	"encoding/json"
+
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// SourceSettings holds the settings of each source's accepted revision, for plans to compare.
+const SourceSettings state.Records[json.RawMessage] = "source-settings"
+
+func init() { state.Declare(SourceSettings) }
+
+// sourceSettingsFormat is the first log format with [SourceSettings].
+const sourceSettingsFormat = 14
+
+// ReasonEmptiedPolicy holds a revision that leaves nothing of the policy.
+const ReasonEmptiedPolicy = "policy.emptied"
+
+// storeSettings records the settings of an accepted revision, and drops those of removed sources.
+func (a *acceptance) storeSettings() {
+	settings := a.in.Bundle.SourceSettings
+	if settings == nil || a.v.Format < sourceSettingsFormat {
+		return
+	}
+	if !SourceSettings.Has(a.v, a.in.Source, settings) {
+		a.plan.Items = append(a.plan.Items, state.Item{SourceSettings.Set(a.in.Source, settings)})
+	}
+	for source, e := range SourceSettings.All(a.v) {
+		if !a.v.Sources.Has(source) {
+			a.plan.Items = append(a.plan.Items, state.Item{SourceSettings.Delete(source, e.Version)})
+		}
+	}
+}
+
+// checkEmptiedPolicy reports whether the revision would replace a policy by an empty one, as a bad merge does.
+func (a *acceptance) checkEmptiedPolicy() (state.Reason, bool) {
+	why := plan.Reasonf(ReasonEmptiedPolicy, "the revision removes all rules, limits and exemptions of the policy")
+	return why, a.in.Bundle.EmptiesPolicy && a.in.Bundle.Revision != a.src.Accepted
+}
