@@ -59,7 +59,8 @@ func TestPlanShowsEveryFieldOfAStack(t *testing.T) {
 		"Networks.Name": derived, "Volumes.Name": derived, "Secrets": derived, "HasBackups": derived, "HasStandby": derived,
 		"MainContainers": derived, "ClusterIPs": derived, "Claims": derived, "ClusterWide": derived, "Project": derived,
 		"Node": derived, "Charts": "a plan has a section for them", "WaveNodes": "it follows from DependsOn",
-		"Origins": notStored, "Exposed": notStored, "Metadata": notStored, "Tagged": notStored, "Dir": notStored,
+		"Networks.Overlay": "it is left out of a release until it makes a difference",
+		"Origins":          notStored, "Exposed": notStored, "Metadata": notStored, "Tagged": notStored, "Dir": notStored,
 		"Files": notStored, "Format": notStored, "SecretValues": notStored,
 	}
 	scenario.EachField(t, except, func(path string, before, after manifest.Stack) {

@@ -299,7 +299,7 @@ type Preview struct {
 	Summary Summary       `json:"summary"`
 	// Compose names the stacks that come from Compose files; see [ComposeKey].
 	Compose []string `json:"compose,omitempty"`
-	// IsPolicy is set for a revision of the policy. Its steps are the stacks that it would block or release.
+	// IsPolicy is set for a revision of the policy. Its steps with a stack are those that it would block or release.
 	IsPolicy bool `json:"policy,omitempty"`
 	// Unchecked lists the changed services that have neither a health check nor a site.
 	Unchecked []string `json:"unchecked,omitempty"`

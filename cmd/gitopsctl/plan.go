@@ -38,8 +38,8 @@ PATH is a local checkout, or the source's directory within it, including uncommi
 With --revision, the daemon fetches a branch, tag, pull request ref or commit. With neither, the
 newest commit of the source is planned.
 
-For the policy source, or a PATH with --policy, the plan lists the stacks that the policy would block
-or release. It is denied only if the policy has an error.
+For the policy source, or a PATH with --policy, the plan lists the changed settings, and the stacks
+that the policy would block or release. It is denied only if the policy has an error.
 
 Use -o wide to include the default hardening, or -o markdown for a pull request comment.
 
