@@ -142,7 +142,7 @@ func TestPlanSaysWhoMustPromote(t *testing.T) {
 	} {
 		w := newPlanWorld(t)
 		w.deployRevision("apps", "shop\n web web:1 replicas=2 "+words)
-		if got := w.forecast("shop\n web web:2 replicas=2 " + words); strings.Contains(got, "gitopsctl promote") != waits {
+		if got := w.forecast("shop\n web web:2 replicas=2 " + words); strings.Contains(got, "until you promote it") != waits {
 			t.Errorf("%s: %s", words, got)
 		}
 	}

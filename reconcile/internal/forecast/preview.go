@@ -309,7 +309,7 @@ func describeStrategy(s *manifest.Service, replicas int) string {
 		batch = fmt.Sprintf("%d at a time", p)
 	}
 	way := batch + ", " + order
-	const untilPromoted = "which waits until you run `gitopsctl promote`"
+	const untilPromoted = "which waits until you promote it"
 	switch {
 	case s.BlueGreen != nil && s.BlueGreen.Promote:
 		way = "all alongside the current tasks (blueGreen), " + untilPromoted
