@@ -2,7 +2,9 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
@@ -13,64 +15,63 @@ import (
 )
 
 // This file is the gate of policy for operations. What is deployed keeps running: it is healed, follows its schedules
-// and returns after a volume operation. Whatever an operation starts beyond that passes [Node.permit].
+// and returns after a volume operation. Whatever else an operation starts is found in the state that it would produce.
 
-// starter returns what an operation would start.
-type starter func(v *state.View, op api.Operation) []policy.Item
+// keepDeployed are the operations that may replace tasks, but only to keep what is deployed running.
+var keepDeployed = []api.OperationKind{
+	api.OpNodeDrain, api.OpNodeResume, api.OpNodeLabel, api.OpNodeRemove, api.OpNodeConfirmGone, api.OpVolumeForget,
+	api.BackUpVolumes.Kind, api.RestoreVolumes.Kind, api.RecoverVolumes.Kind, api.ImportVolumes.Kind,
+	api.MoveVolume.Kind, api.CancelVolumeOperation.Kind, api.ChooseVolume.Kind, api.AcceptVolume.Kind,
+	api.ResetVolume.Kind, api.FailOver.Kind, api.RecoverCopy.Kind,
+}
 
-// starters has the operations whose request shows what they start.
-var starters = map[api.OperationKind]starter{
-	api.OpJobRun:             startsService,
-	api.Start.Kind:           startsStopped,
+// starters has the operations that start containers of which no service of the resulting state tells.
+var starters = map[api.OperationKind]func(v *state.View, op api.Operation) []policy.Item{
+	api.Start.Kind:           startsJoined,
 	api.CallDocker.Kind:      startsThroughDocker,
 	api.RehearseRestore.Kind: startsRehearsal,
 }
 
-// The other operations, by the reason for which they need no starter. Every declared kind must be in one list.
-var (
-	// gatedByHandler evaluate policy themselves, because only their result shows what starts.
-	gatedByHandler = []api.OperationKind{
-		api.OpRestart, api.OpRefresh, api.OpRetry, api.OpRollback, api.OpSourceRemove, api.OpRun, api.OpExec,
+// passGate returns an error of kind Denied if policy does not allow what the changes of an operation would start.
+// Otherwise it returns the pins of the digests that policy has evaluated.
+func (n *Node) passGate(ctx context.Context, op api.Operation, items []state.Item) (pins state.Item, err error) {
+	endsPreview := op.Kind == api.OpSourceRemove && api.IsPreviewSource(op.Source)
+	if len(items) == 0 || endsPreview || slices.Contains(keepDeployed, op.Kind) {
+		return nil, nil
 	}
-	// gatedAsRevision start something only through a release, whose verdict holds every rollout.
-	gatedAsRevision = []api.OperationKind{
-		api.OpSync, api.OpSourceAdd, api.OpApprove, api.OpResume, api.OpUnpin, api.OpPromote, api.OpAbort,
-		api.OpSecretSet, api.OpSecretRevert, api.OpRestoreApprove, api.RetryBuilds.Kind, api.RollBackWithData.Kind,
-		api.SetVariables.Kind, api.RemoveVariables.Kind, api.RevertVariables.Kind, api.SetGenerated.Kind,
-		api.ResetGenerated.Kind, api.CreateSOPSKey.Kind, api.ImportSOPSKeys.Kind, api.RemoveSOPSKey.Kind,
-		api.StoreSet.Kind, api.StoreRemove.Kind, api.StoreRefresh.Kind, api.SetSource.Kind,
+	before := n.View()
+	after, err := viewWith(before, items...)
+	if err != nil {
+		return nil, err
 	}
-	// keepDeployed may replace tasks, but only to keep what is deployed running.
-	keepDeployed = []api.OperationKind{
-		api.OpNodeDrain, api.OpNodeResume, api.OpNodeLabel, api.OpNodeRemove, api.OpNodeConfirmGone, api.OpVolumeForget,
-		api.BackUpVolumes.Kind, api.RestoreVolumes.Kind, api.RecoverVolumes.Kind, api.ImportVolumes.Kind,
-		api.MoveVolume.Kind, api.CancelVolumeOperation.Kind, api.ChooseVolume.Kind, api.AcceptVolume.Kind,
-		api.ResetVolume.Kind, api.FailOver.Kind, api.RecoverCopy.Kind,
+	stacks := map[string]bool{op.Stack: true}
+	for _, change := range slices.Concat(items...) {
+		stack, _, _ := strings.Cut(change.Key, "/")
+		stacks[stack] = true
 	}
-	startNothing = []api.OperationKind{
-		api.OpSuspend, api.OpPause, api.OpRunEnd, api.OpSecretRemove, api.OpRegistryLogin, api.OpRegistryLogout,
-		api.OpVolumeRemove, api.OpNodePause, api.OpTokenCreate, api.OpTokenRemove, api.OpRotate, api.OpAccessCreate,
-		api.OpAccessRemove, api.OpNetworkEnable, api.OpNetworkDisable, api.Stop.Kind, api.RecordAccess.Kind,
-		api.RecordRefusal.Kind, api.NotifyAdd.Kind, api.NotifyRemove.Kind, api.NotifyTest.Kind, api.Adopt.Kind,
-		api.ReleaseSubnets.Kind, api.AddRepository.Kind, api.RemoveRepository.Kind, api.VerifyVolumes.Kind,
-		api.DiscardOldData.Kind, api.AddressAdd.Kind, api.AddressRemove.Kind, api.AddressMove.Kind, api.AddressSet.Kind,
-		api.HookSet.Kind, api.HookRemove.Kind, api.ShowGenerated.Kind, api.IngressSet.Kind, api.IngressRenew.Kind,
-		api.IdentitySet.Kind, api.IdentityRemove.Kind, api.DiscardStandby.Kind, api.DismissUndoneJob.Kind,
-		api.DiscardCopy.Kind, api.RestorePath.Kind,
-		api.CheckSites.Kind, api.LeadNode.Kind,
+	for _, stack := range state.Keys(stacks) {
+		steps, deploys := reconcile.Starts(before, after, stack)
+		more, err := n.reviewer.CheckOperation(ctx, after, stack, admission.PolicyItems(steps, stack), deploys)
+		if err != nil {
+			return nil, err
+		}
+		pins = append(pins, more...)
 	}
-)
+	return pins, nil
+}
 
-// handleGated runs the handler of an operation that policy allows.
+// handleGated runs the handler of an operation. If policy needs registries, it asks them and runs it again.
 func (n *Node) handleGated(ctx context.Context, op api.Operation, handle handler) (api.Result, error) {
-	if starts := starters[op.Kind]; starts != nil {
-		if err := n.permit(ctx, op.Stack, starts(n.View(), op)); err != nil {
+	try := func(ctx context.Context) (api.Result, error) {
+		if err := n.checkLaterStarts(ctx, op); err != nil {
 			return api.Result{}, err
 		}
-	} else if !slices.Contains(slices.Concat(gatedByHandler, gatedAsRevision, keepDeployed, startNothing), op.Kind) {
-		return api.Result{}, api.Invalidf("operation %q has no policy check", op.Kind)
+		return handle(n, ctx, op)
 	}
-	res, err := handle(n, ctx, op)
+	res, err := try(ctx)
+	if missing, isMissing := errors.AsType[*admission.LookupError](err); isMissing {
+		res, err = try(n.reviewer.LookUp(ctx, missing))
+	}
 	if err == nil && op.Kind == api.Stop.Kind {
 		if denial := n.permit(ctx, op.Stack, startsStopped(n.View(), op)); api.KindOf(denial) == api.Denied {
 			res.Message += "; warning: `gitopsctl start` would now be " + denial.Error()
@@ -79,23 +80,21 @@ func (n *Node) handleGated(ctx context.Context, op api.Operation, handle handler
 	return res, err
 }
 
-// permit returns an error of kind Denied if policy does not allow these changes to what a stack runs.
-func (n *Node) permit(ctx context.Context, stack string, items []policy.Item) error {
-	v := n.View()
-	e, exists := v.Stacks.Get(stack)
-	if !exists {
-		return nil
+// checkLaterStarts evaluates what an operation starts although its own changes do not show it.
+func (n *Node) checkLaterStarts(ctx context.Context, op api.Operation) error {
+	if op.Kind == api.RollBackWithData.Kind {
+		return n.checkDataRollback(ctx, op)
 	}
-	if err := n.reviewer.CheckOperation(ctx, admission.RunningSpec(v, &e.Value), items); err != nil {
-		return err
-	}
-	needsRollout := slices.ContainsFunc(items, func(i policy.Item) bool { return i.Action == policy.ActionReplace })
-	wanted := &e.Value.Wanted
-	isDenied := wanted.Verdict.Deny && e.Value.Applied != nil && e.Value.Applied.Release == wanted.Release
-	if needsRollout && isDenied && len(wanted.Reasons) > 0 { // no rollout of such a stack would begin
-		return api.Deniedf(reconcile.ReasonPolicy, "denied by policy: %s", wanted.Reasons[0].Message)
+	if starts := starters[op.Kind]; starts != nil {
+		return n.permit(ctx, op.Stack, starts(n.View(), op))
 	}
 	return nil
+}
+
+// permit returns an error of kind Denied if policy does not allow these starts in the current state.
+func (n *Node) permit(ctx context.Context, stack string, items []policy.Item) error {
+	_, err := n.reviewer.CheckOperation(ctx, n.View(), stack, items, false)
+	return err
 }
 
 // requested returns the items of an operation that does the same to each of some services.
@@ -109,10 +108,6 @@ func requested(action, stack string, services ...string) (items []policy.Item) {
 	return items
 }
 
-func startsService(_ *state.View, op api.Operation) []policy.Item {
-	return requested(policy.ActionStart, op.Stack, op.Service)
-}
-
 // startsStopped returns the stopped services that an operation selects.
 func startsStopped(v *state.View, op api.Operation) []policy.Item {
 	var services []string
@@ -123,6 +118,12 @@ func startsStopped(v *state.View, op api.Operation) []policy.Item {
 			services = append(services, name)
 		}
 	}
+	return append(requested(policy.ActionStart, op.Stack, services...), startsJoined(v, op)...)
+}
+
+// startsJoined returns the hosts of the stopped joined services that an operation selects.
+func startsJoined(v *state.View, op api.Operation) []policy.Item {
+	var services []string
 	for key, request := range converge.JoinedRequests.Below(v, op.Stack+"/") {
 		name := key[len(op.Stack)+1:]
 		host := converge.FindHost(v, op.Stack, name)
@@ -135,12 +136,12 @@ func startsStopped(v *state.View, op api.Operation) []policy.Item {
 
 // startsThroughDocker includes a stop. A program that stops a container for its backup cannot read a warning, and would
 // leave it down.
-func startsThroughDocker(v *state.View, op api.Operation) []policy.Item {
+func startsThroughDocker(_ *state.View, op api.Operation) []policy.Item {
 	call, _ := api.CallDocker.Payload(op) // it has been validated
 	if !slices.Contains([]string{"stop", "start", "restart"}, call.Verb) {
 		return nil
 	}
-	return startsService(v, op)
+	return requested(policy.ActionStart, op.Stack, op.Service)
 }
 
 func startsRehearsal(v *state.View, op api.Operation) []policy.Item {

@@ -3,11 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"maps"
-	"os"
-	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -19,27 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
-
-func TestEveryOperationHasAGate(t *testing.T) {
-	t.Parallel()
-	declared := api.OperationKinds()
-	files, _ := filepath.Glob("api/*.go")
-	for _, name := range slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") }) {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range regexp.MustCompile(`= newAction(?:\[.*\])?\(([^,]+),`).FindAllStringSubmatch(string(text), -1) {
-			declared = append(declared, api.OperationKind(strings.Trim(strings.ReplaceAll(m[1], "state.EventRefused", state.EventRefused), `"`)))
-		}
-	}
-	gated := slices.Concat(slices.Collect(maps.Keys(starters)), gatedByHandler, gatedAsRevision, keepDeployed, startNothing)
-	slices.Sort(declared)
-	slices.Sort(gated)
-	if !slices.Equal(declared, gated) {
-		t.Errorf("list each operation once in gate.go\ndeclared: %v\ngated:    %v", declared, gated)
-	}
-}
 
 func textFile(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
 

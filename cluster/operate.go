@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -238,15 +239,19 @@ func (l *leader) commit(
 	return l.commitRevision(ctx, op, manifest.Revision{}, message, items...)
 }
 
-// commitRevision is commit for an operation that concerns a revision.
+// commitRevision is commit for an operation that concerns a revision. All operations pass the policy gate here.
 func (l *leader) commitRevision(
 	ctx context.Context, op api.Operation, rev manifest.Revision, message string, items ...state.Item,
 ) (api.Result, error) {
+	pins, err := l.passGate(ctx, op, items)
+	if err != nil {
+		return api.Result{}, err
+	}
 	event := state.Set(state.EventKey(l.Now().Log, 0), l.auditEvent(op, rev, message))
 	if len(items) == 0 {
 		items = []state.Item{{}}
 	}
-	items[0] = append(items[0], event) // atomic with the change
+	items[0] = slices.Concat(items[0], pins, state.Item{event}) // atomic with the change
 	res, err := l.propose(ctx, state.Command{Request: "op/" + op.ID, Actor: op.Actor, Items: items})
 	return api.Result{Index: res.Index, Again: res.Again, Message: message}, err
 }

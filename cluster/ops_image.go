@@ -89,11 +89,11 @@ func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result,
 		if len(r.Changes) == 0 {
 			return api.Result{Index: v.Index, Message: r.Message + note}, nil
 		}
-		runs := requested(policy.ActionStart, op.Stack, r.Jobs...)
-		if err := l.permit(ctx, op.Stack, append(requested(policy.ActionReplace, op.Stack, r.Replaced...), runs...)); err != nil {
-			return api.Result{}, err
+		res, err := l.commitRevision(ctx, op, st.Value.Outcome.Revision, r.Message+note, r.Changes)
+		if err == nil && st.Value.Wanted.Verdict.Deny { // the denied image may be gone
+			err = l.admission.Reaccept(ctx, st.Value.Source)
 		}
-		return l.commitRevision(ctx, op, st.Value.Outcome.Revision, r.Message+note, r.Changes)
+		return res, err
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // rollBack returns a stack to an earlier revision and pins it. Any rendering comes first, outside the decision loop.
@@ -54,12 +55,12 @@ func isRepeatedRollback(s *state.Stack, op api.Operation) bool {
 	return isRolledBack && !hasFailed && op.Revision == ""
 }
 
-func viewWith(v *state.View, item state.Item) (*state.View, error) {
-	if len(item) == 0 {
+func viewWith(v *state.View, items ...state.Item) (*state.View, error) {
+	if len(slices.Concat(items...)) == 0 {
 		return v, nil
 	}
 	fork := state.Fork(v)
-	_, err := fork.Try(v.At, []state.Item{item})
+	_, err := fork.Try(v.At, items)
 	return fork.View(), err
 }
 
@@ -86,11 +87,12 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	if v, err = viewWith(v, item); err != nil {
 		return api.Result{}, err
 	}
-	if err := l.checkRollback(ctx, v, &next, to); err != nil {
-		return api.Result{}, err
+	spec, isStored := reconcile.Rendered(v, to.Release)
+	if !isStored {
+		return api.Result{}, api.Conflictf("the release of %s is no longer stored; revert to it in Git instead", to.Revision)
 	}
 	if !op.Force {
-		if err := l.checkRollbackHolds(v, to); err != nil {
+		if err := refuseForHolds(op.Stack, to, l.findRollbackHolds(v, &spec)); err != nil {
 			return api.Result{}, err
 		}
 	}
@@ -166,40 +168,21 @@ func findRollbackTarget(
 	return state.Applied{Revision: o.Revision, Release: o.Release}, nil, nil
 }
 
-// checkRollback checks a release against the current policy.
-func (n *Node) checkRollback(ctx context.Context, v *state.View, s *state.Stack, to state.Applied) error {
-	spec, ok := reconcile.Rendered(v, to.Release)
-	if !ok {
-		return api.Conflictf("the release of %s is no longer stored; revert to it in Git instead", to.Revision)
-	}
-	why, err := n.reviewer.DenialOf(ctx, spec, to.Revision.String())
-	if err != nil {
-		return err
-	}
-	if why != nil {
-		return api.Deniedf(why.ID, "%s", why.Message)
-	}
-	if err := n.reviewer.CheckRollback(s.Source, &spec); err != nil {
-		return err
-	}
-	steps, err := reconcile.Back(v, s.Name, to, n.now())
-	if err != nil {
-		return err
-	}
-	return n.reviewer.CheckOperation(ctx, spec, admission.PolicyItems(steps, s.Name))
+// findRollbackHolds returns the reasons for which a commit of an earlier version would need an approval.
+func (n *Node) findRollbackHolds(v *state.View, earlier *manifest.Stack) []state.Reason {
+	open := filediff.Opener(func(digest string) (io.ReadCloser, error) { return n.cfg.Blobs.Open(digest) })
+	return reconcile.RollbackHolds(v, earlier, open.ChangedFiles)
 }
 
-// checkRollbackHolds refuses a rollback that would need an approval as a commit.
-func (n *Node) checkRollbackHolds(v *state.View, to state.Applied) error {
-	spec, _ := reconcile.Rendered(v, to.Release)
-	open := filediff.Opener(func(digest string) (io.ReadCloser, error) { return n.cfg.Blobs.Open(digest) })
+// refuseForHolds returns the error of a rollback that has holds, or nil.
+func refuseForHolds(stack string, to state.Applied, holds []state.Reason) error {
 	var risks []string
-	for _, why := range reconcile.RollbackHolds(v, &spec, open.ChangedFiles) {
+	for _, why := range holds {
 		risks = append(risks, why.Message+" ["+why.ID+"]")
 	}
 	if len(risks) == 0 {
 		return nil
 	}
 	return api.Conflictf("a rollback of %s to %s needs approval: %s; if this is intended, add --force",
-		spec.Name, to.Revision, strings.Join(risks, "; "))
+		stack, to.Revision, strings.Join(risks, "; "))
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -115,10 +114,6 @@ func (l *leader) retry(ctx context.Context, op api.Operation) (api.Result, error
 	}
 	if err != nil {
 		return api.Result{}, api.Conflictf("%v", err)
-	}
-	starts := append(requested(policy.ActionStart, op.Stack, r.Jobs...), requested(policy.ActionReplace, op.Stack, r.Restarted...)...)
-	if err := l.permit(ctx, op.Stack, starts); err != nil {
-		return api.Result{}, err
 	}
 	for _, name := range r.Companions {
 		other, err := reconcile.Retry(v, reconcile.RetryRequest{Stack: name, ID: originalID(op), Why: requestedBy(op)}, l.Now().Log)

@@ -51,7 +51,7 @@ func (n *Node) beginOneOff(ctx context.Context, op api.Operation) (api.Result, e
 	if version.Spec == "" {
 		return n.beginDisabledService(ctx, stack, op)
 	}
-	if err := n.reviewer.CheckOneOff(ctx, stack, version); err != nil {
+	if err := n.reviewer.CheckOneOff(ctx, stack, &version); err != nil {
 		return api.Result{}, err
 	}
 	return n.operateWithFindings(ctx, op, func(l *leader, ctx context.Context, v *state.View, op api.Operation) (api.Result, error) {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -47,7 +48,7 @@ func (n *Node) beginDisabledService(ctx context.Context, s *state.Stack, op api.
 		}
 		return l.createOneOff(ctx, v, op, stored, reconcile.OneOffVersion{
 			Applied: state.Applied{Revision: rendered.Revision, Release: release}, Spec: manifest.Hash(&spec.Services[0]),
-			Digest: oneoff.DigestInUse(v, op.Stack, spec.Services[0].Main()),
+			Digest: cmp.Or(rendered.Digest, oneoff.DigestInUse(v, op.Stack, spec.Services[0].Main())),
 		})
 	})
 }

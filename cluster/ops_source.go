@@ -14,7 +14,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
-	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -367,9 +366,6 @@ func (l *leader) removeSource(ctx context.Context, op api.Operation) (api.Result
 	n := 0
 	for name, st := range v.Stacks.All() {
 		if st.Value.Source == op.Source {
-			if err := l.permit(ctx, name, requested(policy.ActionRemove, name, "")); err != nil && !api.IsPreviewSource(op.Source) {
-				return api.Result{}, err
-			}
 			next := st.Value
 			next.Removing, next.WithVolumes = true, next.WithVolumes || api.IsPreviewSource(op.Source)
 			// Dropping these lets the stacks of a large source fit in one entry.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -80,7 +79,7 @@ func (l *leader) restartServices(
 	if !ok {
 		return api.Result{}, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	}
-	var known, restarted []string
+	var known []string
 	var jobs, startsFresh []string
 	var delay, leaving string
 	request := reconcile.RefreshRequest{Stack: op.Stack, Images: images, IsRestart: true, IsFresh: op.Fresh}
@@ -109,7 +108,7 @@ func (l *leader) restartServices(
 			leaving = key
 			continue
 		}
-		if restarted = append(restarted, name); isRefreshed(name) {
+		if isRefreshed(name) {
 			continue
 		}
 		rollout.Restart(&next, l.Now().Log)
@@ -132,10 +131,6 @@ func (l *leader) restartServices(
 		return api.Result{}, api.Conflictf("jobs cannot be restarted; start a run with `gitopsctl job run %s`", jobs[0])
 	case len(items) == 0:
 		return api.Result{}, api.NotFoundf("service", op.Service, known)
-	}
-	changes := append(requested(policy.ActionReplace, op.Stack, restarted...), requested(policy.ActionStart, op.Stack, refresh.Jobs...)...)
-	if err := l.permit(ctx, op.Stack, changes); err != nil {
-		return api.Result{}, err
 	}
 	items[0] = append(refresh.Changes, items[0]...)
 	what := op.Stack

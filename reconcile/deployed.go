@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
@@ -30,7 +32,9 @@ func (s *serviceRun) mayRunStable(svc *state.Service, target *manifest.Service, 
 // specForMove returns the spec of a task that replaces one on a draining node, or nil for the target.
 func (s *serviceRun) specForMove(svc *state.Service, target *manifest.Service, slot rollout.Slot) *state.Kept {
 	isUpdate := slot.Held == nil && deployment.CanRollBack(s.v, svc) && !s.hasMovedAway(svc, target)
-	if isUpdate && s.isGated && s.mayRunStable(svc, target, slot.Number) {
+	hasTarget := slices.ContainsFunc(slot.Tasks, func(t rollout.Task) bool { return t.Spec == svc.Target })
+	isDenied := !hasTarget && deployment.PolicyDenial(&s.next).ID != ""
+	if isUpdate && (s.isGated || isDenied) && s.mayRunStable(svc, target, slot.Number) {
 		return &state.Kept{Spec: svc.Stable, Revision: svc.StableRevision}
 	}
 	return slot.Held

@@ -28,9 +28,12 @@ func (s *serviceRun) inheritDigests(from *state.Service, to string) state.Item {
 			continue // a rollback returns to the digest that the spec ran with
 		}
 		digest := images.CurrentDigest(s.v, s.name, next.Name, c)
+		resolvesAgain := images.ResolvesAgain(old, next, c) || digest == "" && images.DropsDigest(old.Container(c.Name), c)
+		_, isEvaluated := s.next.ImageUsers[have+c.Platform]
 		switch {
-		case images.ResolvesAgain(old, next, c),
-			digest == "" && images.DropsDigest(old.Container(c.Name), c):
+		case resolvesAgain && isEvaluated: // a node must not resolve the tag behind the back of policy
+			continue
+		case resolvesAgain:
 			digest = ""
 			for _, k := range []string{key, to + "/" + c.Name} {
 				// Drop a digest from an earlier deployment of this spec. A newer one is the digest

@@ -34,7 +34,8 @@ func (s *stackRun) progressOf(name string) serviceProgress {
 	p.isUnfinished = s.services[name] == nil || svc.Step != state.StepDone
 	p.hasSucceeded = svc.Step == state.StepDone && svc.Bad == ""
 	p.isRolledBack = svc.Bad != "" && svc.Bad == want
-	p.isDenied = (p.isUnfinished || isUnstarted) && deployment.PolicyDenial(&s.next).ID != ""
+	isHeld := p.isUnfinished && deployment.DenialOfRollout(&s.next, svc).ID != ""
+	p.isDenied = isHeld || isUnstarted && deployment.PolicyDenial(&s.next).ID != ""
 	switch {
 	case isUnstarted && !p.isDenied:
 		p.turn = s.turnOf(name)

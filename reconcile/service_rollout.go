@@ -143,7 +143,7 @@ func (s *serviceDraft) stepRollout() {
 // replaceAllAtOnce removes the pace of a rollout. Only policy can still hold it.
 func (s *serviceDraft) replaceAllAtOnce(in *rollout.Input) {
 	in.Dry = true
-	in.Hold = deployment.PolicyDenial(&s.next)
+	in.Hold = deployment.DenialOfRollout(&s.next, s.svc)
 	in.Target.Update.Parallelism = 0
 	in.Target.Rollback.Parallelism = 0
 	in.Target.Canary = nil

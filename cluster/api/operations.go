@@ -104,7 +104,7 @@ func (k OperationKind) authorize(c Caller, stack string) error {
 // authorize is [OperationKind.authorize], except that a caller may also sync its own source, and that a forced rollback
 // or run is an approval.
 func (op Operation) authorize(c Caller) error {
-	if op.Kind == OpRollback && op.Force {
+	if isRollback := op.Kind == OpRollback || op.Kind == RollBackWithData.Kind; isRollback && op.Force {
 		return c.authorize("rollback --force", RoleOperator, clusterScope)
 	}
 	if op.Kind == OpRun && op.Force {

@@ -180,7 +180,8 @@ func (s *service) step(ctx context.Context, l control.Leader, stacks []string, t
 	return changed, s.rollBackStacks(ctx, l)
 }
 
-// rollBackStacks pins stacks whose data has been swapped. The ordinary operation applies policy.
+// rollBackStacks pins stacks whose data has been swapped. The holds were checked before the stop, so it forces the
+// ordinary operation, which then keeps the values that belong to that data. That applies policy again.
 func (s *service) rollBackStacks(ctx context.Context, l control.Leader) error {
 	v := l.View()
 	for id, e := range workflow.Operations.All(v) {
@@ -190,7 +191,7 @@ func (s *service) rollBackStacks(ctx context.Context, l control.Leader) error {
 		}
 		stack, _ := v.Stacks.Get(op.Stack)
 		_, err := s.Backend.Operate(ctx, api.Operation{
-			ID: "volume-" + id, Kind: api.OpRollback, Actor: op.Actor, Stack: op.Stack, Force: true, // the data goes back too
+			ID: "volume-" + id, Kind: api.OpRollback, Actor: op.Actor, Stack: op.Stack, Force: true,
 			Revision: reconcile.RevisionName(&stack.Value, *op.Rollback), Reason: "the data is being restored, by " + op.Actor,
 		})
 		switch {

@@ -21,6 +21,9 @@ func (m *machine) needsDeployed(slot Slot) bool {
 	isPaused := svc.Step == state.StepPaused && !Awaits(svc.Reason) || svc.Halted != nil
 	followsBackup := slices.ContainsFunc(slot.Tasks, func(t Task) bool { return t.Backup != "" && m.isDeployed(&t) })
 	isDue := isPaused && (slot.LostSpec == svc.Stable || followsBackup)
+	if m.in.Hold.ID == ReasonPolicy { // no further slot gets a denied version
+		isDue = slot.LostSpec != svc.Target && !slices.ContainsFunc(slot.Tasks, func(t Task) bool { return t.Spec == svc.Target })
+	}
 	if m.in.isUpdateDelayed() {
 		isDue = isPaused || !m.mayBeStoppedForUpdate()
 	}

@@ -144,6 +144,11 @@ type Stack struct {
 	Refreshes []Refresh `json:"refreshes,omitempty" since:"12"`
 	// RolledBackImages has the digests that earlier releases were rolled back from. A refresh leaves them out.
 	RolledBackImages []Refresh `json:"rolledBackImages,omitempty" since:"13"`
+	// Denial says why the current policy denies the applied release, whatever Git wants by now.
+	Denial *Reason `json:"denial,omitempty" since:"14"`
+	// ImageUsers has the default user of each image that policy has read for the wanted, applied and stable
+	// releases. The key is the digest, followed by the platform if the container names one.
+	ImageUsers map[string]string `json:"imageUsers,omitempty" since:"14"`
 }
 
 // IsRollback reports whether the applied release is an earlier one, to which the stack has returned. A refresh of a

@@ -72,6 +72,7 @@ type Reviewer struct {
 	// localSince is when local was last replaced, in Unix seconds.
 	localSince atomic.Int64
 	latest     sync.Map // by source, the *revision that this node has admitted last in its term
+	users      sync.Map // the default user of each image that was read in this term, as in [state.Stack.ImageUsers]
 }
 
 // NewReviewer returns the reviewer of a node.
@@ -109,8 +110,8 @@ type Pipeline struct {
 	grants       map[string]policy.Grant
 	teamsIndex   uint64 // index up to which retryTeamBlocks has seen changes
 
-	rollbacksIndex uint64 // index up to which reviewChangedRollbacks has seen changes
-	outages        outages
+	appliedIndex uint64 // index up to which reviewChangedStacks has seen changes
+	outages      outages
 }
 
 // NewPipeline returns the pipeline for a term. If the policy changed while this node was a
@@ -120,6 +121,7 @@ func (rv *Reviewer) NewPipeline(leader control.Leader) *Pipeline {
 		rv.engine.Store(nil)
 	}
 	rv.latest.Clear()
+	rv.users.Clear()
 	return &Pipeline{
 		Reviewer:  rv,
 		Leader:    leader,
@@ -161,7 +163,7 @@ func (p *Pipeline) Tick(ctx context.Context) error {
 	if err := p.publishNodeRules(ctx); err != nil {
 		return err
 	}
-	if err := p.reviewChangedRollbacks(ctx); err != nil {
+	if err := p.reviewChangedStacks(ctx); err != nil {
 		return err
 	}
 	if p.reviewFailed {

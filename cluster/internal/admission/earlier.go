@@ -28,6 +28,7 @@ type EarlierStack struct {
 	Revision  manifest.Revision
 	Stack     *manifest.Stack
 	Platforms map[string][]string // by service key
+	Digest    string              // what policy has evaluated for the service of [Reviewer.RenderWithService]
 }
 
 // RenderEarlier renders a stack at a commit, and replicates its files. The commit must precede the source's accepted

@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -33,7 +34,8 @@ type imageInfo struct{ digest, user, failure string }
 // imageQuery is an image whose default user the policy needs.
 type imageQuery struct {
 	ref, platform string
-	digest        string // set if the tag is pinned
+	digest        string // empty if the tag must be looked up
+	replaces      string // the digest that runs meanwhile; a lookup from before it ran is outdated
 }
 
 // target returns the reference of the image that will run.
@@ -44,83 +46,191 @@ func (q imageQuery) target() string {
 	return q.ref + "@" + q.digest
 }
 
-// imageUsers returns the default user of each image, from earlier lookups or the local image store.
-// It also returns lookup errors and the images still to look up. It contacts no registry.
-func (rv *Reviewer) imageUsers(
-	ctx context.Context, engine *policy.Engine, st *manifest.Stack, images map[string]imageInfo,
-) (users, failures map[string]string, unresolved []imageQuery) {
-	if !engine.ReadsImages(st) {
-		return nil, nil, nil
+// key identifies the result of the lookup among those of a stack.
+func (q imageQuery) key() string { return q.target() + " " + q.platform + " " + q.replaces }
+
+// stackImages is what is known about the images with which a stack would start.
+type stackImages struct {
+	users, failures map[string]string // by reference, as policy sees them
+	usersByDigest   map[string]string // as in [state.Stack.ImageUsers]
+	digests         map[*manifest.Container]string
+	pins            state.Item // they make those digests the ones that start
+	unresolved      []imageQuery
+}
+
+// findImages reads the images of a stack from earlier lookups or the local image store. It contacts no registry.
+func (rv *Reviewer) findImages(
+	ctx context.Context, v *state.View, engine *policy.Engine, st *manifest.Stack, lookups map[string]imageInfo,
+) stackImages {
+	found := stackImages{
+		users: map[string]string{}, failures: map[string]string{}, usersByDigest: map[string]string{},
+		digests: map[*manifest.Container]string{},
 	}
-	users, failures = map[string]string{}, map[string]string{}
-	for i := range st.Services {
-		for k := range st.Services[i].Containers {
-			c := &st.Services[i].Containers[k]
-			if c.User != "" || c.IsBuilt() { // the tag of a built image may name an earlier build
-				continue
-			}
-			if c.Image == manifest.ScratchImage {
-				users[c.Image] = worker.ScratchUser
-				continue
-			}
-			d, answered := images[c.Image]
-			if answered && d.failure == "" {
-				users[c.Image] = d.user
-				continue
-			}
-			query := imageQuery{c.Image, c.Platform, reconcile.PinnedDigest(rv.View(), st.Name, st.Services[i].Name, c)}
-			if img, err := rv.cfg.Images.Local(ctx, query.target(), c.Platform); err == nil {
-				users[c.Image] = img.Config.User
-				continue
-			}
-			if answered {
-				failures[c.Image] = d.failure
-			}
-			if c.PullPolicy != "never" {
-				unresolved = append(unresolved, query)
-			}
+	if !engine.ReadsImages(st) {
+		return found
+	}
+	for _, choice := range reconcile.ChooseImages(v, st) {
+		c := choice.Container
+		if c.Image == manifest.ScratchImage {
+			found.users[c.Image] = worker.ScratchUser
+			continue
+		}
+		query := imageQuery{ref: c.Image, platform: c.Platform, digest: choice.Digest}
+		if choice.Digest == "" {
+			query.replaces = choice.Current
+		}
+		info, isKnown, isFinal := rv.findImage(ctx, st.Name, query, c.PullPolicy, lookups)
+		if !isFinal && c.PullPolicy != manifest.PullNever {
+			found.unresolved = append(found.unresolved, query)
+		}
+		if !isKnown {
+			found.failures[c.Image] = cmp.Or(info.failure, found.failures[c.Image], "the leader has not found it yet")
+			continue
+		}
+		if _, hasOther := found.users[c.Image]; !hasOther || isRoot(info.user) { // one tag can have two digests
+			found.users[c.Image] = info.user
+		}
+		if info.digest == "" {
+			continue
+		}
+		found.digests[c] = info.digest
+		found.usersByDigest[info.digest+c.Platform] = info.user
+		if choice.PinKey != "" {
+			found.pins = append(found.pins, state.Set(choice.PinKey, state.Image{Ref: c.Image, Digest: info.digest}))
 		}
 	}
-	return users, failures, unresolved
+	maps.DeleteFunc(found.users, func(ref, user string) bool { return found.failures[ref] != "" && !isRoot(user) })
+	return found
+}
+
+// findImage returns what is known about one image. isFinal is false if a registry should be asked.
+func (rv *Reviewer) findImage(
+	ctx context.Context, stack string, q imageQuery, pullPolicy string, lookups map[string]imageInfo,
+) (info imageInfo, isKnown, isFinal bool) {
+	info, isAnswered := lookups[q.key()]
+	if isAnswered && info.failure == "" {
+		return info, true, true
+	}
+	digest := q.digest
+	if !isAnswered {
+		digest = cmp.Or(q.digest, q.replaces)
+	}
+	if user, ok := rv.knownUser(stack, digest+q.platform); ok {
+		return imageInfo{digest: digest, user: user}, true, q.digest != ""
+	}
+	img, err := rv.cfg.Images.Local(ctx, q.target(), q.platform)
+	if err != nil {
+		return info, false, false
+	}
+	// As on a node, an earlier pull of a tag counts only if its registry fails.
+	isImported := img.Imported && pullPolicy != manifest.PullAlways
+	return rv.remember(q, img), true, q.digest != "" || isImported || isAnswered
+}
+
+// knownUser returns the default user of an image that was read before. The key is as in [state.Stack.ImageUsers].
+func (rv *Reviewer) knownUser(stack, key string) (user string, isKnown bool) {
+	if cached, ok := rv.users.Load(key); ok {
+		return cached.(string), true
+	}
+	e, _ := rv.View().Stacks.Get(stack)
+	user, isKnown = e.Value.ImageUsers[key]
+	return user, isKnown
+}
+
+// remember caches the user of an image, which never changes for its digest.
+func (rv *Reviewer) remember(q imageQuery, img worker.Image) imageInfo {
+	info := imageInfo{digest: cmp.Or(q.digest, img.Digest), user: img.Config.User}
+	if info.digest != "" {
+		rv.users.Store(info.digest+q.platform, info.user)
+	}
+	return info
+}
+
+// isRoot reports whether the user of an image is root, by name, by number or by default.
+func isRoot(user string) bool {
+	name, _, _ := strings.Cut(strings.TrimSpace(user), ":")
+	return name == "root" || strings.Trim(name, "+-0") == ""
 }
 
 // lookUpImages queries registries for the metadata that policy needs before an image is pulled.
 // Results are reused for unchanged, allowed stacks; a denied image may be fixed under the same tag.
 // It must not run in the decision loop.
-func (rv *Reviewer) lookUpImages(ctx context.Context, engine *policy.Engine, in, before *revision) {
+func (rv *Reviewer) lookUpImages(ctx context.Context, engine *policy.Engine, in, before *revision) error {
 	in.images, in.lookedUpAt = map[string]map[string]imageInfo{}, rv.cfg.Now()
+	specs, err := rv.imageReaders(ctx, engine, in)
+	if err != nil {
+		return err
+	}
 	stacks := map[imageQuery][]string{} // stacks that need each lookup
-	for i := range in.loaded.Bundle.Stacks {
-		st := &in.loaded.Bundle.Stacks[i]
-		if !engine.ReadsImages(st) {
-			continue
+	for _, st := range specs {
+		if in.images[st.Name] == nil {
+			in.images[st.Name] = map[string]imageInfo{}
 		}
-		in.images[st.Name] = map[string]imageInfo{}
 		if in.hasSameSpec(before, st.Name) && !before.reviews[st.Name].Deny {
 			maps.Copy(in.images[st.Name], before.images[st.Name])
 		}
-		_, _, unresolved := rv.imageUsers(ctx, engine, st, in.images[st.Name])
-		for _, query := range unresolved {
+		for _, query := range rv.findImages(ctx, rv.View(), engine, st, in.images[st.Name]).unresolved {
 			stacks[query] = append(stacks[query], st.Name)
 		}
 	}
+	rv.lookUp(ctx, in.loaded.Bundle.Source, stacks, in.images)
+	return nil
+}
+
+// imageReaders returns the stacks of a revision whose images policy reads, as they would be stored. Each follows its
+// applied release, which needs a verdict too.
+func (rv *Reviewer) imageReaders(ctx context.Context, engine *policy.Engine, in *revision) (specs []*manifest.Stack, _ error) {
+	v, b := rv.View(), in.loaded.Bundle
+	if !slices.ContainsFunc(b.Stacks, func(st manifest.Stack) bool { return engine.ReadsImages(&st) }) {
+		return nil, nil
+	}
+	sealed, err := rv.cfg.Secrets.PreviewBundle(ctx, v, b)
+	if err != nil {
+		return nil, err
+	}
+	for _, st := range reconcile.CarryOver(v, sealed, v.Readable(rv.cfg.ID)).Stacks {
+		if !engine.ReadsImages(&st) {
+			continue
+		}
+		if e, _ := v.Stacks.Get(st.Name); e.Value.Source == b.Source {
+			specs = append(specs, new(AppliedSpec(v, e.Value)))
+		}
+		specs = append(specs, &st)
+	}
+	return specs, nil
+}
+
+// lookUp asks the registries, and adds each result to those of the stacks that need it.
+func (rv *Reviewer) lookUp(ctx context.Context, source string, stacks map[imageQuery][]string, results map[string]map[string]imageInfo) {
 	var mu sync.Mutex
 	forEachLookup(ctx, stacks, func(ctx context.Context, query imageQuery, names []string) {
-		img, err := rv.cfg.Images.Describe(in.pullAs(ctx, names[0]), query.target(), query.platform)
-		d := imageInfo{digest: img.Digest, user: img.Config.User}
-		switch {
-		case err != nil && ctx.Err() != nil:
+		ctx = worker.PullAs(ctx, team.Scope{Source: source, Stack: names[0]})
+		var d imageInfo
+		switch img, err := rv.cfg.Images.Describe(ctx, query.target(), query.platform); {
+		case err == nil:
+			d = rv.remember(query, img)
+		case ctx.Err() != nil:
 			d.failure = fmt.Sprintf("look up image %s: the registry did not respond within %s", query.ref,
 				lookupTimeout)
-		case err != nil:
+		default:
 			d.failure = err.Error()
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		for _, name := range names {
-			in.images[name][query.ref] = d
+			results[name][query.key()] = d
 		}
 	})
+}
+
+// lookUpForStack is lookUp for one stack.
+func (rv *Reviewer) lookUpForStack(ctx context.Context, stack string, queries []imageQuery) map[string]imageInfo {
+	stacks, results := map[imageQuery][]string{}, map[string]map[string]imageInfo{stack: {}}
+	for _, query := range queries {
+		stacks[query] = []string{stack}
+	}
+	rv.lookUp(ctx, team.ScopeOfStack(rv.View(), stack).Source, stacks, results)
+	return results[stack]
 }
 
 // forEachLookup runs lookups with limited concurrency and a shared deadline.
@@ -206,25 +316,14 @@ func (rv *Reviewer) lookUpPlatforms(ctx context.Context, in, before *revision) {
 
 // pinReviewedImages pins the digests that policy reviewed, so that moving a tag cannot bypass the
 // review.
-func pinReviewedImages(v *state.View, in reconcile.Intake, images map[string]map[string]imageInfo) []state.Item {
-	var items []state.Item
-	for i := range in.Bundle.Stacks {
-		st := &in.Bundle.Stacks[i]
-		if len(images[st.Name]) == 0 || in.Unchanged[st.Name] || in.Reviews[st.Name].Deny {
+func (rv *Reviewer) pinReviewedImages(ctx context.Context, v *state.View, input reconcile.Intake, in *revision) (items []state.Item) {
+	for i := range input.Bundle.Stacks {
+		st := &input.Bundle.Stacks[i]
+		if _, isRead := in.users[st.Name]; !isRead || input.Unchanged[st.Name] || input.Reviews[st.Name].Deny {
 			continue
 		}
-		for k := range st.Services {
-			svc := &st.Services[k]
-			for _, c := range svc.Containers {
-				d, answered := images[st.Name][c.Image]
-				if !answered || d.failure != "" || c.User != "" {
-					continue
-				}
-				key := manifest.Hash(svc) + "/" + c.Name
-				if _, known := v.Images.Get(key); !known {
-					items = append(items, state.Item{state.Put(key, 0, state.Image{Ref: c.Image, Digest: d.digest})})
-				}
-			}
+		if pins := rv.findImages(ctx, v, rv.engine.Load(), st, in.images[st.Name]).pins; len(pins) > 0 {
+			items = append(items, pins)
 		}
 	}
 	return items

@@ -14,7 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// fakeImages has the image here:1 locally and records registry lookups.
+// fakeImages has the imported image here:1, and records registry lookups.
 type fakeImages struct {
 	worker.Images
 	mu      sync.Mutex
@@ -25,7 +25,7 @@ func (f *fakeImages) Local(_ context.Context, ref, _ string) (worker.Image, erro
 	if ref != "here:1" {
 		return worker.Image{}, worker.ErrNotFound
 	}
-	return worker.Image{Config: worker.ImageConfig{User: "1"}}, nil
+	return worker.Image{Imported: true, Config: worker.ImageConfig{User: "1"}}, nil
 }
 
 func (f *fakeImages) Describe(_ context.Context, ref, _ string) (worker.Image, error) {
@@ -51,7 +51,9 @@ func TestImagesThatAreNotLookedUp(t *testing.T) {
 		{Name: "a", Image: "never:1", PullPolicy: "never"}, {Name: "b", Image: "user:1", User: "7"}, {Name: "c", Image: "here:1"}, {Name: "d", Image: "far:1"},
 	}}
 	in := &revision{loaded: &Loaded{Bundle: &manifest.Bundle{Stacks: []manifest.Stack{{Name: "shop", Services: []manifest.Service{svc}}}}}}
-	n.lookUpImages(t.Context(), engine, in, nil)
+	if err := n.lookUpImages(t.Context(), engine, in, nil); err != nil {
+		t.Fatal(err)
+	}
 	if got := strings.Join(far.lookups, " "); got != "far:1" {
 		t.Errorf("asked for %q", got)
 	}

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -68,8 +67,7 @@ func (in *revision) hasSameSpec(before *revision, name string) bool {
 
 // canReuseVerdict reports whether the previous revision's verdict still holds for a stack.
 func (in *revision) canReuseVerdict(before *revision, name string) bool {
-	if !in.hasSameSpec(before, name) || before.policy != in.policy ||
-		!maps.Equal(before.images[name], in.images[name]) {
+	if !in.hasSameSpec(before, name) || before.policy != in.policy || before.users[name] != in.users[name] {
 		return false
 	}
 	r, known := before.reviews[name]

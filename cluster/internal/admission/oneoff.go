@@ -24,22 +24,32 @@ func (rv *Reviewer) LatestStack(s *state.Stack) *manifest.Stack {
 	return nil
 }
 
-// CheckOneOff returns an error of kind Denied if policy does not allow a stored version of a service to start.
-func (rv *Reviewer) CheckOneOff(ctx context.Context, s *state.Stack, version reconcile.OneOffVersion) error {
+// CheckOneOff returns an error of kind Denied if policy does not allow a stored version of a service to start. It gives
+// the version the digest that it has evaluated.
+func (rv *Reviewer) CheckOneOff(ctx context.Context, s *state.Stack, version *reconcile.OneOffVersion) error {
 	v := rv.View()
-	service := v.ServiceSpec(version.Spec)
+	service := *v.ServiceSpec(version.Spec)
 	spec, _ := v.Rendered(version.Release)
-	if declared := spec.Service(service.Name); declared != nil {
-		*declared = *service
-	} else {
-		spec.Services = append(spec.Services, *service)
-	}
+	setService(&spec, &service)
+	version.Digest = cmp.Or(version.Digest, version.DigestIn(v, s.Name), rv.digestOf(ctx, &spec, service.Name, rv.knownImages(s.Name)))
+	service.Containers = slices.Clone(service.Containers)
+	service.Main().NextDigest = version.Digest
+	setService(&spec, &service)
 	review, err := rv.reviewStart(ctx, spec, service.Name, rv.knownImages(s.Name))
 	if err != nil {
 		return err
 	}
 	isOfOther := func(p manifest.Problem) bool { return p.Service != "" && p.Service != service.Name }
 	return denialOf(review.Findings, slices.DeleteFunc(rv.teamChecker(v, s.Source, nil).CheckNames(&spec), isOfOther))
+}
+
+// digestOf returns the digest that policy evaluates for the main container of a service, or "".
+func (rv *Reviewer) digestOf(ctx context.Context, spec *manifest.Stack, service string, lookups map[string]imageInfo) string {
+	engine := rv.engine.Load()
+	if engine == nil {
+		return ""
+	}
+	return rv.findImages(ctx, rv.View(), engine, spec, lookups).digests[spec.Service(service).Main()]
 }
 
 func denialOf(findings ...[]manifest.Problem) error {
@@ -85,6 +95,7 @@ func (rv *Reviewer) RenderWithService(
 		return nil, err
 	}
 	rendered := &EarlierStack{Revision: rev, Stack: &b.Stacks[0], Platforms: in.platforms}
+	rendered.Digest = rv.digestOf(ctx, rendered.Stack, service, in.images[stack.Name])
 	return rendered, rv.cfg.Files.Replicate(ctx, slices.Collect(maps.Keys(loaded.Bundle.Blobs)))
 }
 

@@ -25,7 +25,8 @@ type revision struct {
 	stacks  map[string]*hardenedStack
 	engine  *policy.Engine // compiled policy, for a valid revision of a policy source
 
-	images     map[string]map[string]imageInfo // registry results by stack and image reference
+	images     map[string]map[string]imageInfo // registry results by stack and query
+	users      map[string]string               // by stack, the hash of what policy has seen of its images
 	lookedUpAt time.Time
 	unresolved bool // a review, or a lookup that it needs, has failed
 
@@ -207,6 +208,15 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 	if in == nil {
 		return nil
 	}
+	if len(in.users) > 0 { // a refresh or a rollback may have changed the digests that would start
+		updated := *in
+		if err := p.evaluateStacks(ctx, &updated, in); err != nil {
+			return err
+		}
+		in = &updated
+		p.revisions[source] = in
+		p.appliedIndex = 0 // the lookups were also for the applied releases
+	}
 	p.latest.Store(source, in)
 	bundle, err := p.cfg.Secrets.SealBundle(ctx, p.Leader, source, in.loaded.Bundle)
 	if err != nil {
@@ -253,7 +263,7 @@ func (p *Pipeline) accept(ctx context.Context, source string, relation reconcile
 			}
 			return p.activateIfAccepted(ctx, source, in)
 		}
-		plan.Items = append(pinReviewedImages(view, input, in.images), plan.Items...)
+		plan.Items = append(p.pinReviewedImages(ctx, view, input, in), plan.Items...)
 		if err := p.ProposePlan(ctx, &plan, view); err != nil {
 			return err
 		}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -115,43 +114,6 @@ func PolicyItems(steps []reconcile.Step, stack string) []policy.Item {
 		}
 	}
 	return items
-}
-
-// CheckOperation evaluates what an operation would do to a stack, which then runs spec. A denial is an error of kind
-// Denied.
-func (rv *Reviewer) CheckOperation(ctx context.Context, spec manifest.Stack, items []policy.Item) error {
-	if len(items) == 0 {
-		return nil
-	}
-	engine, err := rv.activePolicy()
-	if err != nil {
-		return api.Deniedf(ReasonNoPolicy, "%v", err)
-	}
-	v := rv.View()
-	e, _ := v.Stacks.Get(spec.Name)
-	stack := &e.Value
-	isWanted := stack.Applied != nil && stack.Applied.Release == stack.Wanted.Release && stack.Banned == nil
-	isReviewed := isWanted && stack.Wanted.Verdict.Policy == engine.Hash()
-	if isReviewed && !stack.Wanted.Verdict.Deny && !engine.JudgesPlans() {
-		return nil
-	}
-	r, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.PlanGate, Stack: spec, Items: items}, rv.knownImages(spec.Name))
-	if err != nil {
-		return err
-	}
-	for _, problem := range rv.teamChecker(v, stack.Source, nil).CheckNames(&spec) {
-		isStarted := func(i policy.Item) bool {
-			return i.Action != policy.ActionRemove && (problem.Service == "" || problem.Service == i.Service)
-		}
-		if slices.ContainsFunc(items, isStarted) {
-			r.Deny = true
-			r.Findings = append(r.Findings, problem)
-		}
-	}
-	if r.Deny {
-		return api.Deniedf(reconcile.ReasonPolicy, "denied by policy: %s", firstError(r))
-	}
-	return nil
 }
 
 // latestOf returns the revision that this node has admitted last for a source, or nil.

@@ -40,26 +40,27 @@ func (rv *Reviewer) ResolveImages(
 			results[i], errs[i] = info, err
 		}
 	})
-	resolved, images := slices.Clone(refs), map[string]imageInfo{}
+	resolved := slices.Clone(refs)
 	for i, ref := range refs {
 		if errs[i] != nil {
 			return nil, api.Conflictf("%s/%s: cannot resolve image %s: %v", stack.Name, ref.Service, ref.Image, errs[i])
 		}
-		resolved[i].Digest, images[ref.Image] = results[i].digest, results[i]
+		resolved[i].Digest = results[i].digest
 	}
 	if !needsUser {
 		return resolved, nil
 	}
 	// Policy sees the whole stack, including the images that are not being refreshed.
-	_, _, others := rv.imageUsers(ctx, engine, &stack, images)
-	lookupCtx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	for _, query := range others {
-		if img, err := rv.cfg.Images.Describe(lookupCtx, query.target(), query.platform); err == nil {
-			images[query.ref] = imageInfo{digest: img.Digest, user: img.Config.User}
-		}
+	others := rv.findImages(ctx, rv.View(), engine, &stack, nil).unresolved
+	others = slices.DeleteFunc(others, func(q imageQuery) bool {
+		return slices.ContainsFunc(refs, func(ref reconcile.ImageRef) bool { return ref.Image == q.ref })
+	})
+	images := rv.findImages(ctx, rv.View(), engine, &stack, rv.lookUpForStack(ctx, stack.Name, others))
+	for i, ref := range refs {
+		images.users[ref.Image] = results[i].user
+		rv.users.Store(results[i].digest+ref.Platform, results[i].user)
 	}
-	review, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: stack}, images)
+	review, err := rv.evaluateWith(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: stack}, images)
 	if err != nil {
 		return nil, err
 	}

@@ -75,7 +75,7 @@ func (p *Pipeline) reviewAll(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return p.reviewRollbacks(ctx, control.Keys(p.View().Stacks))
+	return p.reviewApplied(ctx, control.Keys(p.View().Stacks))
 }
 
 // reviewStoredStacks reviews the stored releases of sources that were not fetched in this term,

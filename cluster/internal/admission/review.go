@@ -3,7 +3,6 @@ package admission
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -36,7 +35,9 @@ func (rv *Reviewer) reviewHardened(ctx context.Context, in, before *revision) er
 		return err
 	}
 	rv.proveImageAccess(ctx, in)
-	rv.lookUpImages(ctx, engine, in, before)
+	if err := rv.lookUpImages(ctx, engine, in, before); err != nil {
+		return err
+	}
 	rv.lookUpPlatforms(ctx, in, before)
 	return rv.evaluateStacks(ctx, in, before)
 }
@@ -50,23 +51,33 @@ func (rv *Reviewer) evaluateStacks(ctx context.Context, in, before *revision) er
 	notices := in.narrowPorts(engine)
 	in.resolveDockerSockets(engine)
 	in.reviews, in.policy, in.unresolved = make(map[string]reconcile.Review, len(in.stacks)), engine.Hash(), false
+	specs, err := rv.imageReaders(ctx, engine, in)
+	if err != nil {
+		return err
+	}
+	images := map[string]stackImages{}
+	in.users = map[string]string{}
+	for _, st := range specs { // the last one of a stack is that of the revision
+		found := rv.findImages(ctx, rv.View(), engine, st, in.images[st.Name])
+		images[st.Name] = found
+		in.users[st.Name] = manifest.Hash([]any{found.users, found.failures})
+		in.unresolved = in.unresolved || len(found.unresolved) > 0
+	}
 	for i := range in.loaded.Bundle.Stacks {
 		st := &in.loaded.Bundle.Stacks[i]
 		if in.canReuseVerdict(before, st.Name) && len(notices[st.Name]) == 0 {
 			in.reviews[st.Name] = before.reviews[st.Name]
 			continue
 		}
-		images := in.images[st.Name]
 		source := in.loaded.Bundle.Source
 		input := policy.Input{Gate: policy.RevisionGate, Stack: *st, Source: source, Sets: enforcedSets(source)}
-		review, err := rv.evaluate(ctx, engine, input, images)
+		review, err := rv.evaluateWith(ctx, engine, input, images[st.Name])
 		if err != nil {
 			return err
 		}
 		review.Findings = append(review.Findings, notices[st.Name]...)
 		in.reviews[st.Name] = review
-		_, _, unresolved := rv.imageUsers(ctx, engine, st, images)
-		in.unresolved = in.unresolved || len(unresolved) > 0 || slices.ContainsFunc(review.Findings, isPolicyError)
+		in.unresolved = in.unresolved || slices.ContainsFunc(review.Findings, isPolicyError)
 	}
 	return nil
 }
@@ -79,7 +90,14 @@ func isPolicyError(p manifest.Problem) bool { return p.Rule == RulePolicyError }
 // evaluate runs the policy once. A rule that fails counts as a denial; the only error is the
 // context's.
 func (rv *Reviewer) evaluate(
-	ctx context.Context, engine *policy.Engine, in policy.Input, images map[string]imageInfo,
+	ctx context.Context, engine *policy.Engine, in policy.Input, lookups map[string]imageInfo,
+) (reconcile.Review, error) {
+	return rv.evaluateWith(ctx, engine, in, rv.findImages(ctx, rv.View(), engine, &in.Stack, lookups))
+}
+
+// evaluateWith is evaluate for images that are already found.
+func (rv *Reviewer) evaluateWith(
+	ctx context.Context, engine *policy.Engine, in policy.Input, images stackImages,
 ) (reconcile.Review, error) {
 	in.Now, in.Grantee = rv.cfg.Now(), granteeOf(rv.View(), in.Stack.Name)
 	in.Source = cmp.Or(team.Of(in.Source), team.ScopeOfStack(rv.View(), in.Stack.Name).Source)
@@ -94,7 +112,7 @@ func (rv *Reviewer) evaluate(
 		}
 		return reconcile.Rendered(v, e.Value.Applied.Release)
 	}
-	in.ImageUsers, in.ImageTroubles, _ = rv.imageUsers(ctx, engine, &in.Stack, images)
+	in.ImageUsers, in.ImageTroubles = images.users, images.failures
 	verdict, err := engine.Review(ctx, in)
 	if ctx.Err() != nil {
 		return reconcile.Review{}, ctx.Err()
@@ -115,23 +133,6 @@ func (rv *Reviewer) evaluate(
 		})
 	}
 	return r, nil
-}
-
-// DenialOf returns why the active policy denies a previously accepted stack, or nil if it may run.
-// The only error is the context's.
-func (rv *Reviewer) DenialOf(ctx context.Context, spec manifest.Stack, what string) (*state.Reason, error) {
-	engine, err := rv.activePolicy()
-	if err != nil {
-		return &state.Reason{ID: ReasonNoPolicy, Message: err.Error()}, nil
-	}
-	r, err := rv.evaluate(ctx, engine, policy.Input{Gate: policy.RevisionGate, Stack: spec}, rv.knownImages(spec.Name))
-	if err != nil || !r.Deny {
-		return nil, err
-	}
-	return &state.Reason{
-		ID:      reconcile.ReasonPolicy,
-		Message: fmt.Sprintf("current policy denies %s: %s", what, firstError(r)),
-	}, nil
 }
 
 func firstError(r reconcile.Review) string {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/worker"
@@ -84,16 +83,6 @@ func (rv *Reviewer) reviewTeam(v *state.View, input reconcile.Intake, in *revisi
 		deny(stack, problems)
 	}
 	return input.Reviews
-}
-
-// CheckRollback returns an error of kind Denied if a source may no longer use what an earlier release of a stack does.
-func (rv *Reviewer) CheckRollback(source string, spec *manifest.Stack) error {
-	checker := rv.teamChecker(rv.View(), source, nil)
-	problems := append(checker.CheckNames(spec), checker.CheckQuota([]*manifest.Stack{spec}, nil)[spec.Name]...)
-	if len(problems) == 0 {
-		return nil
-	}
-	return api.Deniedf(problems[0].Rule, "cannot roll back %s: %s", spec.Name, problems[0].Message)
 }
 
 // publishTeams keeps [team.Published] equal to the active policy.

@@ -37,7 +37,7 @@ func (s Stack) HoldReason(svc *state.Service, target *manifest.Service) state.Re
 	if s.AwaitsSnapshot {
 		return deployment.SnapshotAwaited
 	}
-	stalled := deployment.PolicyDenial(s.Stack)
+	stalled := deployment.DenialOfRollout(s.Stack, svc)
 	for _, dep := range target.DependsOn {
 		why := s.check(svc, target.Name, dep)
 		if why.ID != "" && s.skipsForWithdrawal(svc, target.Name, dep) {

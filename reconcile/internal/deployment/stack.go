@@ -106,13 +106,32 @@ func SuspendedInGit(w state.Wanted) bool {
 }
 
 // PolicyDenial returns why policy now denies the applied release, after a policy change or an
-// expired exemption. Running services are still healed, but the rest does not start.
+// expired exemption. Running services are still healed, but the rest does not start. The automatic rollback of a
+// stack is never denied.
 func PolicyDenial(s *state.Stack) state.Reason {
-	w := &s.Wanted
-	if isDenied := w.Decision == state.DecisionBlocked && w.Verdict.Deny; isDenied && w.Release == s.Applied.Release {
-		return w.Reasons[0]
+	switch {
+	case WentBack(*s):
+	case IsDeniedAsWanted(s):
+		return s.Wanted.Reasons[0]
+	case s.Denial != nil:
+		return *s.Denial
 	}
 	return state.Reason{}
+}
+
+// IsDeniedAsWanted reports whether policy denies what Git wants, and that is the applied release.
+func IsDeniedAsWanted(s *state.Stack) bool {
+	w := &s.Wanted
+	return w.Decision == state.DecisionBlocked && w.Verdict.Deny && s.Applied != nil && w.Release == s.Applied.Release
+}
+
+// DenialOfRollout is [PolicyDenial] for a service. A return to its stable spec is never denied, and a restart with that
+// spec has passed policy when it was requested.
+func DenialOfRollout(s *state.Stack, svc *state.Service) state.Reason {
+	if svc.Target != "" && svc.Target == svc.Stable {
+		return state.Reason{}
+	}
+	return PolicyDenial(s)
 }
 
 // IsFailureHook reports whether a service is the onFailure hook, whose result does not affect the outcome.

@@ -65,6 +65,9 @@ func Begin(s *state.Stack, to state.Applied, trigger state.Trigger, now time.Tim
 	if s.Applied != nil && isSeparateDeployment(s.Outcome, next) {
 		archiveOutcome(s, next)
 	}
+	if s.Applied != nil && s.Applied.Release != to.Release {
+		s.Denial = nil
+	}
 	s.Applied = &to
 	s.Outcome = next
 	s.Back = nil

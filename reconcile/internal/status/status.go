@@ -209,7 +209,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 		Node:             v.ListedNode(s),
 		AbsentNode:       absentNode(v, s),
 		Suspended:        s.Suspended != nil || deployment.SuspendedInGit(s.Wanted),
-		DeniedAsDeployed: s.Applied != nil && deployment.PolicyDenial(s).ID != "",
+		DeniedAsDeployed: deployment.IsDeniedAsWanted(s),
 	}
 	st.ChangedAt = s.Wanted.Revision.Commit
 	if latest.Kind == state.RolledBack {

@@ -1,0 +1,63 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file checks a rollback with data before it stops anything. Its release is applied only after the restore.
+
+// holdsOfRestoredData are about a service that would lose sight of its data, which a restore replaces anyway.
+var holdsOfRestoredData = []string{"data.starts-empty", "data.hidden", "data.replaced", "data.moved"}
+
+// checkDataRollback applies policy and, unless the operation is forced, the holds that the restore does not settle.
+func (n *Node) checkDataRollback(ctx context.Context, op api.Operation) error {
+	v := n.View()
+	restore, _, err := workflow.PlanRollback(v, op.Stack, op.Revision)
+	if err != nil {
+		return err
+	}
+	e, _ := v.Stacks.Get(op.Stack)
+	next, to := e.Value, *restore.Rollback
+	if err := n.reviewer.CheckRollbackImages(ctx, v, &next, to); err != nil {
+		return err
+	}
+	item := reconcile.RollBackStack(v, &next, to, "", n.now().Log)
+	if _, err := n.passGate(ctx, op, []state.Item{append(item, state.Set(op.Stack, next))}); err != nil || op.Force {
+		return err
+	}
+	var restored []string
+	for _, part := range restore.Parts {
+		restored = append(restored, part.Service)
+	}
+	return refuseForHolds(op.Stack, to, n.findHoldsDespiteRestore(v, &e.Value, to, restored))
+}
+
+// findHoldsDespiteRestore returns the holds of a rollback in which the data of some services goes back too.
+// Those about data count only if the other services alone would cause them.
+func (n *Node) findHoldsDespiteRestore(v *state.View, s *state.Stack, to state.Applied, restored []string) []state.Reason {
+	isRestored := func(spec manifest.Service) bool { return slices.Contains(restored, spec.Name) }
+	earlier, _ := reconcile.Rendered(v, to.Release)
+	others := earlier
+	others.Services = slices.DeleteFunc(slices.Clone(earlier.Services), isRestored)
+	for _, spec := range admission.AppliedSpec(v, *s).Services {
+		if isRestored(spec) {
+			others.Services = append(others.Services, spec)
+		}
+	}
+	isOfData := func(why state.Reason) bool { return slices.Contains(holdsOfRestoredData, why.ID) }
+	holds := slices.DeleteFunc(n.findRollbackHolds(v, &earlier), isOfData)
+	for _, why := range n.findRollbackHolds(v, &others) {
+		if isOfData(why) {
+			holds = append(holds, why)
+		}
+	}
+	return holds
+}

@@ -1,0 +1,21 @@
+package reconcile
+
+import (
+	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file has what the policy gate needs to know about a state.
+
+// Starts returns the steps that an operation causes in a stack, and whether the applied release begins to roll out.
+func Starts(before, after *state.View, stack string) (steps []Step, deploys bool) {
+	return forecast.Starts(before, after, stack)
+}
+
+// ImageChoice is the image of a container whose default user matters to policy.
+type ImageChoice = images.Choice
+
+// ChooseImages returns the digests with which the containers of a stack would start.
+func ChooseImages(v *state.View, stack *manifest.Stack) []ImageChoice { return images.Choose(v, stack) }
