@@ -118,7 +118,7 @@ func describeUndoneChange(v *state.View, s *state.Stack, to state.Applied, hasCu
 	trigger := s.Outcome.Trigger
 	switch {
 	case trigger.IsValue() && !hasCurrentValues:
-		return "; this also undoes " + trigger.String()
+		return describeUndoneValue(v, s, to)
 	case trigger.Digests != "":
 		text = "; this also undoes " + trigger.String()
 	case trigger.Kind == state.TriggerImage:

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -13,7 +14,7 @@ import (
 )
 
 // This file decides which stored values a rollback gets. Undoing the last deployment restores its predecessor whole.
-// Any earlier commit gets the current values, because a password that was rotated since no longer works.
+// A commit that the user names gets the current values, because a password that was rotated since no longer works.
 
 // renderRollback renders the target of a rollback. It returns nil if the release in the stack's history applies.
 func (n *Node) renderRollback(
@@ -27,7 +28,8 @@ func (n *Node) renderRollback(
 		return n.reviewer.RenderEarlier(ctx, s, op.Revision)
 	}
 	previous, _ := reconcile.RollbackTarget(v, *s, "")
-	if op.Force || target.Release == previous.Release || !haveValuesChanged(v, s, target) {
+	undoesFailedValue := target.Release == previous.Release && failedValue(s) != ""
+	if op.Force || undoesFailedValue || !haveValuesChanged(v, s, target) {
 		return nil, nil
 	}
 	rendered, err := n.renderWithWorkingValues(ctx, v, s, target.Revision.Commit)
@@ -42,8 +44,8 @@ func (n *Node) renderRollback(
 func (n *Node) renderWithWorkingValues(
 	ctx context.Context, v *state.View, s *state.Stack, commit string,
 ) (*admission.EarlierStack, error) {
-	if all := api.DeploymentsOf(*s); all[0].Trigger.IsValue() && all[0].Kind != state.Deployed {
-		return nil, errors.New(all[0].Change() + " is not deployed")
+	if value := failedValue(s); value != "" {
+		return nil, errors.New(value + " is not deployed")
 	}
 	rendered, err := n.reviewer.RenderEarlier(ctx, s, commit)
 	if err != nil {
@@ -53,13 +55,35 @@ func (n *Node) renderWithWorkingValues(
 	return rendered, err
 }
 
-// haveValuesChanged reports whether a stored value was deployed after an entry of the history, alone or with a commit.
+// failedValue names the new value of a stack's latest deployment if that is not Deployed, or returns "".
+func failedValue(s *state.Stack) string {
+	if all := api.DeploymentsOf(*s); all[0].Trigger.IsValue() && all[0].Kind != state.Deployed {
+		return all[0].Change()
+	}
+	return ""
+}
+
+// describeUndoneValue returns the end of the message of a rollback that undoes the deployment of a value.
+func describeUndoneValue(v *state.View, s *state.Stack, to state.Applied) string {
+	if to.Revision != s.Applied.Revision {
+		return "; this also undoes " + s.Outcome.Trigger.String()
+	}
+	text := "; this undoes only " + s.Outcome.Trigger.String()
+	for _, o := range s.History {
+		if o.Revision != to.Revision && v.Releases.Has(o.WorkingRelease()) {
+			return text + fmt.Sprintf("; to undo %s instead, run `gitopsctl rollback %s %.8s`", to.Revision, s.Name, o.Revision.Commit)
+		}
+	}
+	return text
+}
+
+// haveValuesChanged reports whether a value was stored or deployed after an entry of the history.
 func haveValuesChanged(v *state.View, s *state.Stack, since state.Outcome) bool {
 	isNewValue := func(o state.Outcome) bool {
 		return o.Trigger.IsValue() && o.Kind == state.Deployed && o.Started.After(since.Started)
 	}
 	earlier, _ := reconcile.Rendered(v, since.Release)
-	hasNewSecrets := len(replacedSecrets(&earlier, new(admission.AppliedSpec(v, *s)))) > 0
+	hasNewSecrets := reconcile.HasOldValues(v, s, &earlier)
 	return isNewValue(s.Outcome) || slices.ContainsFunc(s.History, isNewValue) || hasNewSecrets
 }
 

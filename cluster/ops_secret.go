@@ -21,6 +21,9 @@ func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, err
 	if e, ok := n.View().Secrets.Get(name); ok && e.Value.Stack != "" {
 		return api.Result{}, api.Conflictf("secret %s is defined by stack %s; change it in Git", name, e.Value.Stack)
 	}
+	if op.Canary && n.View().Format < state.ValuesFormat {
+		return api.Result{}, api.Conflictf("an older gitopsd in the cluster does not support --canary for a secret; upgrade all nodes")
+	}
 	ref, err := n.secrets.Ref(ctx, name, op.Secret.Value)
 	if err != nil {
 		return api.Result{}, err
@@ -36,12 +39,13 @@ func (n *Node) setSecret(ctx context.Context, op api.Operation) (api.Result, err
 	}
 	event := n.auditEvent(op, manifest.Revision{}, message)
 	write := secrets.Write{
-		Name:    name,
-		Value:   op.Secret.Value,
-		Ref:     ref,
-		Actor:   op.Actor,
-		Request: "op/" + op.ID,
-		Event:   &event,
+		Name:     name,
+		Value:    op.Secret.Value,
+		Ref:      ref,
+		Actor:    op.Actor,
+		Request:  "op/" + op.ID,
+		Event:    &event,
+		IsCanary: op.Canary,
 	}
 	if err := n.secrets.Put(ctx, write); err != nil {
 		return api.Result{}, err
@@ -95,24 +99,28 @@ func lastDeployedValue(v *state.View, name string) (value state.Secret, found bo
 	return value, found
 }
 
-// describeKeptValues names the stacks that keep the previous value of a secret, as a suffix.
+// maxKeptValues bounds the services that the result of `secret set` names.
+const maxKeptValues = 5
+
+// describeKeptValues names the tasks that keep the previous value of a secret, as a suffix.
 func describeKeptValues(v *state.View, secret string) string {
-	var names []string
+	var kept []string
+	isSecret := func(s manifest.Secret) bool { return s.Name == secret }
 	for name, e := range v.Stacks.All() {
-		isPending := slices.ContainsFunc(e.Value.Wanted.Problems, func(p manifest.Problem) bool {
-			return p.Rule == manifest.RuleSecretPending
-		})
-		isBlocked := e.Value.Applied != nil && e.Value.Wanted.Decision != state.DecisionAccepted
-		if (isPending || isBlocked) && slices.ContainsFunc(v.AppliedRelease(&e.Value).Stack.Secrets, func(s manifest.Secret) bool {
-			return s.Name == secret
-		}) {
-			names = append(names, name)
+		if e.Value.Applied == nil || !slices.ContainsFunc(v.AppliedRelease(&e.Value).Stack.Secrets, isSecret) {
+			continue
+		}
+		status, _ := reconcile.StatusOf(v, name)
+		for _, p := range status.Problems {
+			if p.Rule == manifest.RuleSecretPending && strings.Contains(p.Message, " of "+secret+" ") {
+				kept = append(kept, "; "+p.Message)
+			}
 		}
 	}
-	if len(names) == 0 {
-		return ""
+	if len(kept) > maxKeptValues {
+		kept = append(kept[:maxKeptValues], "; `gitopsctl status` names more")
 	}
-	return "; these stacks do not follow Git and keep the previous value: " + state.ListSome(names)
+	return strings.Join(kept, "")
 }
 
 func (l *leader) removeSecret(ctx context.Context, op api.Operation) (api.Result, error) {

@@ -41,23 +41,23 @@ func (s *serviceRun) rotationRules(hash string) rollout.RotationRules {
 func (s *serviceRun) rotateCredentials(
 	svc *state.Service, target *manifest.Service, slots []rollout.Slot, moves []rollout.Move, item state.Item,
 ) state.Item {
-	if !s.v.HasCredentials() {
-		return item
-	}
-	isLeased := func(t rollout.Task) bool { return s.rotationRules(t.Spec).Needs.Newest > 0 }
-	if !slices.ContainsFunc(slots, func(slot rollout.Slot) bool { return slices.ContainsFunc(slot.Tasks, isLeased) }) {
+	if svc.FormerStable == "" && !s.mayRotate(slots) {
 		return item
 	}
 	r := rollout.Rotation{
 		Service: svc, Slots: slots, Rules: s.rotationRules, Rollout: moves, Changed: changedSlots(s.key, slots, item),
 		Spare: rollout.SpareOfPlaced(svc, target, slots), Now: s.now.Log,
+		MayGetValues: func(slot int) bool { return s.mayGetValues(svc, target, slot) },
 	}
 	if len(r.Changed) > 0 { // the next plan sees the remaining budget
 		r.Spare = min(r.Spare, 0)
 	}
 	out := r.Next()
 	s.plan.WakeAt(s.name, out.Wake)
-	svc.Unrotated = out.Problem
+	if s.endRotation(svc, &out) {
+		return item
+	}
+	svc.Unrotated = cmp.Or(svc.Unrotated, out.Problem)
 	// A successor without a place must not pause or fail the rollout, so its reason is kept apart.
 	apart := transition.WithoutRollout(*svc)
 	unplaced := s.unplacedSlots
@@ -72,12 +72,30 @@ func (s *serviceRun) rotateCredentials(
 		svc.Unrotated = cmp.Or(svc.Unrotated, plan.Reasonf(rollout.ReasonUnrotated,
 			"a task with new credentials cannot be placed: ").Quote(apart.Reason))
 	}
+	if svc.FormerStable != "" && svc.FailedStable == "" {
+		s.withholdSuccessors(svc, apart.Gen)
+	}
 	svc.Gen, s.unplacedSlots = apart.Gen, unplaced
-	svc.Watches = svc.Watches || apart.Watches || svc.Unrotated.ID != ""
+	svc.Watches = svc.Watches || apart.Watches || svc.Unrotated.ID != "" || svc.FormerStable != ""
 	if svc.Unrotated.ID != "" && s.unrotated.ID == "" {
 		s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.Revision, Reason: svc.Unrotated})
 	}
 	return item
+}
+
+// mayRotate reports whether a task has leased credentials, or is a successor that has yet to take over.
+func (s *serviceRun) mayRotate(slots []rollout.Slot) bool {
+	hasCredentials := s.v.HasCredentials()
+	for _, slot := range slots {
+		for i := range slot.Tasks {
+			t := &slot.Tasks[i]
+			isSuccessor := t.Why.ID == rollout.ReasonRotated && t.Done.IsZero()
+			if isSuccessor || hasCredentials && s.rotationRules(t.Spec).Needs.Newest > 0 {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // changedSlots returns the slots of a service in which an item writes a task.

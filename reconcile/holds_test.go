@@ -286,7 +286,9 @@ func TestSuspendedStackReportsAPendingSecret(t *testing.T) {
 		}
 		in.Bundle.Stacks[0].Secrets = []manifest.Secret{{Name: "db", Ref: ref, External: true}}
 		w.accept(in)
-		return w.view().Stacks.Ref("shop").Value.Wanted.Problems
+		run("settle", "")
+		status, _ := reconcile.StatusOf(w.view(), "shop")
+		return status.Problems
 	}
 	commit("old")
 	run("suspend shop", "")

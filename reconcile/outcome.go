@@ -140,7 +140,7 @@ func (s *stackRun) updateOutcome(routes *answers.Result) {
 		return
 	}
 	o := &s.next.Outcome
-	services := s.withRefreshes(s.collectResults())
+	services := s.withRotations(s.withRefreshes(s.collectResults()))
 	if services.pending {
 		if s.hasResumed() {
 			deployment.Transition(o, deployment.Result{}, s.now.Log)

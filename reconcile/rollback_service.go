@@ -139,9 +139,6 @@ func (s *serviceRun) rollback(svc *state.Service) {
 	if !svc.Along && state.UndoOf(s.v, s.key, svc).SetAside == "" {
 		svc.Reason.Message += migration.WarnOfChangedData(s.v, s.key, svc)
 	}
-	if rotations := findRotations(s.v.ServiceSpec(svc.FormerStable), s.v.ServiceSpec(svc.Stable)); len(rotations) > 0 {
-		svc.Reason.Message += "; it had just got a new value of " + state.ListSome(state.Keys(rotations)) + ", and returns to the former one"
-	}
 	svc.Reason.Cause.Keep = deployment.AdviseKeeping(s.v, &s.release.Stack, svc.Reason, manifest.ActionContinue)
 	why := svc.Reason
 	if s.release.Stack.RollbackStack && s.next.Back == nil {

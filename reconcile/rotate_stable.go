@@ -5,92 +5,240 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file gives secrets that change during the steps of an update to the stable version too, so that neither the
-// tasks which the steps hold back nor a rollback are left with a value that no longer works.
+// This file gives the new secrets of a release to the old tasks that its update leaves waiting. Their spec is stored
+// again with those secrets, and a [rollout.Rotation] replaces them, whatever the update waits for.
 
-// rotateStableSpec stores the stable spec of a service again with the new secrets. It reports whether it did, which
-// leaves the tasks to the next plan.
-func (s *serviceDraft) rotateStableSpec() bool {
-	svc := s.svc
-	before := &s.stored.Value
-	hasBegun := s.isKnown && svc.Target != before.Target
-	if !hasBegun || svc.SkipsSteps || !rollout.Canary(*svc, s.target) || s.v.Format < state.DigestsFormat {
-		return false
+// HasOldValues reports whether a version of a stack has a secret or sealed variable that a user has replaced since.
+func HasOldValues(v *state.View, s *state.Stack, version *manifest.Stack) bool {
+	isReplaced := func(secret manifest.Secret) bool {
+		current, isKnown := v.Secrets.Get(secret.Name)
+		return secret.External && isKnown && current.Value.Ref != secret.Ref
 	}
-	last := s.v.ServiceSpec(cmp.Or(before.Bad, before.Target))
-	if deployment.ChangeOf(last, s.target) != deployment.NewValues {
-		return false
-	}
-	hash, item := s.storeRotated(svc.Stable, s.rotationsOfStable(last, s.target))
-	if hash == svc.Stable {
-		return false
-	}
-	svc.FormerStable = cmp.Or(svc.FormerStable, svc.Stable)
-	svc.Stable = hash
-	if svc.FormerStable == hash { // the value was reverted
-		svc.FormerStable = ""
-	}
-	s.item = append(s.item, item...)
-	s.storeService()
-	s.plan.WakeAt(s.name, s.now.Log)
-	return true
+	isOutdated := func(spec manifest.Service) bool { return len(deployment.NewValuesOf(v, s, &spec, nil)) > 0 }
+	return slices.ContainsFunc(version.Secrets, isReplaced) || slices.ContainsFunc(version.Services, isOutdated)
 }
 
-// rotationsOfStable returns what the stable spec needs of the secrets that have changed from last to next. A stored value
-// replaces whichever one that spec has. A value in Git does not replace another that only the update has changed.
-func (s *serviceDraft) rotationsOfStable(last, next *manifest.Service) map[string]rotation {
+// rotateStableSpec stores the stable spec again with the new secrets, if its tasks are left waiting. Only a deployment
+// or a step of the rollout begins that, so an upgrade of gitopsd does not.
+func (s *serviceDraft) rotateStableSpec() {
+	svc := s.svc
 	before := &s.stored.Value
+	hasMoved := svc.Target != before.Target || svc.Step != before.Step
+	isPassedOver := svc.Target != s.want && deployment.IsOpen(&s.next)
+	isDue := (hasMoved || isPassedOver) && s.v.Format >= state.DigestsFormat && s.isLeftWaiting(svc, s.target)
+	if !isDue && svc.FailedStable == "" {
+		return
+	}
+	hash, item := s.storeRotated(svc.Stable, s.rotationsOfStable())
+	if hash == svc.FailedStable {
+		svc.Unrotated = cmp.Or(s.unrotated, svc.Unrotated)
+		return
+	}
+	hasReturned := svc.FormerStable == svc.FailedStable
+	svc.FailedStable = ""
+	if !isDue || hash == svc.Stable || s.isValueOnTrial() || !s.mayRunStable(svc, s.target, 1) {
+		return
+	}
+	if hasReturned || svc.FormerStable == hash {
+		svc.FormerStable = svc.Stable
+	}
+	setStable(svc, hash)
+	s.item = append(s.item, item...)
+	s.plan.WakeAt(s.name, s.now.Log)
+}
+
+// setStable replaces the stable spec with a variant of it.
+func setStable(svc *state.Service, hash string) {
+	if svc.Target == svc.Stable {
+		svc.Target = hash
+	}
+	svc.Stable = hash
+}
+
+// isLeftWaiting reports whether the update of a service will not replace its old tasks soon.
+func (s *serviceRun) isLeftWaiting(svc *state.Service, target *manifest.Service) bool {
+	isParked := func(name string) bool {
+		other := s.plannedService(name)
+		return name != s.service && (other.Halted != nil || s.isInSteps(other))
+	}
+	want := s.release.Services[s.service]
+	switch {
+	case svc.Stable == "" || target.Job() || s.isKept || svc.Step == state.StepRollback:
+		return false
+	case deployment.PolicyDenial(&s.next).ID != "":
+		return false
+	case s.isInSteps(svc) || svc.Step == state.StepPaused || svc.Bad == want:
+		return true
+	case svc.Target != want:
+		return s.turnOf(s.service) == turnNever || s.dataBlockers[s.service].ID != ""
+	}
+	return rollout.Waits(svc) && slices.ContainsFunc(lookup.WithDependencies(s.v, &s.release, s.service), isParked)
+}
+
+// isInSteps reports whether the steps of an update keep the stable version serving.
+func (s *stackRun) isInSteps(svc *state.Service) bool {
+	target := s.v.ServiceSpec(svc.Target)
+	return rollout.Canary(*svc, target) && !svc.SkipsSteps && !deployment.HasSwitched(svc, target)
+}
+
+// isValueOnTrial reports whether new values are all that can have stopped the update. They then go no further.
+func (s *serviceDraft) isValueOnTrial() bool {
+	hasOtherChange := func(from, to string) bool {
+		old := *s.v.ServiceSpec(from)
+		old.Release = s.v.ServiceSpec(to).Release // a hook runs again for each release
+		return deployment.ChangeOf(&old, s.v.ServiceSpec(to))&^deployment.NewValues != 0
+	}
+	if hasOtherChange(s.svc.Stable, s.want) {
+		return false
+	}
+	waitsForOthers := s.svc.Target != s.want || rollout.Waits(s.svc) || s.svc.Reason.ID == converge.ReasonDependedOn
+	if hasFailedItself := s.svc.Bad == s.want && !s.svc.Along; hasFailedItself || !waitsForOthers {
+		return true
+	}
+	stable := lookup.Release(s.v, s.next.Stable)
+	return !slices.ContainsFunc(s.names, func(name string) bool {
+		isUndone := slices.ContainsFunc(s.next.Undone, func(u state.Undone) bool { return u.Service == name })
+		mayHoldBack := !isUndone || s.isUndoneEarlier(s.service)
+		return mayHoldBack && hasOtherChange(stable.Services[name], s.release.Services[name])
+	})
+}
+
+// rotationsOfStable returns the values of the wanted spec that the stable one gets. A value from Git belongs to its
+// commit, unless the service has got nothing else since its last change.
+func (s *serviceDraft) rotationsOfStable() map[string]rotation {
+	before := &s.stored.Value
+	last := s.v.ServiceSpec(cmp.Or(before.Bad, before.Target))
+	next := s.v.ServiceSpec(s.want)
+	var lone map[string]rotation
+	if deployment.ChangeOf(last, next) == deployment.NewValues && cmp.Or(before.Bad, before.Target) != before.Stable {
+		lone = findRotations(last, next)
+	}
 	isSameCommit := s.next.Applied.Revision == cmp.Or(before.BadRevision, before.Revision)
-	rotations := findRotations(last, next)
-	sinceStable := findRotations(s.v.ServiceSpec(s.svc.Stable), next)
-	for _, name := range state.Keys(rotations) {
-		isExternal := func(secret manifest.Secret) bool { return secret.Name == name && secret.External }
-		if isSameCommit || s.next.Outcome.Trigger.IsValue() || slices.ContainsFunc(s.release.Stack.Secrets, isExternal) {
-			rotations[name] = sinceStable[name]
+	rotations := map[string]rotation{}
+	for _, value := range deployment.NewValuesOf(s.v, &s.next, s.v.ServiceSpec(s.svc.Stable), next) {
+		change, isLone := lone[value.Secret]
+		follows := value.IsStored || isLone && (isSameCommit || change.from == value.From)
+		if follows && value.Fits && !value.IsCanary {
+			rotations[value.Secret] = rotation{from: value.From, to: value.To}
 		}
 	}
 	return rotations
 }
 
-// rotateAbortedService gives new secrets only to the version that runs, if a user has aborted the one in Git. It reports
-// whether it did, which leaves the tasks to the next plan.
-func (s *serviceDraft) rotateAbortedService() bool {
-	svc := s.svc
-	isAborted := svc.Reason.ID == rollout.ReasonAborted || svc.BadReason.ID == rollout.ReasonAborted
-	if !isAborted || svc.Bad == s.want || svc.Step == state.StepRollback || s.v.Format < state.DigestsFormat {
+// hasOldValues reports whether a task has the stable version, but not the secrets that it is getting.
+func (s *serviceRun) hasOldValues(t *rollout.Task, svc *state.Service, target *manifest.Service) bool {
+	if svc.FormerStable == "" || t.Spec == svc.Stable || slices.Contains(svc.Aside, t.Spec) {
 		return false
 	}
-	at := slices.IndexFunc(s.next.Undone, func(u state.Undone) bool { return u.Service == s.service && u.Spec == svc.Bad })
-	aborted := s.v.ServiceSpec(svc.Bad)
-	next := s.v.ServiceSpec(s.want)
-	if at < 0 || next.Job() || deployment.ChangeOf(aborted, next) != deployment.NewValues {
+	spec := s.v.ServiceSpec(t.Spec)
+	hasNeverServed := t.Done.IsZero() && t.Why.ID != rollout.ReasonRotated
+	belongsToRollout := hasNeverServed && (t.Spec == svc.FailedStable || t.Gate.ID == converge.ReasonSuperseded)
+	isUpdated := deployment.ChangeOf(spec, target) == 0
+	return !belongsToRollout && !isUpdated && deployment.ChangeOf(spec, s.v.ServiceSpec(svc.Stable)) == deployment.NewValues
+}
+
+// hasCanaryWithOldValues reports whether a task of the new version in a canary lacks only new secrets.
+func (s *serviceDraft) hasCanaryWithOldValues() bool {
+	lacksValues := func(t rollout.Task) bool {
+		return t.Desired != state.DesiredStop && deployment.ChangeOf(s.v.ServiceSpec(t.Spec), s.target) == deployment.NewValues
+	}
+	hasNewVersion := deployment.ChangeOf(s.v.ServiceSpec(s.svc.Stable), s.target) != deployment.NewValues
+	return s.isInSteps(s.svc) && hasNewVersion &&
+		slices.ContainsFunc(s.slots, func(slot rollout.Slot) bool { return slices.ContainsFunc(slot.Tasks, lacksValues) })
+}
+
+// mayGetValues reports whether a slot gets its new secrets now. The services that it depends on come first.
+func (s *serviceRun) mayGetValues(svc *state.Service, target *manifest.Service, slot int) bool {
+	isChanging := func(name string) bool {
+		other := s.plannedService(name)
+		spec := s.v.ServiceSpec(other.Target)
+		isUpdating := deployment.IsRollingOut(other.Step) && other.Halted == nil && !spec.Job() &&
+			!rollout.Waits(other) && !rollout.Canary(*other, spec)
+		return name != s.service && (isUpdating || isRotating(other))
+	}
+	isUpdateNext := svc.Stable != svc.Target && !s.isLeftWaiting(svc, target)
+	if isUpdateNext || slices.ContainsFunc(lookup.WithDependencies(s.v, &s.release, s.service), isChanging) {
 		return false
 	}
-	if isOnlyValueAborted := deployment.ChangeOf(s.v.ServiceSpec(svc.Target), next)&^deployment.NewValues == 0; isOnlyValueAborted {
+	if svc.FailedStable == "" && !s.mayRunStable(svc, target, slot) {
+		svc.Unrotated = plan.Reasonf(rollout.ReasonUnrotated, "its old version is not started with the new secret, "+
+			"because the update may have changed its data").Advise("finish the update")
 		return false
 	}
-	hash, item := s.storeRotated(svc.Target, s.rotationsOfStable(aborted, next))
-	s.next.Undone = slices.Clone(s.next.Undone)
-	s.next.Undone[at].Spec = s.want
-	svc.Bad = s.want
-	if hash != svc.Target {
-		svc.Target = hash
-		svc.Stable = hash // as in a restart, a failure pauses it and the other tasks keep their value
-		transition.Begin(svc, s.now.Log)
+	return true
+}
+
+// isRotating reports whether the old tasks of a service are getting new secrets, and nothing has gone wrong.
+func isRotating(svc *state.Service) bool { return svc.FormerStable != "" && svc.Unrotated.ID == "" }
+
+// withholdSuccessors keeps traffic from the tasks up to a generation until they answer.
+func (s *serviceRun) withholdSuccessors(svc *state.Service, last int) {
+	if !deployment.IsOpen(&s.next) || !s.hasSites() || len(s.sites.Trials(&s.next, s.v.ServiceSpec(svc.Stable), "")) == 0 {
+		return
 	}
-	s.item = item
-	s.storeService()
+	for gen := svc.Gen + 1; gen <= last; gen++ {
+		svc.Withheld = append(slices.Clip(svc.Withheld), gen)
+	}
+}
+
+// endRotation keeps the new secrets once they work, and returns to the former ones if a task has failed. It reports
+// whether it has returned, which leaves the tasks to the next plan.
+func (s *serviceRun) endRotation(svc *state.Service, out *rollout.RotationOutput) bool {
+	if out.HasValues {
+		svc.FormerStable = ""
+	}
+	if out.Failure.ID == "" || svc.FailedStable != "" || s.v.Format < state.ValuesFormat {
+		return false
+	}
+	former := svc.FormerStable
+	var names []string
+	for _, value := range deployment.NewValuesOf(s.v, &s.next, s.v.ServiceSpec(former), s.v.ServiceSpec(svc.Stable)) {
+		names = append(names, value.Names...)
+	}
+	prefix := "the old version failed with a new value of " + state.ListSome(names) + ", and keeps the former one: "
+	svc.Unrotated = plan.PassOn(rollout.ReasonUnrotated, prefix, out.Failure).Advise("set another value, or finish the update")
+	svc.FailedStable = svc.Stable
+	svc.FormerStable = svc.Stable
+	isWholeUpdate := svc.Target == svc.Stable && svc.Target == s.release.Services[s.service]
+	target := svc.Target
+	setStable(svc, former)
+	if isWholeUpdate { // the values were its whole update, which must not be tried again
+		svc.Bad = target
+		svc.BadRevision = svc.Revision
+		svc.Reason = svc.Unrotated
+	} else if svc.Stable == svc.Target && deployment.HasFailed(svc) {
+		transition.Resume(svc, svc.BadReason, s.now.Log)
+	}
+	s.addStep(Step{Action: ActRefuse, Service: s.service, Revision: svc.StableRevision, Reason: svc.Unrotated})
 	s.plan.WakeAt(s.name, s.now.Log)
 	return true
+}
+
+// withRotations adds the services whose old tasks are getting new secrets to the results of the rollouts.
+func (s *stackRun) withRotations(r serviceResults) serviceResults {
+	for _, name := range s.names {
+		switch svc := s.plannedService(name); {
+		case svc.FormerStable == "" && svc.FailedStable == "", deployment.IsStopped(s.v, s.name, name):
+		case isRotating(svc):
+			return serviceResults{pending: true}
+		case deployment.IsOpen(&s.next) || s.next.Outcome.Reason.ID == rollout.ReasonUnrotated:
+			if r.stalled == nil && r.rolledBack == nil {
+				r.stalled = transition.Paused(plan.OfService(name, svc.Unrotated))
+			}
+		}
+	}
+	return r
 }
 
 // rotateStableRelease stores the stable release again with the secrets that have just proven to work in a stable spec.
@@ -99,10 +247,11 @@ func (s *serviceDraft) rotateAbortedService() bool {
 func (s *stackRun) rotateStableRelease() bool {
 	rotations := map[string]rotation{}
 	for _, name := range s.names {
-		former := lookup.Service(s.v, state.ServiceKey(s.name, name)).FormerStable
+		before := lookup.Service(s.v, state.ServiceKey(s.name, name))
+		former := before.FormerStable
 		svc := s.plannedService(name)
 		hasEnded := former != "" && svc.FormerStable == ""
-		if hasEnded && svc.Stable != svc.Target { // otherwise it has failed, or the update is complete
+		if hasEnded && svc.Stable == before.Stable && svc.FailedStable == "" { // otherwise it has failed, or the update is complete
 			maps.Copy(rotations, findRotations(s.v.ServiceSpec(former), s.v.ServiceSpec(svc.Stable)))
 		}
 	}
@@ -157,18 +306,28 @@ func findRotations(old, next *manifest.Service) map[string]rotation {
 	return all
 }
 
-// storeRotated returns the hash of a stored spec with new secrets, and the changes that store it with the same digests.
+// storeRotated returns the hash of a stored spec with new secrets, and the changes that store it.
 func (s *stackRun) storeRotated(original string, rotations map[string]rotation) (hash string, item state.Item) {
+	if len(rotations) == 0 {
+		return original, nil
+	}
+	return s.storeVariant(original, func(spec *manifest.Service) {
+		spec.Containers = slices.Clone(spec.Containers)
+		for i := range spec.Containers {
+			c := &spec.Containers[i]
+			c.Secrets = slices.Clone(c.Secrets)
+			for k, use := range c.Secrets {
+				c.Secrets[k].Ref = rotations[use.Secret].apply(use.Ref)
+			}
+		}
+	})
+}
+
+// storeVariant returns the hash of a stored spec after an edit, and the changes that store it with the same digests.
+func (s *stackRun) storeVariant(original string, edit func(*manifest.Service)) (hash string, item state.Item) {
 	e, _ := s.v.Specs.Get(original)
 	spec := &e.Value.Service
-	spec.Containers = slices.Clone(spec.Containers)
-	for i := range spec.Containers {
-		c := &spec.Containers[i]
-		c.Secrets = slices.Clone(c.Secrets)
-		for k, use := range c.Secrets {
-			c.Secrets[k].Ref = rotations[use.Secret].apply(use.Ref)
-		}
-	}
+	edit(spec)
 	hash = manifest.Hash(spec)
 	if hash == original || !s.v.Specs.Has(original) {
 		return original, nil

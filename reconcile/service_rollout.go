@@ -153,7 +153,7 @@ func (s *serviceDraft) replaceAllAtOnce(in *rollout.Input) {
 // addWaits adds what the rollout waits for, and which slots keep the stable spec meanwhile.
 func (s *serviceDraft) addWaits(in *rollout.Input) {
 	in.Hold = cmp.Or(s.holdReason(s.svc, s.target), s.holdRerun(s.svc, s.target))
-	if isRotating := s.svc.FormerStable != ""; isRotating && in.Hold.ID == rollout.ReasonHalted { // the step still stays
+	if in.Hold.ID == rollout.ReasonHalted && s.hasCanaryWithOldValues() { // the step still stays
 		in.Hold = state.Reason{}
 	}
 	in.Unplaced = isPausedForPlacement(s.svc)

@@ -72,7 +72,9 @@ func (s *serviceRun) gatherSlots(
 		t.Current = t.Restart >= svc.Restart
 		t.Outdated = !t.Current
 		s.markDisplaced(&t, &svc, target, node)
-		if !t.Outdated && t.Spec != svc.Target && t.Spec != svc.Instead {
+		t.HasOldValues = s.hasOldValues(&t, &svc, target)
+		awaitsRotation := t.HasOldValues && svc.Stable == svc.Target
+		if !t.Outdated && t.Spec != svc.Target && t.Spec != svc.Instead && !awaitsRotation {
 			s.compareWithTarget(&t, target, effects)
 			if t.Current && t.Desired != state.DesiredStop && !absent && !s.needsStableSpec(&t, &svc, target) {
 				adopt = append(adopt, t)
@@ -134,7 +136,7 @@ func (s *serviceRun) markDisplaced(t *rollout.Task, svc *state.Service, target *
 		}
 		s.displaced[t.ID] = why
 		// An active or waiting rollout replaces the task. Otherwise evacuate does.
-		servesUntilSwitch := isBlueGreenActive(*svc, target) && t.Spec == svc.Stable
+		servesUntilSwitch := isBlueGreenActive(*svc, target) && (t.Spec == svc.Stable || t.Spec == svc.FormerStable)
 		replacesWhilePaused := svc.Step == state.StepPaused &&
 			(svc.Reason.ID == rollout.ReasonLeaving || servesUntilSwitch)
 		t.Displaced = deployment.IsRollingOut(svc.Step) || replacesWhilePaused

@@ -30,10 +30,9 @@ var prepareSteps = []decisionStep[stackRun]{
 // serviceSteps run for each service, dependencies first.
 var serviceSteps = []decisionStep[serviceDraft]{
 	{endIf: (*serviceDraft).yieldToPreemption, dryRun: skips},
-	{endIf: (*serviceDraft).rotateAbortedService},
+	{endIf: (*serviceDraft).keepRejection},
 	{endIf: (*serviceDraft).lacksTarget},
 	{do: (*serviceDraft).adoptTarget},
-	{endIf: (*serviceDraft).rotateStableSpec, dryRun: skips},
 	{do: (*serviceDraft).trackPins, dryRun: skips},
 	{do: (*serviceDraft).admitAnsweringTasks, dryRun: skips},
 	{do: (*serviceDraft).admitAllTasks, dryRun: adds},
@@ -41,6 +40,8 @@ var serviceSteps = []decisionStep[serviceDraft]{
 	{do: (*serviceDraft).runTaskSteps},
 	{do: (*serviceDraft).withholdNewTasks, dryRun: skips},
 	{do: (*serviceDraft).trackProbation, dryRun: skips},
+	{do: (*serviceDraft).rotateStableSpec, dryRun: skips},
+	{do: (*serviceDraft).beginReview, dryRun: skips},
 	{do: (*serviceDraft).storeService},
 }
 

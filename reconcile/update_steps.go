@@ -2,6 +2,8 @@ package reconcile
 
 import (
 	"cmp"
+	"reflect"
+	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
@@ -22,6 +24,8 @@ type steppedUpdate struct {
 	sinceLast   deployment.Change // compared with the spec that was last wanted
 	// wasRolling is set if the update supersedes one that has not failed, and wasInSteps if that was in one of its steps.
 	wasRolling, wasInSteps bool
+	// hasCanaryValue is set if a value that the stable spec lacks was set with --canary.
+	hasCanaryValue bool
 }
 
 // stepRules are checked in order, and the first that applies decides. Any other update, such as that of a commit or a
@@ -31,7 +35,7 @@ var stepRules = []struct {
 	apply   func(*steppedUpdate, *state.Service)
 }{
 	{(*steppedUpdate).isRollback, (*steppedUpdate).skipSteps},
-	{(*steppedUpdate).hasOnlyNewValues, (*steppedUpdate).skipSteps},
+	{(*steppedUpdate).hasOnlyNewValues, (*steppedUpdate).skipAndReview},
 	{(*steppedUpdate).isPlainRefresh, (*steppedUpdate).skipSteps},
 	{(*steppedUpdate).followsSkippedSteps, (*steppedUpdate).skipSteps},
 	{(*steppedUpdate).rotatesCanary, (*steppedUpdate).keepStep},
@@ -39,7 +43,9 @@ var stepRules = []struct {
 
 func (u *steppedUpdate) isRollback() bool { return u.stack.IsRollback() }
 
-func (u *steppedUpdate) hasOnlyNewValues() bool { return u.sinceStable == deployment.NewValues }
+func (u *steppedUpdate) hasOnlyNewValues() bool {
+	return u.sinceStable == deployment.NewValues && !u.hasCanaryValue
+}
 
 // isPlainRefresh reports whether only a refresh without --canary changes the service. It promotes no canary.
 func (u *steppedUpdate) isPlainRefresh() bool {
@@ -50,11 +56,11 @@ func (u *steppedUpdate) isPlainRefresh() bool {
 
 // followsSkippedSteps reports whether the update adds nothing but values to one that skips the steps.
 func (u *steppedUpdate) followsSkippedSteps() bool {
-	return u.wasRolling && u.before.SkipsSteps && u.sinceLast&^deployment.NewValues == 0
+	return u.wasRolling && u.before.SkipsSteps && u.sinceLast&^deployment.NewValues == 0 && !u.hasCanaryValue
 }
 
 func (u *steppedUpdate) rotatesCanary() bool {
-	return u.wasRolling && u.sinceLast == deployment.NewValues && u.next.BlueGreen == nil
+	return u.wasRolling && u.sinceLast == deployment.NewValues && u.next.BlueGreen == nil && !u.hasCanaryValue
 }
 
 // skipSteps updates all slots by the update policy. A blue-green rollout still starts all new tasks before it switches.
@@ -62,6 +68,27 @@ func (u *steppedUpdate) skipSteps(svc *state.Service) {
 	svc.SkipsSteps = true
 	if u.next.BlueGreen == nil {
 		svc.Stage = len(rollout.Steps(u.next))
+	}
+}
+
+// skipAndReview leaves the analysis for after the rollout. A value that follows one on review has the same measure.
+func (u *steppedUpdate) skipAndReview(svc *state.Service) {
+	u.skipSteps(svc)
+	metrics := rollout.ReviewMetrics(u.next)
+	if len(metrics) == 0 {
+		return
+	}
+	svc.Review = &state.Review{Trigger: u.stack.Outcome.Trigger, Former: u.before.Target, FormerStarted: u.before.Started}
+	if earlier := u.before.Review; earlier != nil && rollout.IsReviewOpen(earlier, u.next) && len(earlier.Stable) == len(metrics) {
+		svc.Review.Stable = earlier.Stable
+	}
+}
+
+// beginReview records the end of the rollout that a review follows.
+func (s *serviceDraft) beginReview() {
+	if r := s.svc.Review; r != nil && r.Since.IsZero() && s.svc.Step == state.StepDone {
+		s.svc.Review = new(*r)
+		s.svc.Review.Since = s.now.Log
 	}
 }
 
@@ -75,6 +102,7 @@ func (u *steppedUpdate) keepStep(svc *state.Service) {
 // selectSteps sets the step at which the update that a service has just begun starts.
 func (s *serviceRun) selectSteps(svc, before *state.Service) {
 	svc.SkipsSteps = false
+	svc.Review = nil
 	last := s.v.ServiceSpec(cmp.Or(before.Bad, before.Target))
 	hasSwitched := deployment.HasSwitched(before, last)
 	isThirdVersion := hasSwitched && svc.Target != svc.Stable &&
@@ -91,6 +119,9 @@ func (s *serviceRun) selectSteps(svc, before *state.Service) {
 	}
 	if images.EffectOf(s.v, s.name, svc.Stable, next) != manifest.Replace { // added replicas are no canaries
 		svc.Stage = len(rollout.Steps(next))
+		if reflect.DeepEqual(rollout.ReviewMetrics(last), rollout.ReviewMetrics(next)) {
+			svc.Review = before.Review
+		}
 		return
 	}
 	u := steppedUpdate{
@@ -102,6 +133,9 @@ func (s *serviceRun) selectSteps(svc, before *state.Service) {
 		wasRolling:  deployment.IsRollingOut(before.Step) && before.Bad == "" && before.Stable != before.Target,
 		wasInSteps:  rollout.Canary(*before, last) && !before.SkipsSteps && !hasSwitched,
 	}
+	u.hasCanaryValue = slices.ContainsFunc(deployment.NewValuesOf(s.v, &s.next, stable, next), func(n deployment.NewValue) bool {
+		return n.IsCanary
+	})
 	for _, rule := range stepRules {
 		if rule.applies(&u) {
 			rule.apply(&u, svc)

@@ -84,7 +84,7 @@ type Operation struct {
 	Force      bool          `json:"force,omitempty"`  // although services use it, the node has data, or nodes need the old authority
 	Full       bool          `json:"full,omitempty"`   // all steps of the canary
 	Fresh      bool          `json:"fresh,omitempty"`  // restart without the files that the containers wrote
-	Canary     bool          `json:"canary,omitempty"` // refresh with the canary or blue-green steps
+	Canary     bool          `json:"canary,omitempty"` // refresh, or set a value, with the canary or blue-green steps
 	Node       string        `json:"node,omitempty"`   // id or name
 	// Labels are set, Unlabel are names of those that are taken away. All other labels of the node stay.
 	Labels  map[string]string `json:"labels,omitempty"`

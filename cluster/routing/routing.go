@@ -75,6 +75,7 @@ func NewWithUI(host feature.Host, proxy Proxy, defaultDirectory string, ui Front
 	r := &router{Host: host, proxy: proxy, defaultDirectory: defaultDirectory, windows: map[windowKey]nodeSamples{}}
 	r.localPorts, r.frontend = make(chan *[]taskPort, 1), ui
 	host.Meter.UseTraffic(r.evaluate)
+	host.Meter.UseTrafficSamples(r.sample)
 	return feature.Feature{
 		Controllers: []control.Controller{
 			control.OnNode("ingress", r.runNode),

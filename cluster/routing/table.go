@@ -301,5 +301,8 @@ func splitVersions(s *endpoints.Service) (stable, canary []endpoints.Task, weigh
 // counterKeys names the counters of a service's versions. The names change with each rollout step.
 func counterKeys(key string, svc *state.Service) (stable, canary string) {
 	step := fmt.Sprintf("%s %.12s %d %d", key, svc.Target, svc.Started.UnixMilli(), svc.Stage)
+	if r := svc.Review; r != nil && r.Stable == nil { // the requests before the new values have yet to be measured
+		step = fmt.Sprintf("%s %.12s %d 0", key, r.Former, r.FormerStarted.UnixMilli())
+	}
 	return step + " stable", step + " canary"
 }

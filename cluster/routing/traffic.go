@@ -108,11 +108,7 @@ func (r *router) evaluate(ctx context.Context, v *state.View, service string, me
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.windows, func(key windowKey, _ nodeSamples) bool {
-		e, _ := v.Services.Get(key.service)
-		_, current := counterKeys(key.service, &e.Value)
-		return key.counter != current
-	})
+	r.dropEndedWindows(v)
 	s := endpoints.Find(v, endpoints.Observer{}, service)
 	m := &rollout.Steps(s.Manifest)[s.Stage].Analysis[metric]
 	stableKey, canaryKey := counterKeys(service, s.Service)
@@ -131,6 +127,38 @@ func (r *router) evaluate(ctx context.Context, v *state.View, service string, me
 	r.windows[key] = now
 	found, detail := analysis.Judge(m, valueOf(&canary, m.Traffic), valueOf(&stable, m.Traffic))
 	return found, fmt.Sprintf("%s over %d requests", detail, canary.Requests)
+}
+
+func (r *router) dropEndedWindows(v *state.View) {
+	maps.DeleteFunc(r.windows, func(key windowKey, _ nodeSamples) bool {
+		e, _ := v.Services.Get(key.service)
+		_, current := counterKeys(key.service, &e.Value)
+		return key.counter != current
+	})
+}
+
+// sample returns a metric of a service's review, over the requests since its last sufficient sample.
+func (r *router) sample(ctx context.Context, v *state.View, service string, metric int) (float64, error) {
+	stack, _, _ := strings.Cut(service, "/")
+	now, errs := r.gather(ctx, v, stack)
+	if len(errs) > 0 {
+		return 0, errs[0]
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.dropEndedWindows(v)
+	s := endpoints.Find(v, endpoints.Observer{}, service)
+	m := rollout.ReviewMetrics(s.Manifest)[metric]
+	stableKey, canaryKey := counterKeys(service, s.Service)
+	key := windowKey{service, canaryKey, metric}
+	total := now.sum(stableKey, r.windows[key])
+	total.Requests += total.Unanswered
+	total.Errors += total.Unanswered
+	if least := uint64(max(m.MinRequests, 1)); total.Requests < least {
+		return 0, fmt.Errorf("the service answered %d of the required %d requests", total.Requests, least)
+	}
+	r.windows[key] = now
+	return valueOf(&total, m.Traffic), nil
 }
 
 // keepCollecting returns the finding for a sample that is too small to decide the rollout, with its failures.

@@ -100,6 +100,9 @@ func (s store) keepPrevious(ctx context.Context, r feature.Request, e *edit) err
 
 // commit writes an edit together with the record that lets a deployment name its variables.
 func (s store) commit(ctx context.Context, r feature.Request, e *edit, message string, changes ...state.Change) (api.Result, error) {
+	if r.Canary && e.view.Format < state.ValuesFormat {
+		return api.Result{}, api.Conflictf("an older gitopsd in the cluster does not support --canary for a variable; upgrade all nodes")
+	}
 	if e.view.Format < state.TriggersFormat || e.scope.Preview || len(e.changed()) == 0 {
 		return r.Commit(ctx, message, changes...)
 	}
@@ -113,7 +116,8 @@ func (s store) commit(ctx context.Context, r feature.Request, e *edit, message s
 	times := map[string]time.Time{}
 	maps.Copy(times, stored.Value.At)
 	now := r.Leader.Now().Log
-	for _, name := range e.changed() {
+	changed := e.changed()
+	for _, name := range changed {
 		times[name] = now
 	}
 	names := state.Keys(times)
@@ -121,7 +125,14 @@ func (s store) commit(ctx context.Context, r feature.Request, e *edit, message s
 	for _, name := range names[min(len(names), maxEdits):] {
 		delete(times, name)
 	}
-	return r.Commit(ctx, message, append(changes, state.VariableEdits.Put(key, stored.Version, state.VariableEdit{At: times}))...)
+	next := state.VariableEdit{At: times}
+	for _, name := range state.Keys(times) {
+		isChanged := slices.Contains(changed, name)
+		if isChanged && r.Canary || !isChanged && slices.Contains(stored.Value.Canary, name) {
+			next.Canary = append(next.Canary, name)
+		}
+	}
+	return r.Commit(ctx, message, append(changes, state.VariableEdits.Put(key, stored.Version, next))...)
 }
 
 // scopeOf returns where a stack's variable is stored: in the given scope, or else in the only other one that applies.

@@ -15,7 +15,7 @@ func (c *cli) rollbackCmd() *cobra.Command {
 		Long: `Roll a stack back to the last Deployed revision, or to any earlier commit of its source. Services
 are replaced by their update policy, without canary or blue-green steps. The stack ignores new commits
 until you run unpin. To roll back further, specify a commit. Undoing the last deployment also restores
-its secrets, variables and digests. An earlier commit gets the current secrets and variables.
+its secrets, variables and digests. A commit that you specify gets the current secrets and variables.
 
 A revision that the current policy denies is not started. One that would need approval as a commit,
 such as one that puts data at risk, needs --force. It then runs with the values that it had.

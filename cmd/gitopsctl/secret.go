@@ -52,6 +52,7 @@ Exit codes: 0 success, 2 error.`,
 	}
 	addScopeFlags(cmd, &op.Scope, "secret")
 	cmd.Flags().BoolVar(&op.Rescope, "rescope", false, "replace the scope that the secret has")
+	cmd.Flags().BoolVar(&op.Canary, "canary", false, "run the canary or blue-green steps, as a commit does")
 	return cmd
 }
 

@@ -46,7 +46,7 @@ func (c *cli) withScope(cmd *cobra.Command, scope *manifest.VariableScope) *cobr
 
 func (c *cli) varSetCmd() *cobra.Command {
 	var set manifest.VariableSet
-	var plain bool
+	var plain, isCanary bool
 	cmd := &cobra.Command{
 		Use:   "set NAME[=VALUE]...",
 		Short: "Set variables of a stack or source",
@@ -75,10 +75,11 @@ Exit codes: 0 success, 2 error.`,
 				}
 				set.Variables = append(set.Variables, manifest.Variable{Name: name, Value: value, Plain: plain})
 			}
-			return c.operate(cmd.Context(), api.SetVariables.With(api.Operation{}, set))
+			return c.operate(cmd.Context(), api.SetVariables.With(api.Operation{Canary: isCanary}, set))
 		},
 	}
 	cmd.Flags().BoolVar(&plain, "plain", false, "store the values in clear text, for use in any field")
+	cmd.Flags().BoolVar(&isCanary, "canary", false, "run the canary or blue-green steps for sealed variables too")
 	return c.withScope(cmd, &set.VariableScope)
 }
 

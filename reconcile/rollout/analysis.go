@@ -44,7 +44,8 @@ const (
 // Due returns the indexes of the metrics to measure now, and the time of the next measurement, or
 // zero.
 func Due(svc state.Service, target *manifest.Service, now time.Time) (due []int, wake time.Time) {
-	if !Canary(svc, target) || svc.Step == state.StepPaused {
+	isRotating := svc.FormerStable != "" && svc.Unrotated.ID == "" // the stable tasks are no measure meanwhile
+	if !Canary(svc, target) || svc.Step == state.StepPaused || isRotating {
 		return nil, time.Time{}
 	}
 	step := Steps(target)[svc.Stage].Analysis
@@ -74,7 +75,12 @@ func Due(svc state.Service, target *manifest.Service, now time.Time) (due []int,
 func Measured(svc *state.Service, target *manifest.Service, metric int, found Finding, last string, now time.Time) {
 	list := make([]state.Metric, len(Steps(target)[svc.Stage].Analysis))
 	copy(list, svc.Metrics)
-	m := &list[metric]
+	count(&list[metric], found, last, now)
+	svc.Metrics = list
+}
+
+// count adds a measurement to a metric.
+func count(m *state.Metric, found Finding, last string, now time.Time) {
 	m.At, m.Last = now, last
 	switch found {
 	case Collecting, CollectingFailures:
@@ -87,7 +93,6 @@ func Measured(svc *state.Service, target *manifest.Service, metric int, found Fi
 		m.Inconclusive++
 	case Unmeasured:
 		m.Errors++
-		svc.Metrics = list
 		return
 	}
 	m.Errors = 0
@@ -95,7 +100,6 @@ func Measured(svc *state.Service, target *manifest.Service, metric int, found Fi
 	if found != Collecting && !m.IsFailing {
 		m.Sparse = 0
 	}
-	svc.Metrics = list
 }
 
 func countsAt(list []state.Metric, i int) counts {

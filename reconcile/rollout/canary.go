@@ -115,7 +115,8 @@ func (s *Slot) keep(svc state.Service, spec state.Kept, gone []Task) {
 	for _, tasks := range [][]Task{s.Tasks, gone} {
 		for i := range tasks {
 			t := &tasks[i]
-			t.Current = t.Spec == spec.Spec && t.Restart >= svc.Restart && !t.Displaced
+			isKept := t.Spec == spec.Spec || t.HasOldValues && spec.Spec == svc.Stable
+			t.Current = isKept && t.Restart >= svc.Restart && !t.Displaced
 		}
 	}
 }
@@ -186,7 +187,6 @@ func (m *machine) isScaledToZero() bool {
 // finishStep advances past a healthy step once its pause and analysis are over.
 func (m *machine) finishStep() {
 	svc := &m.out.Service
-	m.endRotation()
 	steps := Steps(&m.in.Target)
 	step := steps[svc.Stage]
 	if step.Promote || svc.Halted != nil || m.isScaledToZero() {
@@ -203,34 +203,6 @@ func (m *machine) finishStep() {
 		svc.Stage = max(svc.Stage, len(steps)-1)
 	}
 	m.wakeAt(m.in.Now)
-}
-
-// endRotation makes the stable spec with its new secrets the one to roll back to, once no task has the former ones.
-func (m *machine) endRotation() {
-	svc := &m.out.Service
-	isUnrotated := func(t *Task) bool { return t.Spec == svc.FormerStable && t.Desired != state.DesiredStop }
-	if !slices.ContainsFunc(m.in.Slots, func(slot Slot) bool { return findTask(slot.Tasks, isUnrotated) != nil }) {
-		svc.FormerStable = ""
-	}
-}
-
-// isRotating reports whether a held slot is getting the stable spec with new secrets.
-func (m *machine) isRotating(slot Slot) bool {
-	return m.in.Service.FormerStable != "" && slot.Held.Spec == m.in.Service.Stable
-}
-
-// displaceUnrotatedTasks has the serving tasks of a blue-green rollout replaced for new secrets, as for a drain.
-func (m *machine) displaceUnrotatedTasks() {
-	if m.in.Service.FormerStable == "" || !m.isBeforeSwitch() {
-		return
-	}
-	for _, slot := range m.in.Slots {
-		for i := range slot.Tasks {
-			if t := &slot.Tasks[i]; t.Spec == m.in.Service.FormerStable {
-				t.Displaced = true
-			}
-		}
-	}
 }
 
 // isGreenReady reports whether every slot has a ready new task that has passed the monitor period.
@@ -312,6 +284,13 @@ func (m *machine) keepStableServing(slot Slot, cur *Task, old []*Task) bool {
 	svc := &m.in.Service
 	if !m.isBeforeSwitch() {
 		return false
+	}
+	hasOldValues := func(t *Task) bool { return t.HasOldValues && !t.Displaced }
+	if slices.ContainsFunc(old, hasOldValues) && m.in.MayRunStable != nil && m.in.MayRunStable(slot.Number) {
+		getsTraffic := func(t *Task) bool { return t == nil || !slices.Contains(svc.Aside, t.Spec) }
+		idle := slices.DeleteFunc(append(slices.Clone(old), cur), getsTraffic)
+		m.stop(slot, idle, state.Reason{ID: ReasonSuperseded, Message: "will be recreated once the previous version has its new secret"})
+		return true
 	}
 	var serves *Task
 	for _, t := range old {
@@ -430,6 +409,7 @@ func Promote(svc *state.Service, target *manifest.Service, full bool, now time.T
 func Retry(svc *state.Service) {
 	svc.Bad, svc.BadRevision, svc.Along, svc.Reason = "", manifest.Revision{}, false, state.Reason{}
 	svc.BadReason = state.Reason{}
+	svc.FailedStable = ""
 }
 
 // Restart starts a rollout that replaces all tasks of the service.

@@ -104,7 +104,8 @@ func (m *machine) isLeftFromBackup(slot Slot, t *Task) bool {
 
 // isDeployed reports whether a task has the version that an unfinished update replaces.
 func (m *machine) isDeployed(t *Task) bool {
-	return t.Spec == m.in.Service.Stable && t.Spec != m.in.Service.Target
+	svc := &m.in.Service
+	return (t.Spec == svc.Stable || t.HasOldValues) && svc.Stable != svc.Target
 }
 
 // runsDeployed reports whether a slot has such a task that is meant to run, although it may be restarting.

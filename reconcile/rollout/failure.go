@@ -26,7 +26,7 @@ func (m *machine) evaluateFailures() {
 			continue
 		}
 		total++
-		if slot.Held != nil && !m.isRotating(slot) { // not part of this rollout
+		if slot.Held != nil { // not part of this rollout
 			continue
 		}
 		for i := range slot.Tasks {

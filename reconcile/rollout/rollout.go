@@ -51,6 +51,8 @@ type Task struct {
 	Extension time.Duration
 	// IsUnheard is set while the task's node is silent but not lost yet. The task neither serves nor fails.
 	IsUnheard bool
+	// HasOldValues marks a task of the stable version that a [Rotation] is to replace for new secrets.
+	HasOldValues bool
 }
 
 // Slot is one replica of the service with its tasks, oldest first. It has several during a
@@ -213,7 +215,6 @@ func Next(in Input) Output {
 	if m.blueGreen = m.canary && in.Target.BlueGreen != nil; m.blueGreen {
 		m.policy.StartFirst, m.policy.Parallelism, m.policy.Delay = true, 0, 0
 	}
-	m.displaceUnrotatedTasks()
 	m.evaluateFailures()
 	if m.out.Rollback {
 		return m.out

@@ -15,6 +15,8 @@ import (
 // which does not see a successor until it has taken over. So no pause or step holds a rotation, and a rotation
 // neither advances nor fails a rollout. If a successor does not become healthy, its predecessor keeps running and the
 // remaining slots wait, until it recovers or there are newer credentials.
+//
+// A task with [Task.HasOldValues] is replaced in the same way, by a successor of the stable spec.
 
 // The reasons of a rotation.
 const (
@@ -42,6 +44,8 @@ type Rotation struct {
 	Changed map[int]bool // slots that the plan changes already
 	Spare   int          // see [Spare]
 	Now     time.Time    // log time
+	// MayGetValues reports whether a slot may get its successor for new secrets now.
+	MayGetValues func(slot int) bool
 
 	out RotationOutput
 }
@@ -51,6 +55,10 @@ type RotationOutput struct {
 	Moves   []Move
 	Problem state.Reason // why some tasks do not get the current credentials
 	Wake    time.Time
+	// While the service has a FormerStable, HasValues is set once its tasks work with the new secrets, and Failure if one
+	// does not.
+	HasValues bool
+	Failure   state.Reason
 }
 
 // HideSuccessors returns the slots without the successors that have not taken over. It does not modify slots.
@@ -80,12 +88,15 @@ func findSuccessor(tasks []Task) (next, old *Task) {
 		return next, nil
 	}
 	return next, findTask(tasks, func(t *Task) bool {
-		return t.Gen < next.Gen && t.Spec == next.Spec && t.Desired == state.DesiredRun
+		return t.Gen < next.Gen && (t.Spec == next.Spec || t.ID == next.Why.Cause.Task) && t.Desired == state.DesiredRun
 	})
 }
 
 // Next returns the moves that bring the tasks closer to the current credentials.
 func (r *Rotation) Next() RotationOutput {
+	if r.Service.FormerStable != "" {
+		r.out.HasValues, r.out.Failure = r.valuesResult()
+	}
 	busy := 0
 	var waiting []*Task
 	for _, slot := range r.Slots {
@@ -101,6 +112,8 @@ func (r *Rotation) Next() RotationOutput {
 			}
 		case next != nil && next != stale && r.finish(slot, next):
 			busy++
+		case stale != nil && stale.HasOldValues && r.Service.Step != state.StepPaused && countLive(slot.Tasks) > 1:
+			// The rollout is about to free the slot.
 		case stale != nil && !r.Changed[slot.Number] && !Full(slot.Tasks):
 			waiting = append(waiting, stale)
 		}
@@ -111,13 +124,31 @@ func (r *Rotation) Next() RotationOutput {
 		if rules.Parallelism > 0 && busy >= rules.Parallelism && isServing(t) {
 			continue
 		}
-		busy++
-		r.out.Moves = append(r.out.Moves, Move{
+		move := Move{
 			Verb: Make, Slot: t.Slot, Ready: !r.startsFirst(t), Held: &state.Kept{Spec: t.Spec, Revision: t.Revision},
 			Why: state.Reason{ID: ReasonRotated, Message: "replaces " + t.ID + ", whose credentials are ending"},
-		})
+		}
+		if t.HasOldValues {
+			move.Held.Spec = r.Service.Stable
+			move.Why.Message = "replaces " + t.ID + ", which has another value of a secret"
+			move.Why.Cause.Task = t.ID
+		}
+		if !t.HasOldValues || r.MayGetValues != nil && r.MayGetValues(t.Slot) {
+			busy++
+			r.out.Moves = append(r.out.Moves, move)
+		}
 	}
 	return r.out
+}
+
+// countLive returns how many tasks have not been told to stop.
+func countLive(tasks []Task) (n int) {
+	for i := range tasks {
+		if tasks[i].Desired != state.DesiredStop {
+			n++
+		}
+	}
+	return n
 }
 
 func servingRank(t *Task) int {
@@ -128,7 +159,7 @@ func servingRank(t *Task) int {
 }
 
 func (r *Rotation) isStale(t *Task) bool {
-	return state.CredentialsOf(&t.Task, &t.Report) < r.Rules(t.Spec).Needs.Fixed
+	return t.HasOldValues || state.CredentialsOf(&t.Task, &t.Report) < r.Rules(t.Spec).Needs.Fixed
 }
 
 // needsSuccessor reports whether a task runs with outdated credentials, and nothing else is about to decide its fate.
@@ -154,7 +185,7 @@ func (r *Rotation) needsSuccessor(slot Slot, t *Task) bool {
 		return false
 	}
 	// It has never been ready, which may be due to its credentials. But a failed update is not tried again.
-	isUpdate := r.Service.Stable != "" && r.Service.Stable != t.Spec
+	isUpdate := r.Service.Stable != "" && r.Service.Stable != t.Spec && !t.HasOldValues
 	return !isUpdate && findTask(slot.Tasks, func(o *Task) bool { return o != t && o.Desired != state.DesiredStop }) == nil
 }
 
@@ -218,7 +249,8 @@ func (r *Rotation) mayInterrupt(slot Slot, next *Task) bool {
 		isRotating := findTask(s.Tasks, func(t *Task) bool { return t.Why.ID == ReasonRotated && t.Done.IsZero() }) != nil
 		return !s.Extra && !s.Away && !isRotating && (r.Changed[s.Number] || !anyServing(s.Tasks))
 	})
-	switch due := r.Rules(next.Spec).Needs.Due; {
+	rules := r.Rules(next.Spec)
+	switch due := cmp.Or(rules.Needs.Due, next.Made.Add(rules.Deadline.Std())); {
 	case next.Gate.ID != "":
 		if r.hasPassed(due) {
 			r.report(next, state.Reason{Message: "cannot start: "}.Quote(next.Gate))
@@ -280,6 +312,36 @@ func (r *Rotation) checkProgress(next *Task) {
 		why := cmp.Or(next.Report.Ended, next.Report.Reason, state.Reason{Message: "it is starting"})
 		r.report(next, state.Reason{Message: "is not healthy: "}.Quote(why))
 	}
+}
+
+// valuesResult says how the tasks of the stable spec do with their new secrets.
+func (r *Rotation) valuesResult() (isDone bool, failure state.Reason) {
+	rules := r.Rules(r.Service.Stable)
+	isDone = true
+	for _, slot := range r.Slots {
+		for i := range slot.Tasks {
+			t := &slot.Tasks[i]
+			switch {
+			case slot.Extra || slot.Away || t.Desired == state.DesiredStop:
+			case t.Spec != r.Service.Stable:
+				isDone = isDone && (!t.HasOldValues || t.Report.HasFinished())
+			case t.Report.Ready() && !HasCrashed(&t.Report):
+				isDone = r.hasPassed(t.Since.Add(min(rules.Monitor.Std(), maxTrial))) && isDone
+			case hasFailed(&t.Report) || r.isLate(t):
+				why := cmp.Or(t.Report.Ended, t.Report.Reason, state.Reason{Message: "it has not become ready"})
+				return false, t.blame(ReasonUnrotated, ": ").Quote(why)
+			default:
+				isDone = isDone && t.Report.HasFinished()
+			}
+		}
+	}
+	return isDone, state.Reason{}
+}
+
+// isLate reports whether a task that runs has failed its trial, or has missed its progress deadline.
+func (r *Rotation) isLate(t *Task) bool {
+	deadline := t.Made.Add(r.Rules(t.Spec).Deadline.Std() + t.Extension)
+	return t.Report.Running() && !t.IsUnheard && r.hasPassed(plan.Earlier(t.FailAt, deadline))
 }
 
 // hasFailed reports whether an attempt of a task that has not completed went wrong.

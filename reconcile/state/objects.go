@@ -160,6 +160,8 @@ type Secret struct {
 	SetAt time.Time `json:"setAt,omitzero"`
 	// Leased lists the [LeasedPath] of each marker in the value. Open such a secret with [View.OpenFilled].
 	Leased []string `json:"leased,omitempty" since:"7"`
+	// IsCanary is set if the value goes through canary and blue-green steps.
+	IsCanary bool `json:"canary,omitempty" since:"14"`
 }
 
 // Event is one line of history. Keys grow with time.

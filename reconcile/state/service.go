@@ -84,7 +84,7 @@ type Service struct {
 	Down Reason `json:"down,omitzero" since:"7"`
 	// DownSince is the log time from which an unfinished rollout has left it without a ready task.
 	DownSince time.Time `json:"downSince,omitzero" since:"7"`
-	// Unrotated says why some tasks do not get the current leased credentials.
+	// Unrotated says why some tasks do not get the current leased credentials or secrets.
 	Unrotated Reason `json:"unrotated,omitzero" since:"7"`
 	// NamedVIPs are the virtual IPs of its aliases, and those that came with a name from another service.
 	NamedVIPs []ClusterIP `json:"namedVIPs,omitempty" since:"9"`
@@ -105,12 +105,30 @@ type Service struct {
 	MayMigrate bool `json:"mayMigrate,omitempty" since:"12"`
 	// SkipsSteps is set if the latest update leaves out the canary or blue-green steps.
 	SkipsSteps bool `json:"skipsSteps,omitempty" since:"13"`
-	// FormerStable is the stable spec with its earlier secrets, until its tasks work with the new ones. Only a change of
-	// secrets during the steps of an update sets it.
+	// FormerStable is the stable spec with its earlier secrets, while the tasks that an update leaves waiting get new ones.
 	FormerStable string `json:"formerStable,omitempty" since:"13"`
 	// Placed is the highest of its current slots that has had a task. Only an autoscaled service with a disruption
 	// budget records it.
 	Placed int `json:"placed,omitempty" since:"13"`
+	// FailedStable is the stable spec with secrets with which one of those tasks has failed. Unrotated says how.
+	FailedStable string `json:"failedStable,omitempty" since:"14"`
+	// Review is set from an update that skips its steps for new values, until their analysis has passed.
+	Review *Review `json:"review,omitempty" since:"14"`
+}
+
+// ValuesFormat is the first log format with [Service.Review], [Service.FailedStable] and values that run canary steps.
+const ValuesFormat = 14
+
+// Review is the analysis of a service that has got new values without its steps. Its lists have the metrics of all steps.
+type Review struct {
+	Trigger Trigger `json:"trigger,omitzero"`
+	// Former and FormerStarted are the service's Target and Started before the update.
+	Former        string    `json:"former"`
+	FormerStarted time.Time `json:"formerStarted,omitzero"`
+	// Stable has the last measurements of Former, as decimal numbers. One that could not be taken is empty.
+	Stable  []string  `json:"stable,omitempty"`
+	Since   time.Time `json:"since,omitzero"` // log time at which the rollout ended
+	Metrics []Metric  `json:"metrics,omitempty"`
 }
 
 // Probation follows the crashes of a service during an update, and for some minutes after it. No rollout waits for it.
@@ -149,7 +167,8 @@ func (s *Service) Equal(o *Service) bool {
 		s.Unrotated == o.Unrotated && slices.Equal(s.NamedVIPs, o.NamedVIPs) && s.Former == o.Former &&
 		slices.Equal(s.Withheld, o.Withheld) && s.AwaitsCaller == o.AwaitsCaller && s.Probation.equal(o.Probation) &&
 		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate &&
-		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable && s.Placed == o.Placed
+		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable && s.Placed == o.Placed &&
+		s.FailedStable == o.FailedStable && equalPointees(s.Review, o.Review)
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

@@ -126,6 +126,7 @@ var reasonTraits = map[string]Traits{
 	"rollout.paused":           {FaultChange, ByCommit, 0, ""},
 	"rollout.rolledback":       {FaultChange, ByCommit, 0, ""},
 	"rollout.rolling-back":     {FaultChange, ByItself, 0, ""},
+	"task.credentials-held":    {FaultUnknown, ByOperator, 0, ""},
 	"depends_on":               {NoFault, ByItself, 0, ""},
 	"depends_on.waiting":       {NoFault, ByItself, ClassGate | ClassWaiting, ""},
 	"depends_on.failed":        {FaultChange, ByCommit, ClassGate | ClassResumes, ""},

@@ -63,4 +63,6 @@ func init() { Declare(VariableEdits) }
 // VariableEdit says when variables were last set or removed.
 type VariableEdit struct {
 	At map[string]time.Time `json:"at"` // log time, by name
+	// Canary has those that go through canary and blue-green steps.
+	Canary []string `json:"canary,omitempty"`
 }

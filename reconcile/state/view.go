@@ -114,7 +114,11 @@ func (v *View) ReleaseOf(st *Stack, service, spec string) *Release {
 			return &r.Value
 		}
 	}
-	if r := v.Releases.Ref(st.Applied.Release); r != nil {
+	fallback := st.Applied // no release has a stable spec that is getting new secrets or a new count
+	if svc := v.Services.Ref(ServiceKey(st.Name, service)); svc != nil && svc.Value.Stable == spec {
+		fallback = cmp.Or(st.Stable, fallback)
+	}
+	if r := v.Releases.Ref(fallback.Release); r != nil {
 		return &r.Value
 	}
 	return &Release{}

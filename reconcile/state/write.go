@@ -84,6 +84,7 @@ func (w writer) service(s *Service) writer {
 	w = w.valueIfSet("skipsSteps", s.SkipsSteps, true)
 	w = w.textIfSet("formerStable", s.FormerStable)
 	w = w.numberIfSet("placed", s.Placed)
+	w = w.textIfSet("failedStable", s.FailedStable).valueIfSet("review", s.Review != nil, s.Review)
 	return append(w, '}')
 }
 

@@ -32,7 +32,7 @@ func (c *controller) startAnalyses(ctx context.Context, g *errgroup.Group, view 
 		svc, _ := view.Services.Get(key)
 		spec, _ := view.Specs.Get(svc.Value.Target)
 		due, next := rollout.Due(svc.Value, &spec.Value.Service, c.Now().Log)
-		wake = earliest(wake, next)
+		wake = earliest(earliest(wake, next), c.startReview(ctx, g, view, key))
 		for _, i := range due {
 			m := measurement{key, svc.Value.Target, svc.Value.Stage, i}
 			if c.busy[m] {

@@ -85,8 +85,8 @@ func (c *controller) scanServices(view *state.View) {
 		delete(c.steps, key)
 		e, _ := view.Services.Get(key)
 		spec, ok := view.Specs.Get(e.Value.Target)
-		if ok && rollout.Canary(e.Value, &spec.Value.Service) &&
-			len(rollout.Steps(&spec.Value.Service)[e.Value.Stage].Analysis) > 0 {
+		if ok && (e.Value.Review != nil || rollout.Canary(e.Value, &spec.Value.Service) &&
+			len(rollout.Steps(&spec.Value.Service)[e.Value.Stage].Analysis) > 0) {
 			c.steps[key] = true
 		}
 		if spec.Value.Service.Autoscale != nil && c.scaled[key] == nil {

@@ -43,7 +43,8 @@ type Meter struct {
 	cfg   Config
 	usage usage
 
-	traffic TrafficEvaluator
+	traffic       TrafficEvaluator
+	sampleTraffic TrafficSampler
 }
 
 // New returns the meter of a node.

@@ -49,14 +49,15 @@ func New(s control.State, cfg Config) *Vault { return &Vault{State: s, cfg: cfg}
 
 // Write is a plaintext value to be stored.
 type Write struct {
-	Name    string
-	Stack   string // the stack whose revision supplies the value; empty if a user set it
-	Value   []byte
-	Ref     string   // see [Vault.Ref]
-	Leased  []string // see [state.Secret.Leased]
-	Actor   string
-	Request string       // optional ID that makes the write idempotent
-	Event   *state.Event // optional audit event
+	Name     string
+	Stack    string // the stack whose revision supplies the value; empty if a user set it
+	Value    []byte
+	Ref      string   // see [Vault.Ref]
+	Leased   []string // see [state.Secret.Leased]
+	IsCanary bool     // see [state.Secret.IsCanary]
+	Actor    string
+	Request  string       // optional ID that makes the write idempotent
+	Event    *state.Event // optional audit event
 }
 
 // Put seals a value to its recipients and commits it. The previous value is kept for tasks that
@@ -67,6 +68,7 @@ func (vt *Vault) Put(ctx context.Context, s Write) error {
 		return err
 	}
 	sealed.Ref, sealed.Stack, sealed.SetAt, sealed.Leased = s.Ref, s.Stack, vt.setTime(), s.Leased
+	sealed.IsCanary = s.IsCanary
 	if old, ok := vt.View().Secrets.Get(s.Name); ok && old.Value.Ref != "" && old.Value.Ref != s.Ref {
 		// A log entry has room for only one value.
 		former := state.Item{state.Set(state.FormerSecret(s.Name, old.Value.Ref), old.Value)}

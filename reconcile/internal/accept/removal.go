@@ -120,9 +120,6 @@ func (a *acceptance) prune() {
 		if !next.Removing && isSameRemoval(e.Value.Wanted, next.Wanted) {
 			next.Wanted, step = e.Value.Wanted, plan.Step{}
 		}
-		if keepsRunning := next.Wanted.IsHeld() || next.Wanted.Removal() && !next.Removing; keepsRunning {
-			next.Wanted.Problems = a.pendingSecrets(&e.Value)
-		}
 		if !reflect.DeepEqual(&next, &e.Value) {
 			items = append(items, state.Item{state.Put(name, e.Version, next)})
 		}

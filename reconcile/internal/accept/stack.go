@@ -50,9 +50,6 @@ func (a *acceptance) acceptStack(f manifest.FoundStack, spec *manifest.Stack, pr
 	a.keepApproval(old, &next, spec)
 	images.Remember(a.v, &next)
 	frozen, isGated := a.findDelay(old, &next, spec, &release)
-	if frozen != nil && !deployment.WentBack(next) || next.Wanted.Decision != state.DecisionAccepted {
-		next.Wanted.Problems = append(next.Wanted.Problems, a.pendingSecrets(old)...)
-	}
 	if frozen == nil && next.Wanted.Decision == state.DecisionAccepted {
 		next.AsRendered = compat.IsAsRendered(a.v, old, next.Wanted.Release, spec, problems)
 		isChanged := next.Wanted.Release != old.Wanted.Release || old.Wanted.Decision != state.DecisionAccepted

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -65,7 +64,7 @@ func (a *acceptance) triggerOf(old *state.Stack, spec *manifest.Stack, release s
 		}
 	}
 	trigger := deployment.NewTrigger(state.TriggerValues, services)
-	variables := latestEdits(variableEdits(a.v, old), editedAfter)
+	variables := latestEdits(deployment.VariableEdits(a.v, old).At, editedAfter)
 	switch {
 	case slices.ContainsFunc(secrets, a.isSetByUser):
 		trigger = deployment.NewTrigger(state.TriggerSecret, secrets)
@@ -150,35 +149,6 @@ func changedSecrets(before, after *manifest.Stack) []secretUse {
 	return slices.DeleteFunc(secretUses(after), func(use secretUse) bool { return known[[2]string{use.secret, use.ref}] })
 }
 
-// pendingSecrets warns of each stored secret whose new value a stack does not get, because it does not follow Git.
-func (a *acceptance) pendingSecrets(old *state.Stack) (warnings []manifest.Problem) {
-	for _, used := range lookup.Release(a.v, old.Applied).Stack.Secrets {
-		current, _ := a.v.Secrets.Get(used.Name)
-		isKept := a.v.Secrets.Has(state.FormerSecret(used.Name, used.Ref))
-		if used.External && isKept && current.Value.Ref != used.Ref {
-			warnings = append(warnings, manifest.Problem{
-				Severity: manifest.Warn, Rule: manifest.RuleSecretPending, Stack: old.Name,
-				Message: "its tasks keep the previous value of secret " + used.Name + " until it follows Git again",
-			})
-		}
-	}
-	return limitProblems(warnings)
-}
-
-// variableEdits returns when the variables that apply to a stack last changed.
-func variableEdits(v *state.View, s *state.Stack) map[string]time.Time {
-	all := map[string]time.Time{}
-	for _, stack := range []string{"", s.Name} {
-		e, _ := state.VariableEdits.Get(v, s.Source+"/"+stack)
-		for _, name := range state.Keys(e.Value.At) {
-			if at := e.Value.At[name]; at.After(all[name]) {
-				all[name] = at
-			}
-		}
-	}
-	return all
-}
-
 // latestEdits returns the variables of the newest change after a time.
 func latestEdits(edits map[string]time.Time, after time.Time) []string {
 	names := state.Keys(edits)
@@ -216,7 +186,7 @@ func hasBegunRollback(v *state.View, s *state.Stack, last state.Outcome) bool {
 
 // isValueReplaced reports whether a value of a failed deployment has changed since, or is no longer used.
 func (a *acceptance) isValueReplaced(s *state.Stack, failed state.Outcome, spec *manifest.Stack) bool {
-	edits := variableEdits(a.v, s)
+	edits := deployment.VariableEdits(a.v, s).At
 	isEdited := func(name string) bool { return edits[name].After(failed.Started) }
 	if failed.Trigger.Kind == state.TriggerVariable {
 		return slices.ContainsFunc(failed.Trigger.List(), isEdited)

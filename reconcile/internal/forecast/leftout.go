@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/retry"
 	"github.com/gitopsd/gitopsd/reconcile/internal/subnets"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file corrects the steps of a stack for what its deployment does beyond the changed specs, and what it leaves out.
@@ -24,13 +25,23 @@ func withLeftOut(after *state.View, accepted plan.Step, steps []plan.Step) (out 
 	for _, s := range steps {
 		key := state.ServiceKey(s.Stack, s.Service)
 		svc := lookup.Service(after, key)
+		rejection := deployment.RejectionOf(after, stack, s.Service, svc)
+		leftOut := plan.Reasonf(reasonLeftOut, "leaves out the change of %s, which was rolled back", key).
+			Advise("run `gitopsctl retry %s` to try it again", key)
 		switch {
 		case s.Service == "" || s.Action == plan.ActRemove:
+		case rejection == deployment.RejectionHadNoRoom:
+			s.Reason.Message += "; retries the change that was rolled back, because its replica count had no room"
+		case rejection == deployment.RejectionScales:
+			s.Action = plan.ActUpdate
+			s.Reason = plan.Reasonf(plan.ReasonRevision, "scales the version that serves")
+			s.Fields = slices.DeleteFunc(slices.Clone(s.Fields), func(c manifest.Change) bool { return !deployment.IsCount(c) })
+			warnings = append(warnings, leftOut)
 		case stack.Outcome.IsRetry, slices.Contains(retried, s.Service):
 			s.Reason.Message += "; retries the change that was rolled back, once"
-		case staysRolledBack(after, stack, s.Service, retried) && svc.Bad == release.Services[s.Service]:
-			warnings = append(warnings, plan.Reasonf(reasonLeftOut, "leaves out the change of %s, which was rolled back", key).
-				Advise("run `gitopsctl retry %s` to try it again", key))
+		case rejection == deployment.RejectionStays,
+			staysRolledBack(after, stack, s.Service, retried) && svc.Bad == release.Services[s.Service]:
+			warnings = append(warnings, leftOut)
 			continue
 		case deployment.IsStopped(after, s.Stack, s.Service) && svc.Target != "":
 			s.Warnings = append(s.Warnings, plan.Reasonf(reasonLeftOut, "leaves out %s while it is stopped", key).

@@ -116,6 +116,7 @@ func (b *statusBuilder) addHealth() {
 		st.worsen(Degraded)
 	}
 	b.addRotation()
+	b.addReview()
 	if st.Down = svc.Down; st.Down.ID != "" && st.Down.ID != answers.ReasonPortUnused {
 		st.worsen(Degraded)
 		st.Reason = cmp.Or(st.Reason, st.Down)
@@ -471,7 +472,7 @@ func canaryStep(v *state.View, st ServiceStatus, svc state.Service, target *mani
 	}
 	hasKeptStep := !svc.StageAt.IsZero() && svc.StageAt.Before(svc.Started)
 	switch {
-	case svc.FormerStable != "" || hasKeptStep && st.Updated == 0 && st.Desired > 0:
+	case svc.FormerStable != "" && svc.Unrotated.ID == "" || hasKeptStep && st.Updated == 0 && st.Desired > 0:
 		why.Message += "; tasks are being replaced for a new secret"
 	case target.BlueGreen != nil && rollout.Steps(target)[svc.Stage].Promote && slices.Contains(svc.Aside, svc.Target):
 		return plan.Reasonf(rollout.ReasonPromote, "new version %s is ready and receives no traffic", svc.Revision).
@@ -558,6 +559,10 @@ func (b *statusBuilder) addRotation() {
 			st.Reason = why
 		}
 		return
+	}
+	if b.svc.FormerStable != "" && st.Health == Healthy {
+		st.worsen(Progressing)
+		st.Reason = plan.Reasonf(rollout.ReasonRotated, "its tasks are getting a new secret")
 	}
 	if !b.v.HasCredentials() {
 		return

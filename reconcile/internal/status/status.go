@@ -221,6 +221,7 @@ func OfStack(v *state.View, name string) (StackStatus, bool) {
 	st.addNetworks(v, s)
 	st.addReasons(v, s, rel)
 	st.dropStoredOffers()
+	st.addOldValues(v, s)
 	if st.Ready = st.Sync == Synced && st.Health == Healthy; !st.Ready {
 		st.Updates = findUpdates(v, s, rel)
 	}

@@ -13,7 +13,6 @@
 package transition
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -44,9 +43,8 @@ func RestartForDependency(svc *state.Service, now time.Time) {
 func RollBack(svc *state.Service, now time.Time) {
 	svc.Bad = svc.Target
 	svc.BadRevision = svc.Revision
-	svc.Stable = cmp.Or(svc.FormerStable, svc.Stable) // its new secrets are not known to work
-	svc.FormerStable = ""
 	svc.SkipsSteps = false
+	svc.Review = nil
 	svc.Target = svc.Stable
 	svc.Revision = svc.StableRevision
 	svc.Stage = 0
@@ -105,9 +103,11 @@ func Complete(svc *state.Service, kept *state.Kept) {
 // Settle makes the target the stable spec without a rollout, as for a scheduled job.
 func Settle(svc *state.Service) {
 	svc.Step = state.StepDone
+	if svc.Stable != svc.Target {
+		svc.FormerStable = ""
+	}
 	svc.Stable = svc.Target
 	svc.StableRevision = svc.Revision
-	svc.FormerStable = ""
 	svc.Failed = nil
 	svc.Stage = 0
 	svc.StageAt = time.Time{}
