@@ -22,7 +22,6 @@ func (s *serviceDraft) keepRejection() bool {
 	s.leaveOutWanted()
 	svc.Bad = s.want
 	s.target = s.v.ServiceSpec(svc.Target)
-	s.unrotated = svc.Unrotated
 	if rejection == deployment.RejectionScales {
 		s.scaleServing(s.v.ServiceSpec(s.want))
 	} else {

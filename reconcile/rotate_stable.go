@@ -42,20 +42,31 @@ func (s *serviceDraft) rotateStableSpec() {
 	}
 	hash, item := s.storeRotated(svc.Stable, s.rotationsOfStable())
 	if hash == svc.FailedStable {
-		svc.Unrotated = cmp.Or(s.unrotated, svc.Unrotated)
+		s.keepFailure()
 		return
 	}
-	hasReturned := svc.FormerStable == svc.FailedStable
+	isUnproven := svc.FormerStable != "" && svc.FailedStable == "" && svc.FormerStable != hash
 	svc.FailedStable = ""
 	if !isDue || hash == svc.Stable || s.isValueOnTrial() || !s.mayRunStable(svc, s.target, 1) {
 		return
 	}
-	if hasReturned || svc.FormerStable == hash {
+	if !isUnproven { // otherwise a failure still returns to the values that have worked
 		svc.FormerStable = svc.Stable
 	}
 	setStable(svc, hash)
 	s.item = append(s.item, item...)
 	s.plan.WakeAt(s.name, s.now.Log)
+}
+
+// keepFailure restores the reason of a failed rotation. A return to the former values ends at its first problem.
+func (s *serviceDraft) keepFailure() {
+	if hasJustFailed := s.stored.Value.FailedStable == ""; hasJustFailed {
+		return
+	}
+	if s.svc.Unrotated.ID != "" && s.svc.Unrotated != s.stored.Value.Unrotated {
+		s.svc.FormerStable = ""
+	}
+	s.svc.Unrotated = s.stored.Value.Unrotated
 }
 
 // setStable replaces the stable spec with a variant of it.
@@ -179,8 +190,10 @@ func (s *serviceRun) mayGetValues(svc *state.Service, target *manifest.Service, 
 	return true
 }
 
-// isRotating reports whether the old tasks of a service are getting new secrets, and nothing has gone wrong.
-func isRotating(svc *state.Service) bool { return svc.FormerStable != "" && svc.Unrotated.ID == "" }
+// isRotating reports whether the old tasks of a service are getting new secrets or their former ones, and can continue.
+func isRotating(svc *state.Service) bool {
+	return svc.FormerStable != "" && (svc.Unrotated.ID == "" || svc.FailedStable != "")
+}
 
 // withholdSuccessors keeps traffic from the tasks up to a generation until they answer.
 func (s *serviceRun) withholdSuccessors(svc *state.Service, last int) {
@@ -215,7 +228,7 @@ func (s *serviceRun) endRotation(svc *state.Service, out *rollout.RotationOutput
 	setStable(svc, former)
 	if isWholeUpdate { // the values were its whole update, which must not be tried again
 		svc.Bad = target
-		svc.BadRevision = svc.Revision
+		svc.BadRevision = s.next.Applied.Revision
 		svc.Reason = svc.Unrotated
 	} else if svc.Stable == svc.Target && deployment.HasFailed(svc) {
 		transition.Resume(svc, svc.BadReason, s.now.Log)

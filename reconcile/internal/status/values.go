@@ -87,6 +87,8 @@ func adviseOnOldValues(v *state.View, s *state.Stack, key string) string {
 	switch {
 	case s.Pinned != nil:
 		return rollBack(s.Applied) + ", or `gitopsctl unpin " + s.Name + "`"
+	case svc.FailedStable != "":
+		return "the old version has failed with it; set another value, or finish the update"
 	case s.Suspended != nil:
 		return "run `gitopsctl resume " + s.Name + "`"
 	case s.Wanted.IsHeld() || s.Waits != nil && s.Waits.ID == plan.ReasonApproval:
