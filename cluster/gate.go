@@ -25,7 +25,7 @@ var keepDeployed = []api.OperationKind{
 	api.ResetVolume.Kind, api.FailOver.Kind, api.RecoverCopy.Kind,
 }
 
-// starters has the operations that start containers of which no service of the resulting state tells.
+// starters has the operations whose starts show in no service: joined services, single containers and rehearsals.
 var starters = map[api.OperationKind]func(v *state.View, op api.Operation) []policy.Item{
 	api.Start.Kind:           startsJoined,
 	api.CallDocker.Kind:      startsThroughDocker,

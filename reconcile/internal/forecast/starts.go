@@ -24,18 +24,17 @@ func Starts(before, after *state.View, stack string) (steps []plan.Step, deploys
 	deploys = next.Applied != nil && (old.Applied == nil || old.Applied.Release != next.Applied.Release)
 	names := release.Names()
 	for key := range after.Services.Below(stack + "/") {
-		if name := key[len(stack)+1:]; release.Services[name] == "" { // it has left Git
-			names = append(names, name)
-		}
+		names = append(names, key[len(stack)+1:]) // a kept service is in no release
 	}
+	slices.Sort(names)
 	staysBack := map[string]bool{}
-	for _, name := range names {
+	for _, name := range slices.Compact(names) {
 		was := lookup.Service(before, state.ServiceKey(stack, name))
 		svc := lookup.Service(after, state.ServiceKey(stack, name))
-		if want := release.Services[name]; want != "" {
-			staysBack[name] = svc.Bad == want
-			deploys = deploys || was.Bad == want && !staysBack[name]
-		}
+		want := release.Services[name]
+		staysBack[name] = svc.Bad != "" && svc.Bad == want
+		isRetried := was.Bad != "" && was.Bad == want && !staysBack[name]
+		deploys = deploys || isRetried
 		isRestarted := svc.Restart > was.Restart
 		isAsked := svc.Asked != nil && was.Asked == nil
 		isReleased := len(lookup.Holds(after, stack, name)) < len(lookup.Holds(before, stack, name))
