@@ -52,7 +52,8 @@ type gateRules struct {
 }
 
 func (p gateRules) allows(tag, digest string) bool {
-	return tag != p.banned && !(p.deniesRoot && strings.HasSuffix(digest, "root"))
+	isDeniedRoot := p.deniesRoot && strings.HasSuffix(digest, "root")
+	return tag != p.banned && !isDeniedRoot
 }
 
 // taskVersion is what a task runs.
@@ -220,6 +221,15 @@ func (h *gateHistory) checkTasks(v *state.View) {
 		return fmt.Sprint(svc.Value.Target, svc.Value.Restart)
 	}
 	maps.DeleteFunc(h.rollouts, func(key, rollout string) bool { return rollout != rolloutOf(key) })
+	for _, e := range v.Services.All() { // a refresh deploys the digest of a job without a run
+		spec := v.FindSpec(e.Value.Stable)
+		if spec == nil || !spec.Job() {
+			continue
+		}
+		if c := spec.Main(); c.NextDigest != "" && h.isAllowed(c.Image, c.NextDigest) {
+			h.deployed[taskVersion{e.Value.Stable, c.NextDigest}] = true
+		}
+	}
 	for id, e := range v.Tasks.All() {
 		task := &e.Value
 		spec := v.ServiceSpec(task.Spec)
@@ -229,7 +239,7 @@ func (h *gateHistory) checkTasks(v *state.View) {
 		if !isKnown {
 			tag := spec.Main().Image
 			version.digest = cmp.Or(task.Images[spec.Name], h.tags[tag]) // a node resolves a tag that has no pin
-			isAllowed := slices.ContainsFunc(h.rules, func(p gateRules) bool { return p.allows(tag, version.digest) })
+			isAllowed := h.isAllowed(tag, version.digest)
 			heals := h.rollouts[task.Key()] != "" && h.hasHad(version)
 			if !isAllowed && !h.deployed[version] && !heals {
 				h.t.Errorf("%s starts %s@%s under the policy %+v: %s", id, tag, version.digest, h.rules, task.Why.Message)
@@ -243,6 +253,10 @@ func (h *gateHistory) checkTasks(v *state.View) {
 			h.deployed[version] = true
 		}
 	}
+}
+
+func (h *gateHistory) isAllowed(tag, digest string) bool {
+	return slices.ContainsFunc(h.rules, func(p gateRules) bool { return p.allows(tag, digest) })
 }
 
 func (h *gateHistory) hasHad(version taskVersion) bool {

@@ -201,7 +201,9 @@ func (rv *Reviewer) imageReaders(ctx context.Context, engine *policy.Engine, in 
 }
 
 // lookUp asks the registries, and adds each result to those of the stacks that need it.
-func (rv *Reviewer) lookUp(ctx context.Context, source string, stacks map[imageQuery][]string, results map[string]map[string]imageInfo) {
+func (rv *Reviewer) lookUp(
+	ctx context.Context, source string, stacks map[imageQuery][]string, results map[string]map[string]imageInfo,
+) {
 	var mu sync.Mutex
 	forEachLookup(ctx, stacks, func(ctx context.Context, query imageQuery, names []string) {
 		ctx = worker.PullAs(ctx, team.Scope{Source: source, Stack: names[0]})

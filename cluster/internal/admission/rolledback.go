@@ -104,7 +104,9 @@ func (p *Pipeline) renewAppliedVerdict(ctx context.Context, engine *policy.Engin
 }
 
 // findDenial returns why policy denies a stored version of a stack, or nil. The only error is the context's.
-func (rv *Reviewer) findDenial(ctx context.Context, engine *policy.Engine, s *state.Stack, spec manifest.Stack) (*state.Reason, error) {
+func (rv *Reviewer) findDenial(
+	ctx context.Context, engine *policy.Engine, s *state.Stack, spec manifest.Stack,
+) (*state.Reason, error) {
 	input := policy.Input{Gate: policy.RevisionGate, Stack: spec, Sets: enforcedSets(s.Source)}
 	r, err := rv.evaluate(ctx, engine, input, rv.knownImages(s.Name))
 	r.Findings = append(r.Findings, rv.teamChecker(rv.View(), s.Source, nil).CheckNames(&spec)...)
