@@ -126,6 +126,24 @@ func TestLoosenedPolicyIsAnnouncedAndAnEmptiedOneWaits(t *testing.T) {
 	})
 }
 
+func TestOnlyAPolicyWithoutContentCountsAsEmptied(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.push("rules", revision{id: "p1", policy: fstest.MapFS{"policy.yaml": {Data: []byte("hostPaths: []")}}})
+	r.start(setup{sources: []state.Source{{Name: "rules", Policy: true}}})
+	r.until("the policy is recorded", func(v *state.View) bool {
+		source, _ := v.Sources.Get("rules")
+		return admission.PolicyVersion(v) != source.Value.PolicyHash
+	})
+	for text, waits := range map[string]int{"": 1, "# exemptions: []": 1, "exemptions: []": 0, "{}": 0} {
+		proposal := policy.EncodeProposal(policy.Source{}, fstest.MapFS{"exemptions.yaml": {Data: []byte(text)}})
+		p, err := r.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: proposal})
+		if err != nil || p.Summary.Waiting != waits {
+			t.Errorf("%q: got %+v and %v", text, p.Steps, err)
+		}
+	}
+}
+
 func TestPolicyThatChangedWhileTheAgentWasStoppedIsAnnounced(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)

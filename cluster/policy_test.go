@@ -290,7 +290,7 @@ func TestPolicySource(t *testing.T) {
 		t.Errorf("a plan of a broken policy: %+v, %v", p, err)
 	}
 	p, err := r.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: []byte("{}")})
-	if err != nil || p.Denied() || len(p.Steps) != 3 || p.Steps[0].Action != reconcile.ActAccept {
+	if err != nil || p.Denied() || !strings.Contains(report.Verdict(p), "0 would be blocked, 3 released.") {
 		t.Errorf("a plan of a policy that releases three stacks: %+v, %v", p, err)
 	}
 	if _, err := r.Operate(t.Context(), api.Operation{Kind: api.OpSourceRemove, ID: "rm", Source: "rules"}); err != nil {

@@ -12,6 +12,8 @@ type Proposal struct {
 	Tests []Module `json:",omitempty"`
 	// TestsError says why the tests could not be read. That does not keep the policy from coming into force.
 	TestsError string `json:",omitempty"`
+	// HasSettings is set if a settings file has more than comments, be it only `exemptions: []`.
+	HasSettings bool `json:",omitempty"`
 }
 
 // EncodeProposal encodes a policy source with the tests in fsys, from which it was loaded.
@@ -20,6 +22,11 @@ func EncodeProposal(src Source, fsys fs.FS) []byte {
 	p := Proposal{Source: src, Tests: tests}
 	if err != nil {
 		p.TestsError = err.Error()
+	}
+	for name := range settingsFiles {
+		data, _ := readLimited(fsys, name, MaxYAMLSize) // an absent file has no content
+		_, root := parseYAML(name, data)
+		p.HasSettings = p.HasSettings || !null(root)
 	}
 	return manifest.Canonical(p)
 }

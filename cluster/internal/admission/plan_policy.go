@@ -52,7 +52,7 @@ func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Pre
 
 // policySteps describes the changes to the policy itself, and the approval that they would wait for.
 func (rv *Reviewer) policySteps(v *state.View, b *manifest.Bundle, next *policy.Engine) (steps []reconcile.Step) {
-	if source, ok := PolicySource(v); ok && emptiesPolicy(v, source, next) {
+	if source, ok := PolicySource(v); ok && emptiesPolicy(v, source, b, next) {
 		in := reconcile.Intake{Source: source.Name, Relation: reconcile.RelationForward, Now: rv.Now().Log}
 		in.Bundle = &manifest.Bundle{Source: source.Name, EmptiesPolicy: true} // a merge has another commit to approve
 		plan, _ := reconcile.Preview(v, in, rv.Now()) // it fails only for an unknown source
@@ -67,10 +67,14 @@ func (rv *Reviewer) policySteps(v *state.View, b *manifest.Bundle, next *policy.
 	return steps
 }
 
-// emptiesPolicy reports whether the next policy of a source is empty, and the one that it has in force is not.
-func emptiesPolicy(v *state.View, source state.Source, next *policy.Engine) bool {
-	inForce, _ := policyFiles.Get(v, "")
-	return next.Files() == "" && inForce.Value != "" && source.Accepted.Commit != ""
+// emptiesPolicy reports whether a revision leaves nothing of the policy that its source has in force. A file that
+// says so, as when the last exemption is revoked, is no accident.
+func emptiesPolicy(v *state.View, source state.Source, b *manifest.Bundle, next *policy.Engine) bool {
+	if inForce, _ := policyFiles.Get(v, ""); next.Files() != "" || inForce.Value == "" || source.Accepted.Commit == "" {
+		return false
+	}
+	var proposal policy.Proposal
+	return json.Unmarshal(b.Policy, &proposal) != nil || !proposal.HasSettings
 }
 
 // compileBundle returns the engine and the files of a bundle's policy, or why it may not come into force.
