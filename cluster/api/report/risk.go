@@ -108,9 +108,9 @@ func otherRisks(p api.Preview) []risk {
 			add(&empty, "Directory "+d.Name+" "+d.Message)
 		}
 	}
-	all := slices.Compact(slices.Concat(deleted, failing, loosened, empty, removals, down))
+	all := slices.Compact(slices.Concat(deleted, failing, empty, removals, loosened, down))
 	if len(all) > maxRisks { // a removal must not be among those that are only counted
-		all = slices.Compact(slices.Concat(deleted, removals, failing, loosened, empty, down))
+		all = slices.Compact(slices.Concat(deleted, removals, failing, empty, loosened, down))
 	}
 	if more := len(all) - maxRisks; more > 0 {
 		all = append(all[:maxRisks], risk{text: fmt.Sprintf("And %d more", more)})

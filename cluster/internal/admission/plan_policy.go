@@ -54,7 +54,8 @@ func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Pre
 func (rv *Reviewer) policySteps(v *state.View, b *manifest.Bundle, next *policy.Engine) (steps []reconcile.Step) {
 	if source, ok := PolicySource(v); ok && emptiesPolicy(v, source, b, next) {
 		in := reconcile.Intake{Source: source.Name, Relation: reconcile.RelationForward, Now: rv.Now().Log}
-		in.Bundle = &manifest.Bundle{Source: source.Name, EmptiesPolicy: true} // a merge has another commit to approve
+		// The bundle has no revision, because a merge has another commit to approve.
+		in.Bundle = &manifest.Bundle{Source: source.Name, EmptiesPolicy: true}
 		plan, _ := reconcile.Preview(v, in, rv.Now()) // it fails only for an unknown source
 		steps = plan.Steps
 	}
