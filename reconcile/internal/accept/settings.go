@@ -25,7 +25,8 @@ func (a *acceptance) storeSettings() {
 		return
 	}
 	if !SourceSettings.Has(a.v, a.in.Source, settings) {
-		a.plan.Items = append(a.plan.Items, state.Item{SourceSettings.Set(a.in.Source, settings)})
+		stored, _ := SourceSettings.Get(a.v, a.in.Source)
+		a.plan.Items = append(a.plan.Items, state.Item{SourceSettings.Put(a.in.Source, stored.Version, settings)})
 	}
 	for source, e := range SourceSettings.All(a.v) {
 		if !a.v.Sources.Has(source) {
