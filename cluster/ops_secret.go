@@ -112,7 +112,7 @@ func describeKeptValues(v *state.View, secret string) string {
 		}
 		status, _ := reconcile.StatusOf(v, name)
 		for _, p := range status.Problems {
-			if p.Rule == manifest.RuleSecretPending && strings.Contains(p.Message, " of "+secret+" ") {
+			if p.Rule == manifest.RuleSecretPending && p.Subject == secret {
 				kept = append(kept, "; "+p.Message)
 			}
 		}

@@ -234,3 +234,27 @@ func TestNewCountRetriesAnUpdateThatHadNoRoom(t *testing.T) {
 		t.Errorf("web has %s", image)
 	}
 }
+
+func TestSecretStartsNoOldVersionOnChangedData(t *testing.T) {
+	const format = "shop\n  migrate %s job volume=data\n  web web:1 volume=data after=migrate:completed secret=db@%s"
+	r := newReleaseWorld(t, fmt.Sprintf(format, "done:1", "1"))
+	r.deploy(fmt.Sprintf(format, "fail:2", "1"), "shop Stalled")
+	r.rotate("2", fmt.Sprintf(format, "fail:2", "2"), "shop Stalled")
+	r.expectVersions("1 web:1/1")
+	r.expectText(r.oldValues(), "shop/web.1.1; push a fix")
+}
+
+func TestSecretReachesTheOldTasksOfAPausedUpdate(t *testing.T) {
+	for _, order := range []string{"start-first", "stop-first"} {
+		t.Run(order, func(t *testing.T) {
+			shop := func(image, secret string) string {
+				return "shop\n  web " + image + " replicas=3 action=pause order=" + order + " secret=db@" + secret
+			}
+			r := newReleaseWorld(t, shop("web:1", "1"))
+			r.deploy(shop("crash:2", "1"), "shop Stalled")
+			r.rotate("2", shop("crash:2", "2"), "shop Stalled")
+			r.settleFor(20*time.Minute, false)
+			r.expectVersions("1 crash:2/2, " + map[string]string{"start-first": "3", "stop-first": "2"}[order] + " web:1/2")
+		})
+	}
+}

@@ -112,7 +112,7 @@ func (r *Rotation) Next() RotationOutput {
 			}
 		case next != nil && next != stale && r.finish(slot, next):
 			busy++
-		case stale != nil && stale.HasOldValues && r.Service.Step != state.StepPaused && countLive(slot.Tasks) > 1:
+		case stale != nil && stale.HasOldValues && r.Service.Step != state.StepPaused && hasOtherLiveTask(slot, stale):
 			// The rollout is about to free the slot.
 		case stale != nil && !r.Changed[slot.Number] && !Full(slot.Tasks):
 			waiting = append(waiting, stale)
@@ -141,14 +141,8 @@ func (r *Rotation) Next() RotationOutput {
 	return r.out
 }
 
-// countLive returns how many tasks have not been told to stop.
-func countLive(tasks []Task) (n int) {
-	for i := range tasks {
-		if tasks[i].Desired != state.DesiredStop {
-			n++
-		}
-	}
-	return n
+func hasOtherLiveTask(slot Slot, t *Task) bool {
+	return findTask(slot.Tasks, func(o *Task) bool { return o != t && o.Desired != state.DesiredStop }) != nil
 }
 
 func servingRank(t *Task) int {
@@ -186,7 +180,7 @@ func (r *Rotation) needsSuccessor(slot Slot, t *Task) bool {
 	}
 	// It has never been ready, which may be due to its credentials. But a failed update is not tried again.
 	isUpdate := r.Service.Stable != "" && r.Service.Stable != t.Spec && !t.HasOldValues
-	return !isUpdate && findTask(slot.Tasks, func(o *Task) bool { return o != t && o.Desired != state.DesiredStop }) == nil
+	return !isUpdate && !hasOtherLiveTask(slot, t)
 }
 
 // isAboutToRun reports whether a task is being prepared or started, and nothing delays that.
@@ -245,9 +239,11 @@ func (r *Rotation) mayInterrupt(slot Slot, next *Task) bool {
 	if !mayServe(slot.Tasks) {
 		return true
 	}
+	isForValues := next.Why.Cause.Task != "" // the former ones may be revoked already
 	isOtherDown := slices.ContainsFunc(r.Slots, func(s Slot) bool {
 		isRotating := findTask(s.Tasks, func(t *Task) bool { return t.Why.ID == ReasonRotated && t.Done.IsZero() }) != nil
-		return !s.Extra && !s.Away && !isRotating && (r.Changed[s.Number] || !anyServing(s.Tasks))
+		staysDown := isForValues && findTask(s.Tasks, func(t *Task) bool { return slices.Contains(r.Service.Failed, t.ID) }) != nil
+		return !s.Extra && !s.Away && !isRotating && !staysDown && (r.Changed[s.Number] || !anyServing(s.Tasks))
 	})
 	rules := r.Rules(next.Spec)
 	switch due := cmp.Or(rules.Needs.Due, next.Made.Add(rules.Deadline.Std())); {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -30,7 +31,7 @@ func (st *StackStatus) addOldValues(v *state.View, s *state.Stack) {
 		lacking := tasksWithOldValues(v, s, &st.Services[i])
 		for _, name := range state.Keys(lacking) {
 			st.Problems = append(slices.Clip(st.Problems), manifest.Problem{
-				Severity: manifest.Warn, Rule: manifest.RuleSecretPending, Stack: s.Name,
+				Severity: manifest.Warn, Rule: manifest.RuleSecretPending, Stack: s.Name, Subject: name,
 				Message: fmt.Sprintf("the current value of %s has not reached %s; %s",
 					name, state.ListSome(lacking[name]), adviseOnOldValues(v, s, key)),
 			})
@@ -49,9 +50,6 @@ func tasksWithOldValues(v *state.View, s *state.Stack, st *ServiceStatus) (lacki
 		}
 		return values[spec]
 	}
-	isInSteps := rollout.Canary(*svc, v.ServiceSpec(svc.Target)) && !svc.SkipsSteps
-	isParked := svc.Step == state.StepPaused || svc.Halted != nil || isInSteps || svc.Bad == wanted && svc.Step == state.StepDone
-	isMoving := svc.FormerStable != "" && svc.Unrotated.ID == "" || deployment.IsOpen(s) && (!isParked || svc.Target != wanted)
 	for i := range st.Tasks {
 		t := &st.Tasks[i]
 		spec := v.ServiceSpec(t.Spec)
@@ -62,7 +60,7 @@ func tasksWithOldValues(v *state.View, s *state.Stack, st *ServiceStatus) (lacki
 		for _, value := range valuesOf(t.Spec) {
 			isSame := func(other deployment.NewValue) bool { return other.Secret == value.Secret }
 			isReleased := wanted != "" && !slices.ContainsFunc(valuesOf(wanted), isSame)
-			if isReleased && (isMoving || isInSteps && value.IsCanary) {
+			if isReleased && isOnItsWay(v, s, svc, wanted, value) {
 				continue
 			}
 			if lacking == nil {
@@ -73,6 +71,15 @@ func tasksWithOldValues(v *state.View, s *state.Stack, st *ServiceStatus) (lacki
 		}
 	}
 	return lacking
+}
+
+// isOnItsWay reports whether a value of the wanted spec is reaching the tasks of a service, or runs its canary steps.
+func isOnItsWay(v *state.View, s *state.Stack, svc *state.Service, wanted string, value deployment.NewValue) bool {
+	isRotating := svc.FormerStable != "" && svc.Unrotated.ID == ""
+	isInSteps := rollout.Canary(*svc, v.ServiceSpec(svc.Target)) && !svc.SkipsSteps
+	isParked := svc.Step == state.StepPaused || svc.Halted != nil || isInSteps
+	isUpdating := deployment.IsOpen(s) && (!isParked || svc.Target != wanted)
+	return isRotating || isUpdating || isInSteps && value.IsCanary
 }
 
 func hasSecrets(c manifest.Container) bool { return len(c.Secrets) > 0 }
@@ -97,12 +104,17 @@ func adviseOnOldValues(v *state.View, s *state.Stack, key string) string {
 		return "run `gitopsctl promote " + key + "`"
 	case target.Partition > 0 && svc.Step == state.StepDone:
 		return "lower the partition"
-	case s.Stable == nil || svc.Migrated || deployment.PolicyDenial(s).ID != "":
+	case s.Stable == nil || mayHaveChangedData(v, s, svc) || deployment.PolicyDenial(s).ID != "":
 		return "push a fix"
 	case s.Outcome.Trigger.IsValue() && s.Outcome.Kind == state.Stalled:
 		return "run `gitopsctl retry " + s.Name + "`"
 	}
 	return rollBack(s.Stable)
+}
+
+func mayHaveChangedData(v *state.View, s *state.Stack, svc *state.Service) bool {
+	stable := v.ServiceSpec(svc.Stable)
+	return svc.Migrated || migration.MayHaveChangedMounts(v, s, &v.ReleaseOf(s, stable.Name, svc.Stable).Stack, stable)
 }
 
 // addReview adds the result of the analysis that follows new values.
