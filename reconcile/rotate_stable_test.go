@@ -148,7 +148,9 @@ func TestDatabaseGetsASecretBeforeItsClient(t *testing.T) {
 
 func TestUpgradeRestartsNoTaskWithAnOldValue(t *testing.T) {
 	for name, c := range map[string]struct{ before, after, failures string }{
-		"job":    {fmt.Sprintf(obstacles["job"], "done:1", "web:1", "1"), fmt.Sprintf(obstacles["job"], "fail:2", "web:2", "2"), "shop Stalled"},
+		"job": {
+			fmt.Sprintf(obstacles["job"], "done:1", "web:1", "1"), fmt.Sprintf(obstacles["job"], "fail:2", "web:2", "2"), "shop Stalled",
+		},
 		"canary": {steppedShop("canary=1,promote", "web:1", "1"), steppedShop("canary=1,promote", "web:2", "2"), "shop open"},
 	} {
 		t.Run(name, func(t *testing.T) {
