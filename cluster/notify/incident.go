@@ -49,12 +49,11 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 		if !in.Pending.IsZero() {
 			in.Pending = in.Pending.Add(gap) // it was frozen
 		}
-		if isNewOutage := in.HasWorked && in.Sent != nil && in.Sent.Kind == kindDegraded; isNewOutage {
+		if in.hasOutageEnded() {
 			in.Level = unsentLevel
 		}
 	}
-	isAfterDeployment := !in.SentAt.IsZero() && a.Deployment.After(in.SentAt)
-	if isNewFault := wasAbsent && (a.level > in.Level || isAfterDeployment) && in.Pending.IsZero() && !in.IsEffect; isNewFault {
+	if wasAbsent && in.isFollowedByNewFault(a) {
 		in.Began = now
 	}
 	in.Absent = time.Time{}
@@ -81,6 +80,17 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 		return p.fire(in, a)
 	}
 	return in
+}
+
+// hasOutageEnded reports whether a sent outage has ended, although its recovery is still waiting.
+func (in incident) hasOutageEnded() bool {
+	return in.HasWorked && in.Sent != nil && in.Sent.Kind == kindDegraded
+}
+
+// isFollowedByNewFault reports whether an alert that returns after a gap has a beginning of its own.
+func (in incident) isFollowedByNewFault(a *alert) bool {
+	isAfterDeployment := !in.SentAt.IsZero() && a.Deployment.After(in.SentAt)
+	return (a.level > in.Level || isAfterDeployment) && in.Pending.IsZero() && !in.IsEffect
 }
 
 // isChangedBy reports whether an alert says more than what was sent. The reason of an outage changes with each restart.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -13,11 +14,8 @@ import (
 // This file reports what happens to the processes of a task: hooks that fail, a limit that is reached, and stops that
 // do not end.
 
-const (
-	reasonProcessLimit = "task.process-limit"
-	// forkMemory is how long a task is reported after the last process that it was refused.
-	forkMemory = 10 * time.Minute
-)
+// forkMemory is how long a task is reported after the last process that it was refused.
+const forkMemory = 10 * time.Minute
 
 // forkCounter is an optional interface of an [Inspector].
 type forkCounter interface {
@@ -85,7 +83,7 @@ func (w *Worker) processLimitWarnings(now time.Time) map[string]state.Reason {
 	for _, c := range w.containers {
 		if c.Phase == converge.Running && now.Sub(w.refusedForks[c.ID].last) < forkMemory {
 			message := "container " + c.Name + " has reached its limit of processes and threads"
-			warnings[c.Task] = state.Reason{ID: reasonProcessLimit, Message: message}.
+			warnings[c.Task] = state.Reason{ID: taskrun.ReasonProcessLimit, Message: message}.
 				Advise("set `init: true` to reap zombies, or raise `pids_limit`")
 		}
 	}

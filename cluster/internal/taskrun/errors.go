@@ -18,6 +18,7 @@ const (
 	ReasonImageDenied  = "image.denied"
 	ReasonRegistry     = "image.registry"
 	ReasonImage        = "image.failed"
+	ReasonProcessLimit = "task.process-limit"
 	ReasonPortTaken    = "port.taken"
 	ReasonCreate       = "task.create"
 	ReasonStart        = "task.start"
