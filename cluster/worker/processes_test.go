@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 )
 
@@ -14,7 +15,7 @@ func TestProcessLimitIsReportedWhileForksFail(t *testing.T) {
 		containers:     []converge.Container{{ID: "old", Task: "a", Phase: converge.Running}, {ID: "young", Task: "b", Phase: converge.Running}},
 	}
 	w.noteRefusedForks(map[string]int64{"young": 1}, now)
-	if got := w.processLimitWarnings(now); len(got) != 1 || got["b"].ID != reasonProcessLimit {
+	if got := w.processLimitWarnings(now); len(got) != 1 || got["b"].ID != taskrun.ReasonProcessLimit {
 		t.Errorf("for a container that has just started: %+v", got)
 	}
 	for _, step := range []struct {
@@ -30,7 +31,7 @@ func TestProcessLimitIsReportedWhileForksFail(t *testing.T) {
 	} {
 		now = now.Add(step.after)
 		w.noteRefusedForks(map[string]int64{"old": step.count}, now)
-		if got := w.processLimitWarnings(now)["a"]; (got.ID == reasonProcessLimit) != step.isReported {
+		if got := w.processLimitWarnings(now)["a"]; (got.ID == taskrun.ReasonProcessLimit) != step.isReported {
 			t.Errorf("%+v: got %+v", step, got)
 		}
 	}
