@@ -13,12 +13,14 @@ import (
 
 // nameFilter replaces the names that a caller may not learn.
 type nameFilter struct {
+	view                      *state.View
 	stacks, sources, networks map[string]bool
 	own                       map[string]bool // names in the caller's own stacks
 }
 
 func newNameFilter(v *state.View, c Caller) *nameFilter {
 	f := &nameFilter{
+		view:   v,
 		stacks: map[string]bool{}, sources: map[string]bool{}, networks: map[string]bool{}, own: map[string]bool{},
 	}
 	add := func(stack, source string) {
@@ -52,15 +54,30 @@ func newNameFilter(v *state.View, c Caller) *nameFilter {
 			delete(f.sources, name)
 		}
 	}
+	for _, e := range v.Events.All() {
+		if c.seesEvent(&e.Value) {
+			f.admit(e.Value.Stack, e.Value.Service)
+		}
+	}
 	for _, source := range c.visibleSources(v) {
-		for _, problem := range source.Problems { // such as the name of a stack that is taken
-			f.own[problem.Stack] = true
+		for _, problem := range source.Problems {
+			f.admit(problem.Stack, problem.Service)
 		}
 	}
 	for _, stack := range c.Stacks {
 		f.keepOwn(v, stack)
 	}
 	return f
+}
+
+// admit exempts the names of a service that the caller has had, or asks for. If another team has a stack of that name,
+// its objects stay hidden.
+func (f *nameFilter) admit(stack, service string) {
+	f.own[stack] = true
+	f.own[service] = true
+	if !f.view.Stacks.Has(stack) {
+		delete(f.stacks, stack)
+	}
 }
 
 // keepOwn exempts the names that one of the caller's stacks uses itself.

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -68,10 +67,12 @@ func filterValue(v reflect.Value, field string, names lazyNames) {
 		switch object := v.Addr().Interface().(type) {
 		case *Concern:
 			object.Steps = without(object.Steps, func(s verdict.Step) bool { return names().stacks[s.Stack] })
-		case *reconcile.Step: // its service may be new
-			names().own[object.Service] = true
+		case *Preview:
+			for _, step := range object.Steps {
+				names().admit(step.Stack, step.Service)
+			}
 		case *manifest.Problem:
-			names().own[object.Service] = true
+			names().admit(object.Stack, object.Service)
 		}
 		for member, value := range v.Fields() {
 			if member.IsExported() {

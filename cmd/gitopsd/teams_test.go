@@ -111,6 +111,38 @@ func TestNoRouteGivesATeamAnotherTeamsName(t *testing.T) {
 	}
 }
 
+func TestTeamSeesTheNameOfItsReturningStack(t *testing.T) {
+	dir := t.TempDir()
+	node, _ := agent(t, filepath.Join(dir, "agent"))
+	const publisher = "services: {web: {image: web:1, ports: [\"8091:80\"]}}\n"
+	const idle = "services: {web: {image: web:1, deploy: {replicas: 0}}}\n"
+	other, own := repo.New(t, filepath.Join(dir, "other.git")), repo.New(t, filepath.Join(dir, "own.git"))
+	other.Commit("first", repo.Files{"zzpay/compose.yaml": publisher})
+	own.Commit("first", repo.Files{"shop/compose.yaml": idle})
+	for name, r := range map[string]*repo.Repo{"zzfinance": other, "shop": own} {
+		operate(t, node, api.Operation{Kind: api.OpSourceAdd, SourceSpec: &api.SourceSpec{Name: name, URL: r.Dir(), Yes: true}})
+	}
+	until(t, node, "both teams have stacks", func(v *state.View) bool { return v.Tasks.Len() == 1 && v.Stacks.Has("shop") })
+	for _, step := range []struct {
+		change repo.Change
+		exists bool
+	}{
+		{repo.Change{Message: "add", Files: repo.Files{"blog/compose.yaml": idle}}, true},
+		{repo.Change{Message: "remove", Delete: []string{"blog/compose.yaml"}}, false},
+	} {
+		own.Apply(step.change)
+		operate(t, node, api.Operation{Kind: api.OpSync, Source: "shop"})
+		until(t, node, step.change.Message, func(v *state.View) bool { return v.Stacks.Has("blog") == step.exists })
+	}
+	own.Commit("take the port", repo.Files{"blog/compose.yaml": publisher})
+	server := api.NewServer(api.Config{Backend: node, Live: node, Planner: node, Node: "n1"})
+	token := teamClient(t, node, server, api.AccessSpec{Name: "source", Sources: []string{"shop"}})
+	plan := token.ask(http.MethodPost, "/v1/plan/revision", map[string]string{"source": "shop", "ref": repo.Main})
+	if !strings.Contains(plan, "blog/web takes 8091/tcp from another stack") {
+		t.Errorf("got %s", plan)
+	}
+}
+
 func awaitCommit(t *testing.T, node *cluster.Node, source, commit string) {
 	t.Helper()
 	until(t, node, source+" has its commit", func(v *state.View) bool {
