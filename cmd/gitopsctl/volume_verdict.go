@@ -18,6 +18,7 @@ import (
 const (
 	// recoveryLimit is how long a stack that fails after a restore gets to recover, as from the restart of its database.
 	recoveryLimit = 20 * time.Second
+	siteRetry     = time.Second
 	// outcomeLimit is how long a rollback with data waits for its deployment without --wait.
 	outcomeLimit = time.Minute
 )
@@ -37,35 +38,55 @@ func (c *cli) awaitRecovery(ctx context.Context, stack string, from uint64, find
 	return cmp.Or(problem, err)
 }
 
-// checkRestoredSites requests the sites of a stack, and returns an error if one fails.
+// checkRestoredSites requests the sites of a stack until they work, and returns an error if one does not within
+// recoveryLimit.
 func (c *cli) checkRestoredSites(ctx context.Context, stack string) error {
 	st, err := c.statusOf(ctx, stack)
 	if err != nil || len(runningSites(st, stack)) == 0 {
 		return err
 	}
-	limited, cancel := c.limit(ctx, writeLimit)
-	defer cancel()
-	request := api.Operation{ID: api.NewRequestID(), Actor: c.actor(), Stack: stack} // --request-id is that of the restore
-	res, err := c.daemon().Operate(limited, api.CheckSites.With(request, api.SiteCheck{}))
-	if err != nil {
-		c.note("WARNING: not all sites of %s were requested: %v", stack, err)
-	}
-	return c.awaitRecovery(ctx, stack, res.Index, func(st api.Status) error {
-		for _, site := range runningSites(st, stack) {
-			if site.Grade == state.SiteFailing || site.Good != "" && !site.FailingSince.IsZero() {
-				return errors.New(site.Describe())
-			}
+	deadline := time.Now().Add(recoveryLimit)
+	for {
+		problem := c.requestSites(ctx, stack)
+		if problem == nil || time.Now().After(deadline) {
+			return problem
 		}
-		return nil
-	})
+		select {
+		case <-ctx.Done():
+			return problem
+		case <-time.After(siteRetry):
+		}
+	}
 }
 
-// runningSites returns the sites of a stack, apart from those of its stopped services.
+// requestSites requests the sites of a stack once. One that has worked must answer, so its tasks must be back.
+func (c *cli) requestSites(ctx context.Context, stack string) (problem error) {
+	ctx, cancel := c.limit(ctx, writeLimit)
+	defer cancel()
+	request := api.Operation{ID: api.NewRequestID(), Actor: c.actor(), Stack: stack} // --request-id is that of the restore
+	res, err := c.daemon().Operate(ctx, api.CheckSites.With(request, api.SiteCheck{}))
+	if err != nil {
+		return fmt.Errorf("not all sites of %s were requested: %w", stack, err)
+	}
+	err = c.until(ctx, stack, res.Index, func(st api.Status) (bool, error) {
+		for _, site := range runningSites(st, stack) {
+			isUnanswered := site.Answer == state.AnswerIdle || site.Answer == state.AnswerNoTask
+			if site.Grade == state.SiteFailing || site.Good != "" && (isUnanswered || !site.FailingSince.IsZero()) {
+				problem = errors.New(site.Describe())
+			}
+		}
+		return true, nil
+	})
+	return cmp.Or(problem, err)
+}
+
+// runningSites returns the sites of a stack, apart from those of services that are stopped or asleep.
 func runningSites(st api.Status, stack string) (sites []state.Site) {
 	for _, s := range st.Stacks {
 		for _, site := range s.Sites {
 			isStopped := slices.ContainsFunc(s.Services, func(svc reconcile.ServiceStatus) bool {
-				return svc.Name == site.Service && svc.Health == reconcile.Suspended
+				isOff := svc.Health == reconcile.Suspended || svc.Asleep || svc.Desired == 0
+				return svc.Name == site.Service && isOff
 			})
 			if s.Name == stack && !isStopped {
 				sites = append(sites, site)
