@@ -274,7 +274,7 @@ func WarnOfNewerData(v *state.View, stack string, to state.Applied) string {
 		if c := reconcile.CheckpointLeftBy(v, stack, spec); c != nil && current[name] != imagesOf(spec) {
 			warning := "; " + name + " keeps the data that its newer image has used"
 			if command := rollbackCommandFor(v, c); command != "" {
-				warning += ": `" + command + "` rolls the data back too"
+				warning += "; only if it fails on that, run `" + command + "`, which sets aside the writes since the update"
 			}
 			return warning
 		}
