@@ -91,14 +91,15 @@ func (c *converter) giveRoute(w *workload, r route, exposures []exposure, at nod
 	unordered := maps.Clone(r)
 	delete(unordered, "order")
 	id := manifest.Hash(unordered) // objects of several exposures can have the same route
-	if earlier, ok := w.routes[id]; ok {
+	switch earlier, isKnown := w.routes[id]; {
+	case isKnown:
 		r, allowed = earlier.route, earlier.union(allowed)
-	} else if allowed.isNobody() {
+	case allowed.isNobody():
 		return
-	} else if len(routes) == extension.MaxServiceRoutes {
+	case len(routes) == extension.MaxServiceRoutes:
 		c.refuseRoutes(at, w.obj.String(), extension.TooManyServiceRoutes)
 		return
-	} else {
+	default:
 		w.keys["routes"], w.sources["routes."+strconv.Itoa(len(routes))] = append(routes, r), at
 	}
 	w.routes[id], r["allowFrom"] = servedRoute{r, allowed}, allowed.texts()

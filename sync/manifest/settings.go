@@ -17,7 +17,6 @@ func CompareSettings(old, new []byte) []Change {
 // valueSet is a sorted list that diffValues does not descend into.
 type valueSet []any
 
-//inplace:ok its argument was decoded for it
 func withSets(v any) any {
 	switch v := v.(type) {
 	case map[string]any:

@@ -1,10 +1,11 @@
 package change
 
 import (
+	"slices"
+
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
-	"slices"
 )
 
 // KeepsShare is the filter for the services of a split. One that has left Git keeps its share until that commit is

@@ -14,8 +14,6 @@ import (
 
 // warnOfOvercommit warns about each step that reserves more of an overcommitted resource, or replaces a task that
 // reserves some.
-//
-//inplace:ok it completes the steps
 func (d *DryRun) warnOfOvercommit(steps []plan.Step, before, after *state.View) {
 	nextSpec := func(stack, service string) *manifest.Service {
 		if e := after.Stacks.Ref(stack); e == nil || e.Value.Removing {
