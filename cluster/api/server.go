@@ -18,7 +18,6 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/trust"
-	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -437,11 +436,6 @@ func (s *Server) authorizeAndOperate(ctx context.Context, op *Operation) (any, e
 		} else if op.Service != "" && !isCommand {
 			if _, ok := v.Services.Get(op.Stack + "/" + op.Service); !ok {
 				return nil, c.noService(v, op.Stack+"/"+op.Service)
-			}
-		}
-		if op.Kind == OpRetry && op.Service == "" { // the stack continues when the one that stopped it does
-			if st, _ := reconcile.StatusOf(v, op.Stack); st.StoppedBy != "" && c.sees(st.StoppedBy) {
-				op.Stack = st.StoppedBy
 			}
 		}
 		if ok && op.Kind == OpSync {

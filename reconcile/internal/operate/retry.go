@@ -52,7 +52,11 @@ func retryStack(v *state.View, req RetryRequest, now time.Time) (Retrial, error)
 	e, _ := v.Stacks.Get(req.Stack)
 	stack := e.Value
 	var r Retrial
-	if culprit := (&ties.Checker{View: v}).Culprit(&stack); culprit != "" && req.Service == "" {
+	others := ties.Checker{View: v}
+	if culprit := others.Culprit(&stack); culprit != "" && req.Service == "" {
+		if other := lookup.Stack(v, culprit); ties.IsPinnedByUser(other) || other.Suspended != nil {
+			return r, fmt.Errorf("%s waits: %s", req.Stack, others.Explain(culprit, nil).Message)
+		}
 		return r, fmt.Errorf("%s continues once %s is deployed: run `gitopsctl retry %[2]s`", req.Stack, culprit)
 	}
 	if !deployment.WentBack(stack) && stack.Applied != nil {

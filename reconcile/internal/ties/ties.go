@@ -309,24 +309,35 @@ func isStopped(s *state.Stack) bool {
 	return isStalled || WentBackWithOthers(s) || change.IsKept(s) && s.Waits != nil
 }
 
+// IsPinnedByUser reports whether a stack has a pin that only a command for that stack ends.
+func IsPinnedByUser(s *state.Stack) bool { return s.Pinned != nil && !deployment.WentBack(*s) }
+
 // Explain says why a deployment cannot end. kept names what its stack keeps meanwhile.
 func (c *Checker) Explain(culprit string, kept []string) state.Reason {
 	other := lookup.Stack(c.View, culprit)
 	what := "has failed"
+	advice := "see `gitopsctl status %s`, and fix or revert that change: this one then continues by itself"
 	switch c.standingOf(culprit) {
 	case held:
 		what = "is not being deployed"
 	case stuck:
 		what = "has not finished"
 	}
-	if other.Wanted.Removal() {
+	switch {
+	case IsPinnedByUser(other):
+		what = "is pinned"
+		advice = "push a fix for %s, then run `gitopsctl unpin %[1]s`: this one then continues by itself"
+	case other.Suspended != nil:
+		what = "is suspended"
+		advice = "run `gitopsctl resume %s`: this one then continues by itself"
+	case other.Wanted.Removal():
 		what = "is not being removed"
 	}
 	why := plan.Reasonf(plan.ReasonTied, "%s, which changes with it, %s", culprit, what)
 	if len(kept) > 0 {
 		why.Message += ", so " + describeKept(kept)
 	}
-	why = why.Advise("see `gitopsctl status %s`, and fix or revert that change: this one then continues by itself", culprit)
+	why = why.Advise(advice, culprit)
 	if len(kept) > 0 && c.View.Stacks.Has(lookup.StackName(kept[0])) {
 		why = why.Advise("if the removal is right without it, run `gitopsctl stop %s`", kept[0])
 	}

@@ -23,7 +23,8 @@ func isUndoneBySite(v *state.View, s *state.Stack) bool {
 
 // Companions returns the other stacks that a retry of one deploys again.
 func Companions(v *state.View, s *state.Stack) []string {
-	return slices.Compact(slices.Sorted(slices.Values(append(undoneWith(v, s), failedWithoutSuccessor(v, s)...))))
+	names := slices.Compact(slices.Sorted(slices.Values(append(undoneWith(v, s), failedWithoutSuccessor(v, s)...))))
+	return slices.DeleteFunc(names, func(name string) bool { return IsPinnedByUser(lookup.Stack(v, name)) })
 }
 
 // Returning returns the companions that a commit's change to a stack deploys again. It leaves out those that failed
