@@ -44,6 +44,7 @@ type revision struct {
 	stacks   string
 	problems []manifest.Problem
 	policy   fstest.MapFS
+	settings string // those of its source, as JSON
 	unsigned bool
 	file     string // it mounts one with this content, besides
 	err      error  // it can't be fetched
@@ -138,6 +139,9 @@ func (h *hub) Load(_ context.Context, src Source, rev manifest.Revision) (*Loade
 	}
 	in.Bundle.Problems = append(in.Bundle.Problems, r.problems...)
 	out := &Loaded{Bundle: in.Bundle, Read: func(ref manifest.BlobRef) ([]byte, error) { return ref.Data, nil }}
+	if r.settings != "" {
+		in.Bundle.SourceSettings = []byte(r.settings)
+	}
 	if r.file != "" {
 		in.Bundle.Blobs = map[string]manifest.BlobRef{blob.Digest([]byte(r.file)): {Data: []byte(r.file), Size: int64(len(r.file))}}
 	}

@@ -189,7 +189,7 @@ func suppliedSecrets(s *manifest.Stack) []manifest.Secret {
 
 // withUncompared completes the steps from a daemon that was sent no secrets. Up to 0.3.0, it takes them as unchanged.
 func withUncompared(p Preview, b *manifest.Bundle) []reconcile.Step {
-	steps := without(p.Steps, func(s reconcile.Step) bool { return s.Reason.ID == ReasonUncompared })
+	steps := without(p.Steps, func(s reconcile.Step) bool { return s.Reason.ID == ReasonUncompared && s.Stack != "" })
 	for i := range b.Stacks {
 		if secrets := suppliedSecrets(&b.Stacks[i]); len(secrets) > 0 && !IsSettled(steps, b.Stacks[i].Name) {
 			steps = append(steps, UncomparedStep(p.Source, b.Stacks[i].Name, secrets))
@@ -242,7 +242,7 @@ func (s *Server) planBundle(ctx context.Context, req *wireBundle) (any, error) {
 	p, err := s.cfg.Planner.PlanBundle(ctx, req.Bundle)
 	for i := range p.Steps {
 		// An older client counts only the actions that it knows, and would print that nothing changes.
-		if p.Steps[i].Action == ActUnknown && req.Secrets == nil {
+		if p.Steps[i].Action == ActUnknown && p.Steps[i].Stack != "" && req.Secrets == nil {
 			p.Steps[i].Action = reconcile.ActReplace
 		}
 	}

@@ -104,6 +104,7 @@ type Pipeline struct {
 	watchedIndex uint64                 // index up to which source changes were applied to watched
 	reviewedAt   time.Time              // last review of all stacks; zero before the first in this term
 	reviewFailed bool                   // that review did not finish and must be repeated
+	format       int                    // the log format at that review, which decides what is stored of a revision
 	filesOf      *policy.Engine         // the policy that [policyFiles] has
 	teamsOf      *policy.Engine         // the policy whose settings for sources are published
 	grantsOf     *policy.Engine         // the policy that grants is from
@@ -166,7 +167,7 @@ func (p *Pipeline) Tick(ctx context.Context) error {
 	if err := p.reviewChangedStacks(ctx); err != nil {
 		return err
 	}
-	if p.reviewFailed {
+	if hasNewFormat := !p.reviewedAt.IsZero() && p.format != p.View().Format; p.reviewFailed || hasNewFormat {
 		return p.reviewAll(ctx)
 	}
 	if at := p.NextRenewal(); !at.IsZero() && !p.cfg.Now().Before(at) {

@@ -52,6 +52,7 @@ func (p *Pipeline) renewVerdicts(ctx context.Context) error {
 func (p *Pipeline) reviewAll(ctx context.Context) (err error) {
 	defer func() { p.reviewFailed = err != nil }()
 	p.reviewedAt = p.cfg.Now()
+	p.format = p.View().Format
 	if err := p.publishGrants(ctx); err != nil { // nodes need them before the tasks that they allow
 		return err
 	}

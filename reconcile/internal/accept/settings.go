@@ -12,8 +12,8 @@ const SourceSettings state.Records[json.RawMessage] = "source-settings"
 
 func init() { state.Declare(SourceSettings) }
 
-// sourceSettingsFormat is the first log format with [SourceSettings].
-const sourceSettingsFormat = 14
+// SourceSettingsFormat is the first log format with [SourceSettings].
+const SourceSettingsFormat = 14
 
 // ReasonEmptiedPolicy holds a revision that leaves nothing of the policy.
 const ReasonEmptiedPolicy = "policy.emptied"
@@ -21,7 +21,7 @@ const ReasonEmptiedPolicy = "policy.emptied"
 // storeSettings records the settings of an accepted revision, and drops those of removed sources.
 func (a *acceptance) storeSettings() {
 	settings := a.in.Bundle.SourceSettings
-	if settings == nil || a.v.Format < sourceSettingsFormat {
+	if settings == nil || a.v.Format < SourceSettingsFormat {
 		return
 	}
 	if !SourceSettings.Has(a.v, a.in.Source, settings) {
@@ -37,6 +37,6 @@ func (a *acceptance) storeSettings() {
 
 // checkEmptiedPolicy reports whether the revision would replace a policy by an empty one, as a bad merge does.
 func (a *acceptance) checkEmptiedPolicy() (state.Reason, bool) {
-	why := plan.Reasonf(ReasonEmptiedPolicy, "the revision removes all rules, limits and exemptions of the policy")
+	why := plan.Reasonf(ReasonEmptiedPolicy, "the revision removes all rules and limits of the policy")
 	return why, a.in.Bundle.EmptiesPolicy && a.in.Bundle.Revision != a.src.Accepted
 }

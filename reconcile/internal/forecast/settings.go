@@ -19,14 +19,26 @@ import (
 // ReasonLoosened is the warning of a step that loosens a guard.
 const ReasonLoosened = "plan.loosened"
 
+// These mark a step whose effect is not known, as the API does for secrets.
+const (
+	actUnknown       plan.Action = "unknown"
+	reasonUncompared             = "plan.uncompared"
+)
+
 const deletesVolumes = "pruning deletes volumes with their data"
 
 // sourceSettingSteps describes the changes to the settings that act through no stack.
 func sourceSettingSteps(v *state.View, in accept.Intake) []plan.Step {
 	stored, isStored := accept.SourceSettings.Get(v, in.Source)
 	isFirst := v.Sources.Ref(in.Source).Value.Accepted.Commit == "" // a record is then that of a former source
-	if !isStored || isFirst || in.Bundle.SourceSettings == nil {
+	isSent := in.Bundle.SourceSettings != nil                       // no client sends them to an older cluster
+	switch {
+	case isFirst, !isSent && v.Format >= accept.SourceSettingsFormat:
 		return nil
+	case !isStored:
+		why := plan.Reasonf(reasonUncompared, "settings in gitops.yaml, such as prune, were not compared").
+			Advise("review them yourself until all nodes are upgraded and a commit is accepted")
+		return []plan.Step{{Action: actUnknown, Cause: plan.CauseRevision, Source: in.Source, Reason: why}}
 	}
 	step := plan.Step{
 		Action: plan.ActUpdate, Cause: plan.CauseRevision, Source: in.Source, Revision: in.Bundle.Revision,
