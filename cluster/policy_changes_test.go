@@ -126,20 +126,35 @@ func TestLoosenedPolicyIsAnnouncedAndAnEmptiedOneWaits(t *testing.T) {
 	})
 }
 
-func TestOnlyAPolicyWithoutContentCountsAsEmptied(t *testing.T) {
+func TestOnlyALooserPolicyWithoutContentCountsAsEmptied(t *testing.T) {
 	t.Parallel()
-	r := newRig(t)
-	r.push("rules", revision{id: "p1", policy: fstest.MapFS{"policy.yaml": {Data: []byte("hostPaths: []")}}})
-	r.start(setup{sources: []state.Source{{Name: "rules", Policy: true}}})
-	r.until("the policy is recorded", func(v *state.View) bool {
-		source, _ := v.Sources.Get("rules")
-		return admission.PolicyVersion(v) != source.Value.PolicyHash
-	})
-	for text, waits := range map[string]int{"": 1, "# exemptions: []": 1, "exemptions: []": 0, "{}": 0} {
-		proposal := policy.EncodeProposal(policy.Source{}, fstest.MapFS{"exemptions.yaml": {Data: []byte(text)}})
-		p, err := r.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: proposal})
-		if err != nil || p.Summary.Waiting != waits {
-			t.Errorf("%q: got %+v and %v", text, p.Steps, err)
+	const strict = "hostPaths: []"
+	const exempts = "exemptions: [{rule: baseline/privileged, stack: vpn, reason: r, until: never}]"
+	type files struct{ settings, exemptions string }
+	load := func(f files) fstest.MapFS {
+		return fstest.MapFS{policy.SettingsFile: textFile(f.settings), policy.ExemptionsFile: textFile(f.exemptions)}
+	}
+	for before, changes := range map[files]map[files]int{
+		{strict, exempts}:   {{}: 1, {"# hostPaths: []", ""}: 1, {"", exempts}: 1, {"", "exemptions: []"}: 1, {"{}", ""}: 0},
+		{"", exempts}:       {{}: 0, {"", "exemptions: []"}: 0, {"", strings.Replace(exempts, "vpn", "shop", 1)}: 0},
+		{"level: warn", ""}: {{}: 0},
+	} {
+		r := newRig(t)
+		r.push("rules", revision{id: "p1", policy: load(before)})
+		r.start(setup{sources: []state.Source{{Name: "rules", Policy: true}}})
+		r.until("the policy is recorded", func(v *state.View) bool {
+			source, _ := v.Sources.Get("rules")
+			return admission.PolicyVersion(v) != source.Value.PolicyHash
+		})
+		for after, waits := range changes {
+			src, err := policy.LoadSource(load(after))
+			if err != nil {
+				t.Fatal(err)
+			}
+			p, err := r.PlanBundle(t.Context(), &manifest.Bundle{Source: "rules", Policy: policy.EncodeProposal(src, load(after))})
+			if err != nil || p.Summary.Waiting != waits {
+				t.Errorf("from %q to %q: got %d waits and %v", before, after, p.Summary.Waiting, err)
+			}
 		}
 	}
 }

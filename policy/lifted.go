@@ -15,7 +15,7 @@ import (
 // sources names those that exist, whose limits may come from the entry for all others.
 func (e *Engine) LiftedBy(next *Engine, sources []string) []string {
 	was, is := &e.opts.Source, &next.opts.Source
-	lifted := slices.Concat(e.loweredLevels(next), e.removedRules(next), addedExemptions(was, is),
+	lifted := slices.Concat(e.loweredLevels(next), e.removedRules(next), e.addedExemptions(next),
 		liftedLimits(was.Teams, is.Teams, sources))
 	isHarmless := map[string]bool{
 		// The functions above describe these.
@@ -86,10 +86,17 @@ func (e *Engine) removedRules(next *Engine) []string {
 	return []string{"Removes " + listSome(removed)}
 }
 
-// addedExemptions describes the exemptions that no earlier one covers in scope and time.
-func addedExemptions(was, is *Source) (lifted []string) {
-	earlier := allExemptions(was)
-	for _, x := range allExemptions(is) {
+// addedExemptions describes the exemptions that no earlier one covers in scope and time. One from a rule that
+// was off lifts nothing. Only the restricted set can be off, because previews enforce the others.
+func (e *Engine) addedExemptions(next *Engine) (lifted []string) {
+	earlier := allExemptions(&e.opts.Source)
+	for _, x := range allExemptions(&next.opts.Source) {
+		_, wasRule := e.byID[x.Rule]
+		_, isRule := next.byID[x.Rule]
+		wasUnrestricted := e.setLevel(Restricted, &Input{Stack: manifest.Stack{Name: x.Stack}}) == Off
+		if isRule && !wasRule || wasUnrestricted && strings.HasPrefix(x.Rule, Restricted+"/") {
+			continue
+		}
 		includes := func(old Exemption) bool {
 			hasScope := (old.Stack == "" || old.Stack == x.Stack) && (old.Service == "" || old.Service == x.Service)
 			hasPath := old.Path == "" || x.Path != "" && manifest.IsWithin(x.Path, old.Path)
@@ -118,8 +125,12 @@ func liftedLimits(was, is team.Settings, sources []string) (lifted []string) {
 		}
 		var keys []string
 		for _, c := range manifest.CompareSettings(manifest.Canonical(before), manifest.Canonical(after)) {
-			if !isStricter[c.Key()] {
-				keys = append(keys, c.Key())
+			switch key := c.Key(); {
+			case isStricter[key]:
+			case key == "quota":
+				keys = append(keys, c.Path+" (from "+cmp.Or(c.Old, "no limit")+" to "+cmp.Or(c.New, "no limit")+")")
+			default:
+				keys = append(keys, key)
 			}
 		}
 		if len(keys) > 0 {

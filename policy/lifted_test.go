@@ -41,7 +41,8 @@ func TestLiftedBy(t *testing.T) {
 		{settings, "{level: warn, dockerAPI: read}", "level: warn", "Raises dockerAPI to the host's socket"},
 		{settings, "registries: [ghcr.io]", "registries: [ghcr.io, quay.io]", "May allow more under registries"},
 		{settings, "hostPaths: []", "", "May allow more under hostPaths"},
-		{settings, "sources: {a: {quota: {tasks: 1}}}", "sources: {a: {quota: {tasks: 2}}}", "Lifts the limits of source a on quota"},
+		{settings, "sources: {a: {quota: {tasks: 1}}}", "sources: {a: {quota: {tasks: 2}}}",
+			"Lifts the limits of source a on quota.tasks (from 1 to 2)"},
 		{settings, "sources: {a: {}}", "sources: {a: {secrets: [key]}}", "Lifts the limits of source a on secrets"},
 		{settings, `sources: {"*": {ports: []}}`, `sources: {"*": {ports: []}, b: {}}`, "Lifts the limits of source b on ports"},
 		{exemptions, "", exemptShop("until: never"), "Exempts shop from baseline/host-paths permanently"},
@@ -82,6 +83,28 @@ func TestCommentsAndOrderChangeNoPolicy(t *testing.T) {
 		before, after := engineOfFile(t, file, texts[0]), engineOfFile(t, file, texts[1])
 		if changes, lifted := before.ChangesTo(after), before.LiftedBy(after, nil); len(changes)+len(lifted) > 0 {
 			t.Errorf("%s: got %v and %q", file, changes, lifted)
+		}
+	}
+}
+
+func TestExemptionFromARuleThatWasOffLiftsNothing(t *testing.T) {
+	t.Parallel()
+	before := engineOfFile(t, "", "")
+	for rule, want := range map[string]int{"restricted/non-root": 0, "custom/none": 0, "baseline/privileged": 1} {
+		src, err := policy.LoadSource(fstest.MapFS{
+			"none.rego":           {Data: []byte(denyAll)},
+			policy.SettingsFile:   {Data: []byte("sets: {restricted: enforce}")},
+			policy.ExemptionsFile: {Data: []byte("exemptions: [{rule: " + rule + ", stack: shop, reason: r, until: never}]")},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		after, err := before.With(t.Context(), src)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := before.LiftedBy(after, nil); len(got) != want {
+			t.Errorf("%s: got %q", rule, got)
 		}
 	}
 }

@@ -29,6 +29,11 @@ func (e *Engine) Files() string {
 	return ""
 }
 
+// IsEmpty reports whether the policy adds nothing but exemptions to the default one.
+func (e *Engine) IsEmpty() bool {
+	return manifest.Hash(e.opts.Source) == manifest.Hash(Source{Exemptions: e.opts.Source.Exemptions})
+}
+
 func (e *Engine) describeRemoval() string {
 	src := &e.opts.Source
 	var lifted, rules, exempted []string

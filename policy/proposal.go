@@ -12,7 +12,7 @@ type Proposal struct {
 	Tests []Module `json:",omitempty"`
 	// TestsError says why the tests could not be read. That does not keep the policy from coming into force.
 	TestsError string `json:",omitempty"`
-	// HasSettings is set if a settings file has more than comments, be it only `exemptions: []`.
+	// HasSettings is set if a settings file other than that of the exemptions has more than comments, be it only `{}`.
 	HasSettings bool `json:",omitempty"`
 }
 
@@ -26,7 +26,7 @@ func EncodeProposal(src Source, fsys fs.FS) []byte {
 	for name := range settingsFiles {
 		data, _ := readLimited(fsys, name, MaxYAMLSize) // an absent file has no content
 		_, root := parseYAML(name, data)
-		p.HasSettings = p.HasSettings || !null(root)
+		p.HasSettings = p.HasSettings || name != ExemptionsFile && !null(root)
 	}
 	return manifest.Canonical(p)
 }

@@ -52,7 +52,7 @@ func (rv *Reviewer) planPolicy(ctx context.Context, b *manifest.Bundle) (api.Pre
 
 // policySteps describes the changes to the policy itself, and the approval that they would wait for.
 func (rv *Reviewer) policySteps(v *state.View, b *manifest.Bundle, next *policy.Engine) (steps []reconcile.Step) {
-	if source, ok := PolicySource(v); ok && emptiesPolicy(v, source, b, next) {
+	if source, ok := PolicySource(v); ok && rv.emptiesPolicy(v, source, b, next) {
 		in := reconcile.Intake{Source: source.Name, Relation: reconcile.RelationForward, Now: rv.Now().Log}
 		// The bundle has no revision, because a merge has another commit to approve.
 		in.Bundle = &manifest.Bundle{Source: source.Name, EmptiesPolicy: true}
@@ -68,10 +68,13 @@ func (rv *Reviewer) policySteps(v *state.View, b *manifest.Bundle, next *policy.
 	return steps
 }
 
-// emptiesPolicy reports whether a revision leaves nothing of the policy that its source has in force. A file that
-// says so, as when the last exemption is revoked, is no accident.
-func emptiesPolicy(v *state.View, source state.Source, b *manifest.Bundle, next *policy.Engine) bool {
-	if inForce, _ := policyFiles.Get(v, ""); next.Files() != "" || inForce.Value == "" || source.Accepted.Commit == "" {
+// emptiesPolicy reports whether a revision loosens the policy that its source has in force by leaving at most
+// exemptions. A file that says so with `{}` is no accident.
+func (rv *Reviewer) emptiesPolicy(v *state.View, source state.Source, b *manifest.Bundle, next *policy.Engine) bool {
+	if inForce, _ := policyFiles.Get(v, ""); !next.IsEmpty() || inForce.Value == "" || source.Accepted.Commit == "" {
+		return false
+	}
+	if current := rv.engine.Load(); current != nil && (current.IsEmpty() || len(current.LiftedBy(next, stackSources(v))) == 0) {
 		return false
 	}
 	var proposal policy.Proposal

@@ -76,7 +76,7 @@ func (rv *Reviewer) compilePolicy(ctx context.Context, s state.Source, loaded *L
 	}
 	if err == nil || isAccepted {
 		in.engine = engine
-		loaded.Bundle.EmptiesPolicy = engine != nil && emptiesPolicy(rv.View(), s, loaded.Bundle, engine)
+		loaded.Bundle.EmptiesPolicy = engine != nil && rv.emptiesPolicy(rv.View(), s, loaded.Bundle, engine)
 	}
 	return in, nil
 }
