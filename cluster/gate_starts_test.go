@@ -303,3 +303,61 @@ func TestRestoreWaivesOnlyTheHoldsAboutItsData(t *testing.T) {
 		}
 	}
 }
+
+func TestDeniedCanaryAdvisesNoPromotion(t *testing.T) {
+	t.Parallel()
+	const web = "  web web:%d replicas=2 monitor=1ms canary=1,promote"
+	r := startShop(t, bans(), fmt.Sprintf(web, 1), setup{})
+	r.merge("fleet", revision{id: "c1", stacks: "shop\n" + fmt.Sprintf(web, 2)})
+	step := func(v *state.View) string {
+		r.obey(v)
+		st, _ := reconcile.StatusOf(v, "shop")
+		return st.Services[0].Canary.Message
+	}
+	r.until("the canary waits", func(v *state.View) bool { return strings.Contains(step(v), "gitopsctl promote") })
+	r.merge("rules", revision{id: "p1", policy: bans("web:2")})
+	r.status("shop", reconcile.Blocked, "Banned")
+	if got := step(r.View()); strings.Contains(got, "gitopsctl promote") || !strings.Contains(got, "gitopsctl abort") {
+		t.Errorf("the step is %q", got)
+	}
+	res, err := r.Operate(t.Context(), api.Operation{Kind: api.OpPromote, ID: "promote", Stack: "shop"})
+	if err != nil || !strings.Contains(res.Message, "custom/banned") {
+		t.Errorf("promote: got %q and %v", res.Message, err)
+	}
+}
+
+func TestExpiredExemptionDeniesTheAppliedRelease(t *testing.T) {
+	t.Parallel()
+	rules := bans("web:1", "web:2")
+	rules["exemptions.yaml"] = textFile("exemptions: [{rule: custom/banned, stack: shop, reason: old, until: 2030-01-20}]")
+	r := startShop(t, rules, "  web web:1 monitor=1ms", setup{})
+	r.allows(api.Operation{Kind: api.OpSuspend}) // Git's tip is then another release
+	r.merge("fleet", revision{id: "c1", stacks: "shop\n  web web:3 monitor=1ms"})
+	r.at("2030-01-20T12:00:00Z")
+	r.leads()
+	if denial := r.View().Stacks.Ref("shop").Value.Denial; denial != nil {
+		t.Fatalf("denied on the last day: %v", denial)
+	}
+	r.at("2030-01-21T12:00:00Z")
+	r.until("the applied release is denied", func(v *state.View) bool {
+		denial := v.Stacks.Ref("shop").Value.Denial
+		return denial != nil && strings.Contains(denial.Message, "custom/banned")
+	})
+	r.runs("web:1")
+}
+
+func TestRunStartsTheJudgedDigest(t *testing.T) {
+	t.Parallel()
+	far, move := movingTag()
+	r := startShop(t, onlyUsers, "  web app:stable monitor=1ms\n  tick app:stable job schedule=0_3_1_1_*", setup{far: far})
+	move("sha256:root")
+	for _, service := range []string{"web", "tick"} {
+		if _, err := r.Operate(t.Context(), api.Operation{Kind: api.OpRun, ID: service, Stack: "shop", Service: service}); err != nil {
+			t.Fatal(err)
+		}
+		task, _ := r.View().Tasks.Get(reconcile.OneOffID("shop", service))
+		if got := task.Value.Images[service]; got != "sha256:a" {
+			t.Errorf("%s: got the digest %q, want sha256:a", service, got)
+		}
+	}
+}

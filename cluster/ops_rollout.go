@@ -25,6 +25,7 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 	var known, changed []string
 	var rev manifest.Revision
 	var halted, hasSkippedSteps bool
+	var denial string
 	for key, e := range v.Services.Below(op.Stack + "/") {
 		name := key[len(op.Stack)+1:]
 		known = append(known, name)
@@ -49,6 +50,9 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 			item = state.Item{state.Put(key, e.Version, next)}
 		case op.Kind == api.OpPromote && rollout.Promote(&next, &target.Value.Service, op.Full, now):
 			item = state.Item{state.Put(key, e.Version, next)}
+			if why := reconcile.RestartDelay(v, v.Stacks.Ref(op.Stack).Value, next); why.ID == reconcile.ReasonPolicy {
+				denial = ", but it updates no further task while policy denies it: " + why.Message
+			}
 		}
 		if len(item) == 0 {
 			continue
@@ -88,7 +92,7 @@ func (l *leader) controlRollout(ctx context.Context, op api.Operation) (api.Resu
 		api.OpPause:   "paused the rollout of %s",
 		api.OpAbort:   "aborted the rollout of %s; rolling back",
 	}[op.Kind]
-	message = fmt.Sprintf(message, op.Stack+"/"+strings.Join(changed, ", "))
+	message = fmt.Sprintf(message, op.Stack+"/"+strings.Join(changed, ", ")) + denial
 	if stack, _ := v.Stacks.Get(op.Stack); op.Kind == api.OpAbort && stack.Value.Stable != nil {
 		message += warnOfNewerData(v, op.Stack, *stack.Value.Stable)
 	}

@@ -107,7 +107,7 @@ const maxNames = 200
 // the closest known names.
 func NotFoundf(kind, name string, known []string) *Error {
 	e := newError(NotFound, fmt.Sprintf("there is no %s %q", kind, clip.Marked(name, 100)))
-	known = slices.Sorted(slices.Values(known))
+	known = slices.Compact(slices.Sorted(slices.Values(known)))
 	switch near := Nearest(name, known); {
 	case len(near) > 0:
 		e.Message += "; did you mean " + strings.Join(near, " or ") + "?"

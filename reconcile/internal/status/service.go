@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/jobs"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -299,7 +300,7 @@ func (b *statusBuilder) chooseReason(key string, awaited state.Reason) {
 		st.Reason = cmp.Or(b.problem, b.crashLoop, b.drift)
 	}
 	if !paused && rollout.Canary(*svc, b.target) {
-		st.Canary = canaryStep(b.v, *st, *svc, b.target)
+		st.Canary = cmp.Or(b.deniedStep(), canaryStep(b.v, *st, *svc, b.target))
 		if awaited.ID != "" {
 			st.Canary.Message += "; "
 			st.Canary = st.Canary.Quote(awaited)
@@ -458,6 +459,17 @@ func toWallTime(v *state.View, at time.Time) time.Time {
 		return at.Add(e.Value.Time.Sub(logged))
 	}
 	return at
+}
+
+// deniedStep returns a reason if policy keeps a canary from updating further tasks, which no promotion changes.
+func (b *statusBuilder) deniedStep() state.Reason {
+	st := &b.st
+	if st.Updated >= st.Desired || deployment.DenialOfRollout(lookup.Stack(b.v, st.Stack), &b.svc).ID == "" {
+		return state.Reason{}
+	}
+	return plan.Reasonf(rollout.ReasonCanary, "%d of %d tasks run %s; policy holds the rollout",
+		st.Updated, st.Desired, b.svc.Revision).
+		Advise("push a version that it allows, or run `gitopsctl abort %s/%s` to roll back", st.Stack, st.Name)
 }
 
 // canaryStep describes the current step and what it waits for.
