@@ -1,6 +1,7 @@
 package accept
 
 import (
+	"bytes"
 	"encoding/json"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
@@ -24,8 +25,7 @@ func (a *acceptance) storeSettings() {
 	if settings == nil || a.v.Format < SourceSettingsFormat {
 		return
 	}
-	if !SourceSettings.Has(a.v, a.in.Source, settings) {
-		stored, _ := SourceSettings.Get(a.v, a.in.Source)
+	if stored, _ := SourceSettings.Get(a.v, a.in.Source); !bytes.Equal(escapeJSON(stored.Value), escapeJSON(settings)) {
 		a.plan.Items = append(a.plan.Items, state.Item{SourceSettings.Put(a.in.Source, stored.Version, settings)})
 	}
 	for source, e := range SourceSettings.All(a.v) {
@@ -33,6 +33,13 @@ func (a *acceptance) storeSettings() {
 			a.plan.Items = append(a.plan.Items, state.Item{SourceSettings.Delete(source, e.Version)})
 		}
 	}
+}
+
+// escapeJSON returns JSON as the Raft log stores it, with characters such as > escaped.
+func escapeJSON(data []byte) []byte {
+	var escaped bytes.Buffer
+	json.HTMLEscape(&escaped, data)
+	return escaped.Bytes()
 }
 
 // checkEmptiedPolicy reports whether the revision would replace a policy by an empty one, as a bad merge does.

@@ -1,0 +1,22 @@
+package reconcile_test
+
+import (
+	"testing"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// The leader accepts a revision until nothing is left to write, and the log escapes some characters.
+func TestSettingsAreStoredOnce(t *testing.T) {
+	for _, text := range []string{"1.2", ">=1 <2", "a&b", "ü\u2028"} {
+		w := vipWorld(t, state.Format)
+		intake := w.routedIntake("fleet", routedStacks("shop"))
+		intake.Bundle.SourceSettings = manifest.Canonical(map[string]string{"semver": text})
+		w.propose(reconcile.Accept(w.view(), intake))
+		if again := reconcile.Accept(w.view(), intake); !again.Empty() {
+			t.Errorf("the settings with %q are written again", text)
+		}
+	}
+}
