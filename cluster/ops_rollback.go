@@ -125,7 +125,7 @@ func describeUndoneChange(v *state.View, s *state.Stack, to state.Applied, hasCu
 		text = "; unchanged tags keep their digests, because the last refresh has not recorded the earlier ones"
 	}
 	earlier, _ := reconcile.Rendered(v, to.Release)
-	if names := replacedSecrets(&earlier, new(admission.AppliedSpec(v, *s))); len(names) > 0 {
+	if names := replacedSecrets(&earlier, new(admission.AppliedSpec(v, *s))); len(names) > 0 && !hasCurrentValues {
 		text += "; its tasks get the earlier value of " + state.ListSome(names)
 	}
 	return text

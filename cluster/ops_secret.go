@@ -78,7 +78,8 @@ func (n *Node) revertSecret(ctx context.Context, op api.Operation) (api.Result, 
 	return n.setSecret(ctx, op)
 }
 
-// lastDeployedValue returns the former value of a secret from the newest successful deployment that had one.
+// lastDeployedValue returns the former value of a secret from the newest successful deployment that had one, or a later
+// one that has served during an unfinished update.
 func lastDeployedValue(v *state.View, name string) (value state.Secret, found bool) {
 	current, _ := v.Secrets.Get(name)
 	var newest time.Time
@@ -96,7 +97,33 @@ func lastDeployedValue(v *state.View, name string) (value state.Secret, found bo
 			found = isStored
 		}
 	}
+	for _, stack := range v.Stacks.All() {
+		rotated := rotatedRef(v, &stack.Value, name)
+		for _, former := range v.Secrets.Below(state.FormerSecret(name, "")) {
+			hasServed := former.Value.Ref == rotated || rotated == current.Value.Ref
+			if rotated != "" && hasServed && former.Value.Ref != current.Value.Ref && former.Value.SetAt.After(value.SetAt) {
+				value = former.Value
+				found = true
+			}
+		}
+	}
 	return value, found
+}
+
+// rotatedRef returns the reference of a secret in the stable release of a stack if no deployment has ended with that
+// release, or "".
+func rotatedRef(v *state.View, s *state.Stack, name string) string {
+	isStable := func(o state.Outcome) bool { return o.WorkingRelease() == s.Stable.Release }
+	if s.Stable == nil || slices.ContainsFunc(reconcile.Deployments(*s), isStable) {
+		return ""
+	}
+	release, _ := v.Releases.Get(s.Stable.Release)
+	for _, secret := range release.Value.Stack.Secrets {
+		if secret.Name == name {
+			return secret.Ref
+		}
+	}
+	return ""
 }
 
 // maxKeptValues bounds the services that the result of `secret set` names.

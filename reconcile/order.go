@@ -64,6 +64,8 @@ func (s *stackRun) ownTurn(spec *manifest.Service) turn {
 	case s.tie.IsHeld:
 		s.next.Delay = ties.ExplainWait(s.tie.Pending, nil)
 		return turnWaits
+	case s.awaitsValues(spec.Name):
+		return turnWaits
 	}
 	why := cmp.Or(s.awaitedRun(spec), s.awaitedUpdate(spec))
 	if why.ID == "" {

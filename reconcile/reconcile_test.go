@@ -139,6 +139,8 @@ type world struct {
 
 	badLeases map[uint64]bool   // by log index
 	renewed   map[string]uint64 // see state.Report.Credentials, by task
+
+	validSecret string // if set, a task with another value answers 500
 }
 
 func (w *world) view() *state.View { return w.state.View() }

@@ -92,9 +92,39 @@ func (s *serviceRun) isLeftWaiting(svc *state.Service, target *manifest.Service)
 	case s.isInSteps(svc) || svc.Step == state.StepPaused || svc.Bad == want:
 		return true
 	case svc.Target != want:
-		return s.turnOf(s.service) == turnNever || s.dataBlockers[s.service].ID != ""
+		return s.turnOf(s.service) == turnNever || s.repeatsFailedUpdate(svc) || s.dataBlockers[s.service].ID != ""
 	}
 	return rollout.Waits(svc) && slices.ContainsFunc(lookup.WithDependencies(s.v, &s.release, s.service), isParked)
+}
+
+// repeatsFailedUpdate reports whether the wanted spec is an update that has failed, with nothing new but values.
+func (s *serviceRun) repeatsFailedUpdate(svc *state.Service) bool {
+	next := s.v.ServiceSpec(s.release.Services[s.service])
+	isRepeated := func(spec string) bool {
+		return deployment.ChangeOf(s.v.ServiceSpec(spec), next) == deployment.NewValues
+	}
+	wasRolledBack := func(o state.Outcome) bool {
+		return o.Kind == state.RolledBack && isRepeated(lookup.ReleaseByHash(s.v, o.Release).Services[s.service])
+	}
+	hasFailed := svc.Bad != "" && isRepeated(svc.Bad) || svc.Step == state.StepPaused && isRepeated(svc.Target) ||
+		slices.ContainsFunc(s.next.History, wasRolledBack)
+	return hasFailed && !next.Job() && deployment.ChangeOf(s.v.ServiceSpec(svc.Stable), next)&^deployment.NewValues != 0
+}
+
+// awaitsValues reports whether such an update waits until the version that serves has the values. The former ones may
+// be revoked, and only a site that works can show that the update does not.
+func (s *stackRun) awaitsValues(name string) bool {
+	run := s.newServiceRun(name)
+	stored := s.v.Services.Ref(run.key)
+	if stored == nil || stored.Value.Stable == "" || s.v.Format < state.DigestsFormat || !run.repeatsFailedUpdate(&stored.Value) {
+		return false
+	}
+	svc := &stored.Value
+	draft := serviceDraft{serviceRun: run, stored: stored, svc: svc, want: s.release.Services[name]}
+	hash, _ := s.storeRotated(svc.Stable, draft.rotationsOfStable())
+	isDue := hash != svc.Stable && hash != svc.FailedStable && deployment.IsOpen(&s.next) &&
+		deployment.PolicyDenial(&s.next).ID == "" && run.mayRunStable(svc, s.v.ServiceSpec(svc.Target), 1)
+	return isDue || isRotating(svc)
 }
 
 // isInSteps reports whether the steps of an update keep the stable version serving.
@@ -179,7 +209,8 @@ func (s *serviceRun) mayGetValues(svc *state.Service, target *manifest.Service, 
 		return name != s.service && (isUpdating || isRotating(other))
 	}
 	isUpdateNext := svc.Stable != svc.Target && !s.isLeftWaiting(svc, target)
-	if isUpdateNext || slices.ContainsFunc(lookup.WithDependencies(s.v, &s.release, s.service), isChanging) {
+	isBeingCopied := s.awaitsSnapshot && target.Backup != nil
+	if isUpdateNext || isBeingCopied || slices.ContainsFunc(lookup.WithDependencies(s.v, &s.release, s.service), isChanging) {
 		return false
 	}
 	if svc.FailedStable == "" && !s.mayRunStable(svc, target, slot) {

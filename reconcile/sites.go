@@ -109,7 +109,7 @@ func (s *stackRun) hasSites() bool {
 }
 
 func (s *stackRun) haveRolloutsEnded() bool {
-	r := s.collectResults()
+	r := s.withRotations(s.collectResults())
 	return !r.pending && (r.stalled == nil || s.leavesResultToSites(r.stalled))
 }
 
@@ -218,11 +218,25 @@ func (s *stackRun) trialsOf(t *state.Task) []state.Site {
 }
 
 // hasFailedOnNewDependency reports whether a service was rolled back for its answers, while one that it depends on is
-// still new. Either may be the cause, and a second round of checks would double the outage.
+// still new. Either may be the cause, and a second round of checks would double the outage. A value that a user
+// has set for that one is no cause, if the service has failed with another change.
 func (s *stackRun) hasFailedOnNewDependency() bool {
-	isNew := func(d manifest.Dependency) bool { return slices.Contains(deployment.StillNew(s.v, &s.next), d.Service) }
+	hasOnlyStoredValues := func(from, to string) bool {
+		old := s.v.ServiceSpec(from)
+		next := s.v.ServiceSpec(to)
+		isFromGit := func(value deployment.NewValue) bool { return !value.IsStored }
+		return deployment.ChangeOf(old, next) == deployment.NewValues &&
+			!slices.ContainsFunc(deployment.NewValuesOf(s.v, &s.next, old, next), isFromGit)
+	}
 	return deployment.IsOpen(&s.next) && slices.ContainsFunc(s.names, func(name string) bool {
 		svc := s.plannedService(name)
+		isNew := func(d manifest.Dependency) bool {
+			if !slices.Contains(deployment.StillNew(s.v, &s.next), d.Service) {
+				return false
+			}
+			isRotated := hasOnlyStoredValues(change.StableSpec(s.v, &s.next, d.Service), s.release.Services[d.Service])
+			return !isRotated || hasOnlyStoredValues(svc.Target, svc.Bad)
+		}
 		hasFailedCheck := s.hasJustFailed(name) && svc.BadReason.Cause.Site != ""
 		return hasFailedCheck && slices.ContainsFunc(s.v.ServiceSpec(svc.Bad).DependsOn, isNew)
 	})

@@ -3,6 +3,7 @@ package reconcile_test
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 func (w *world) setAnswer(answer state.SiteAnswer, services ...string) {
@@ -30,6 +32,10 @@ func (w *world) answerOf(task state.Task) state.SiteAnswer {
 		if len(upstream) == 0 || cmp.Or(upstream[0].Manifest.Main().Env["PORT"], port) != port {
 			return "502"
 		}
+	}
+	isRevoked := func(use manifest.SecretUse) bool { return w.validSecret != "" && use.Ref != w.validSecret }
+	if env["ANSWER"] == "" && slices.ContainsFunc(w.view().ServiceSpec(task.Spec).Main().Secrets, isRevoked) {
+		return "500"
 	}
 	if own := cmp.Or(w.answers[task.Key()], state.SiteAnswer(env["ANSWER"])); own != "" || env["CALLS"] == "" {
 		return cmp.Or(own, "200")

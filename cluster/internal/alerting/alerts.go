@@ -229,6 +229,9 @@ func withWaitingCommit(v *state.View, c api.Concern) api.Concern {
 	if s.Wanted.Decision == state.DecisionAccepted && !isWanted(s.Outcome) && !slices.ContainsFunc(s.History, isWanted) {
 		c.Severity = api.SeverityWarning
 		c.Title = c.Stack + " is pinned, so " + report.Commit(s.Wanted.Revision) + " is not deployed"
+		if s.Wanted.Revision == s.Outcome.Revision {
+			c.Title = c.Stack + " is pinned, so its new values are not deployed"
+		}
 	}
 	return c
 }

@@ -76,6 +76,7 @@ var stepRules = []struct {
 		return "wait for the operation that has stopped it; see `gitopsctl volume operations " + f.stack.Name + "`"
 	}},
 	{"a new value has failed", func(f failure) bool { return f.stack.Outcome.Trigger.IsValue() && !f.isKeptForData() }, nil},
+	{"tasks lack a value", func(f failure) bool { return f.adviseOnValues() != "" }, failure.adviseOnValues},
 	{"only the image's check fails", failure.servesUnchecked, func(failure) string {
 		return "if the program works, set `healthcheck: {disable: true}`; otherwise wait, or push a fix"
 	}},
@@ -97,6 +98,18 @@ var stepRules = []struct {
 		return joinAdvice(fmt.Sprintf("see `gitopsctl logs %s/%s`, and push a fix, or run %s to roll back anyway",
 			f.stack.Name, f.Service, f.losslessCommand()), own)
 	}},
+}
+
+// adviseOnValues returns the rollback that gives tasks the current value of a secret, or "". Their former one may be
+// revoked, which no restore repairs.
+func (f failure) adviseOnValues() string {
+	for _, p := range f.stack.Problems {
+		_, advice, _ := strings.Cut(p.Message, "; ")
+		if p.Rule == manifest.RuleSecretPending && strings.HasPrefix(advice, "run `gitopsctl rollback ") {
+			return "tasks lack the current value of " + p.Subject + "; " + advice + ", which keeps all writes"
+		}
+	}
+	return ""
 }
 
 // failedJob returns the job for which the stack has stalled, or "".

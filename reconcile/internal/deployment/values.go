@@ -114,5 +114,12 @@ func VariableEdits(v *state.View, s *state.Stack) state.VariableEdit {
 	return all
 }
 
+// HasRotatedStable reports whether the stable release has got new secrets during an unfinished or failed update.
+// No deployment has had it then.
+func HasRotatedStable(s *state.Stack) bool {
+	isStable := func(o state.Outcome) bool { return o.WorkingRelease() == s.Stable.Release }
+	return s.Stable != nil && s.Outcome.Release != s.Stable.Release && !isStable(s.Outcome) && !slices.ContainsFunc(s.History, isStable)
+}
+
 // AdviseCorrection returns the advice that takes a change back.
 func AdviseCorrection(stack string, t state.Trigger) string { return correctionOf(stack, t) }

@@ -5,9 +5,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
 	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
@@ -79,8 +81,13 @@ func Collect(v *state.View) plan.Plan {
 			secrets[s.Name] = true
 		}
 	}
-	for name := range v.Stacks.All() {
+	for name, e := range v.Stacks.All() {
 		secrets[manifest.RememberedName(name)] = true
+		if deployment.HasRotatedStable(&e.Value) { // no release has the value that `secret revert` needs
+			for _, s := range lookup.Release(v, e.Value.Stable).Stack.Secrets {
+				secrets[newestFormer(v, s.Name)] = true
+			}
+		}
 	}
 	for _, vol := range v.Volumes.All() { // a database that returns to Git needs the password that was generated for it
 		secrets[manifest.RememberedName(vol.Value.Stack)] = true
@@ -135,6 +142,18 @@ func Collect(v *state.View) plan.Plan {
 		return left[e.Value.Pool()] >= state.KeepEvents
 	})
 	return p
+}
+
+// newestFormer returns the key of the value that a secret had before its current one, or "".
+func newestFormer(v *state.View, name string) (key string) {
+	var newest time.Time
+	for former, e := range v.Secrets.Below(state.FormerSecret(name, "")) {
+		if e.Value.SetAt.After(newest) {
+			key = former
+			newest = e.Value.SetAt
+		}
+	}
+	return key
 }
 
 // formerRouteSecrets returns the keys that keep the releases' user lists and certificates once they are replaced.

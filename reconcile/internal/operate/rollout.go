@@ -74,7 +74,7 @@ func RollbackTarget(v *state.View, stack state.Stack, commit string) (target sta
 				continue
 			}
 			o.Release = working
-			if hasRotatedStable(&stack) && stack.Stable.Revision == o.Revision {
+			if deployment.HasRotatedStable(&stack) && stack.Stable.Revision == o.Revision {
 				o.Release = stack.Stable.Release
 			}
 			return o, true
@@ -99,13 +99,6 @@ func findByRelease(v *state.View, s *state.Stack, prefix string) (state.Outcome,
 		}
 	}
 	return state.Outcome{}, false
-}
-
-// hasRotatedStable reports whether the stable release has got new secrets during the steps of an unfinished update.
-// No deployment has had it then.
-func hasRotatedStable(s *state.Stack) bool {
-	isStable := func(o state.Outcome) bool { return o.WorkingRelease() == s.Stable.Release }
-	return s.Stable != nil && s.Outcome.Release != s.Stable.Release && !isStable(s.Outcome) && !slices.ContainsFunc(s.History, isStable)
 }
 
 // isFailedRefresh reports whether an entry of the history is a refresh that was rolled back, or has crashed since.

@@ -3,6 +3,7 @@ package sites
 import (
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -28,8 +29,10 @@ func hasErrorPage(trial *state.Site) bool {
 	return trial.IsTrial && trial.Grade == state.SiteFailing && !mayBeStarting(trial.Answer)
 }
 
-// needsTrial reports whether a new task must answer a site. One with a confirmed error page still must if the old version
-// fails too, because only that one may recover. The trial may be nil.
-func needsTrial(site, trial *state.Site) bool {
-	return isBaseline(site) || trial != nil && hasErrorPage(trial) && trial.IsDown
+// needsTrial reports whether a new task must answer a site. It must even if the old version fails too, when its own
+// failure counts already, or that version has got new values during a failed update: only that one may recover. The
+// trial may be nil.
+func needsTrial(v *state.View, site, trial *state.Site) bool {
+	hasFailed := trial != nil && trial.Grade == state.SiteFailing && trial.IsDown
+	return isBaseline(site) || hasFailed || site.Good != "" && !site.IsOutside && deployment.HasRotatedStable(lookup.Stack(v, site.Stack))
 }

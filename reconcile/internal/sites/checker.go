@@ -239,7 +239,7 @@ func (r *round) siteFor(id string, t *discovery.Target) *state.Site {
 func (r *round) trialFor(t *discovery.Target, trial, site *state.Site) *state.Site {
 	isOfTask := t.Kind != discovery.KindProxied && t.Proxy == ""
 	isNeeded := isOfTask || r.groups.failsOwnTrial(t.Task) || trial.Grade == state.SiteWorking
-	if site == nil || !isNeeded || !needsTrial(site, trial) || !r.canAnswer(t) {
+	if site == nil || !isNeeded || !needsTrial(r.v, site, trial) || !r.canAnswer(t) {
 		return nil
 	}
 	trial.IsTrial = true

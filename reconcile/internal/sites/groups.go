@@ -234,7 +234,7 @@ func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string)
 	for _, t := range discovery.OwnTargets(state.ServiceKey(stack.Name, spec.Name), spec) {
 		id := discovery.IDAmong(g.byID, &t, stack.Source)
 		trial := g.byID[discovery.TrialID(id, task)]
-		if site := g.byID[id]; site == nil || !needsTrial(site, trial) || wasClosed(g.View, &t, site) {
+		if site := g.byID[id]; site == nil || !needsTrial(g.View, site, trial) || wasClosed(g.View, &t, site) {
 			continue
 		}
 		all = append(all, *cmp.Or(trial, &state.Site{URL: t.ShownURL()}))
@@ -245,7 +245,7 @@ func (g *Groups) Trials(stack *state.Stack, spec *manifest.Service, task string)
 	ids := g.upstreams[state.ServiceKey(stack.Name, spec.Name)]
 	for _, id := range ids[:min(len(ids), discovery.MaxPerService)] {
 		trial := g.byID[discovery.TrialID(id, task)]
-		if site := g.byID[id]; needsTrial(site, trial) && isUnchanged(g.View, site.UpstreamOf) { // otherwise the port may be moving
+		if site := g.byID[id]; needsTrial(g.View, site, trial) && isUnchanged(g.View, site.UpstreamOf) { // otherwise the port may be moving
 			all = append(all, *cmp.Or(trial, &state.Site{URL: site.URL}))
 		}
 	}

@@ -93,7 +93,7 @@ func adviseOnOldValues(v *state.View, s *state.Stack, key string) string {
 	}
 	switch {
 	case s.Pinned != nil:
-		return rollBack(s.Applied) + ", or `gitopsctl unpin " + s.Name + "`"
+		return rollBack(s.Applied)
 	case svc.FailedStable != "":
 		return "the old version has failed with it; set another value, or finish the update"
 	case s.Suspended != nil:

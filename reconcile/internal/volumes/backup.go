@@ -46,7 +46,8 @@ func IsSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 			continue
 		}
 		svc, _ := v.Services.Get(key)
-		if updates := svc.Value.Target != want && svc.Value.Bad != want; updates && !isTaken && !stack.IsRollback() {
+		isRejected := svc.Value.Bad == want || deployment.RejectionOf(v, stack, name, &svc.Value) >= deployment.RejectionStays
+		if updates := svc.Value.Target != want && !isRejected; updates && !isTaken && !stack.IsRollback() {
 			old := v.FindSpec(svc.Value.Target)
 			isRestarted := images.EffectOf(v, stack.Name, svc.Value.Target, next) == manifest.Replace
 			pending = pending || old == nil || runsNewCode(old, next) && (isRestarted || images.ChangesOnlyNextRun(old, next))
