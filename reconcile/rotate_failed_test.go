@@ -43,6 +43,7 @@ func TestRotationGivesAFailedBuildNoTraffic(t *testing.T) {
 	}{
 		"rolled back":             {"500", "shop RolledBack", "2", false},
 		"stalled":                 {"503", "shop Stalled", "2", false},
+		"not yet stalled":         {"503", "shop open", "2", false},
 		"just aborted":            {"503", "shop Stalled", "2", true},
 		"rolled back, still down": {"500", "shop RolledBack", "3", false},
 		"stalled, still down":     {"503", "shop Stalled", "3", false},
@@ -53,7 +54,9 @@ func TestRotationGivesAFailedBuildNoTraffic(t *testing.T) {
 			r.deploy(shopWithDatabase("on-80:1", "1"), "")
 			build := "on-80:2 env.ANSWER=" + c.answer
 			r.do("commit c8", shopWithDatabase(build, "1"))
-			r.settleFor(6*time.Minute, false)
+			if c.failures != "shop open" {
+				r.settleFor(6*time.Minute, false)
+			}
 			r.expect(c.failures)
 			if c.isAborted {
 				r.do("abort shop/web", "")

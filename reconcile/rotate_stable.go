@@ -106,9 +106,18 @@ func (s *serviceRun) repeatsFailedUpdate(svc *state.Service) bool {
 	wasRolledBack := func(o state.Outcome) bool {
 		return o.Kind == state.RolledBack && isRepeated(lookup.ReleaseByHash(s.v, o.Release).Services[s.service])
 	}
-	hasFailed := svc.Bad != "" && isRepeated(svc.Bad) || svc.Step == state.StepPaused && isRepeated(svc.Target) ||
+	isStuck := svc.Step == state.StepPaused || s.hasFailingTrial(svc)
+	hasFailed := svc.Bad != "" && isRepeated(svc.Bad) || isStuck && isRepeated(svc.Target) ||
 		slices.ContainsFunc(s.next.History, wasRolledBack)
 	return hasFailed && !next.Job() && deployment.ChangeOf(s.v.ServiceSpec(svc.Stable), next)&^deployment.NewValues != 0
+}
+
+// hasFailingTrial reports whether a task of the update gets no traffic because of its answer.
+func (s *serviceRun) hasFailingTrial(svc *state.Service) bool {
+	isFailing := func(trial state.Site) bool { return trial.Grade == state.SiteFailing }
+	return len(svc.Withheld) > 0 && slices.ContainsFunc(deployment.TasksOf(s.v, s.key), func(t rollout.Task) bool {
+		return t.Spec == svc.Target && slices.Contains(svc.Withheld, t.Gen) && slices.ContainsFunc(s.trialsOf(&t.Task), isFailing)
+	})
 }
 
 // awaitsValues reports whether such an update waits until the version that serves has the values. The former ones may
