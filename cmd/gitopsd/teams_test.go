@@ -86,14 +86,16 @@ func TestNoRouteGivesATeamAnotherTeamsName(t *testing.T) {
 			own := addSource("shop", false, repo.Files{"shop/compose.yaml": plain, "yysibling/compose.yaml": plain})
 			until(t, node, "shop has tasks", func(v *state.View) bool { return v.Tasks.Len() == 4 })
 
-			commit := own.Commit("collide", repo.Files{
+			own.Git("branch", "next", repo.Main)
+			commit := own.Apply(repo.Change{Branch: "next", Files: repo.Files{
 				collision.stack + "/compose.yaml": "services: {web: {image: web:2, " + collision.file + "\n",
 				"yysibling/compose.yaml":          "services: {web: {image: web:2, volumes: [/data], environment: {A: $UNSET}}}\n",
-			})
+			}})
 			server := api.NewServer(api.Config{Backend: node, Live: node, Planner: node, Node: "n1", Routes: routes})
 			sourceToken := teamClient(t, node, server, api.AccessSpec{Name: "source", Sources: []string{"shop"}})
 			stackToken := teamClient(t, node, server, api.AccessSpec{Name: "stack", Stacks: []string{"shop"}})
 			ofSource, ofStack := sourceToken.askEverything(), stackToken.askEverything() // the commit is only planned
+			own.Git("update-ref", "refs/heads/"+repo.Main, commit)
 			sourceToken.ask(http.MethodPost, "/v1/operations", api.Operation{Kind: api.OpSync, ID: "sync", Source: "shop"})
 			awaitCommit(t, node, "shop", commit)
 			ofSource += sourceToken.askEverything()
@@ -134,10 +136,11 @@ func TestTeamSeesTheNameOfItsReturningStack(t *testing.T) {
 		operate(t, node, api.Operation{Kind: api.OpSync, Source: "shop"})
 		until(t, node, step.change.Message, func(v *state.View) bool { return v.Stacks.Has("blog") == step.exists })
 	}
-	own.Commit("take the port", repo.Files{"blog/compose.yaml": publisher})
+	own.Git("branch", "next", repo.Main)
+	own.Apply(repo.Change{Branch: "next", Files: repo.Files{"blog/compose.yaml": publisher}})
 	server := api.NewServer(api.Config{Backend: node, Live: node, Planner: node, Node: "n1"})
 	token := teamClient(t, node, server, api.AccessSpec{Name: "source", Sources: []string{"shop"}})
-	plan := token.ask(http.MethodPost, "/v1/plan/revision", map[string]string{"source": "shop", "ref": repo.Main})
+	plan := token.ask(http.MethodPost, "/v1/plan/revision", map[string]string{"source": "shop", "ref": "next"})
 	if !strings.Contains(plan, "blog/web takes 8091/tcp from another stack") {
 		t.Errorf("got %s", plan)
 	}
@@ -177,7 +180,8 @@ func teamClient(t *testing.T, node *cluster.Node, server *api.Server, spec api.A
 func (c tokenClient) askEverything() string {
 	var description struct {
 		Paths map[string]map[string]struct {
-			Scoped bool `json:"x-stack-scoped"`
+			Scoped     bool `json:"x-stack-scoped"`
+			Parameters []json.RawMessage
 		}
 	}
 	data, err := os.ReadFile("../../docs/reference/openapi.json")
@@ -193,13 +197,17 @@ func (c tokenClient) askEverything() string {
 	}
 	var all strings.Builder
 	for path, methods := range description.Paths {
+		queries := []string{""}
+		if len(methods["get"].Parameters) > 1 { // every route has "consistent"
+			queries = append(queries, "?stack=shop", "?"+arguments.Encode())
+		}
 		if methods["get"].Scoped {
-			for _, query := range []string{"", "?stack=shop", "?" + arguments.Encode()} {
+			for _, query := range queries {
 				all.WriteString(c.ask(http.MethodGet, path+query, nil))
 			}
 		}
 	}
-	all.WriteString(c.ask(http.MethodPost, "/v1/plan/revision", map[string]string{"source": "shop", "ref": repo.Main}))
+	all.WriteString(c.ask(http.MethodPost, "/v1/plan/revision", map[string]string{"source": "shop", "ref": "next"}))
 	for _, kind := range []api.OperationKind{api.OpRetry, api.OpRollback, api.OpPromote} {
 		op := api.Operation{Kind: kind, ID: api.NewRequestID(), Stack: "shop"}
 		all.WriteString(c.ask(http.MethodPost, "/v1/operations", op))
