@@ -53,6 +53,7 @@ func (s *serviceRun) rotateCredentials(
 		r.Spare = min(r.Spare, 0)
 	}
 	out := r.Next()
+	out.Moves = append(out.Moves, s.freeSlots(svc, r.Changed)...)
 	s.plan.WakeAt(s.name, out.Wake)
 	if s.endRotation(svc, &out) {
 		return item

@@ -106,18 +106,34 @@ func (s *serviceRun) repeatsFailedUpdate(svc *state.Service) bool {
 	wasRolledBack := func(o state.Outcome) bool {
 		return o.Kind == state.RolledBack && isRepeated(lookup.ReleaseByHash(s.v, o.Release).Services[s.service])
 	}
-	isStuck := svc.Step == state.StepPaused || s.hasFailingTrial(svc)
+	isStuck := svc.Step == state.StepPaused || svc.FormerStable != "" || len(s.tasksWithFailingTrial(svc)) > 0
 	hasFailed := svc.Bad != "" && isRepeated(svc.Bad) || isStuck && isRepeated(svc.Target) ||
 		slices.ContainsFunc(s.next.History, wasRolledBack)
 	return hasFailed && !next.Job() && deployment.ChangeOf(s.v.ServiceSpec(svc.Stable), next)&^deployment.NewValues != 0
 }
 
-// hasFailingTrial reports whether a task of the update gets no traffic because of its answer.
-func (s *serviceRun) hasFailingTrial(svc *state.Service) bool {
+// tasksWithFailingTrial returns the tasks of the update that get no traffic because of their answers.
+func (s *serviceRun) tasksWithFailingTrial(svc *state.Service) []rollout.Task {
 	isFailing := func(trial state.Site) bool { return trial.Grade == state.SiteFailing }
-	return len(svc.Withheld) > 0 && slices.ContainsFunc(deployment.TasksOf(s.v, s.key), func(t rollout.Task) bool {
-		return t.Spec == svc.Target && slices.Contains(svc.Withheld, t.Gen) && slices.ContainsFunc(s.trialsOf(&t.Task), isFailing)
+	return slices.DeleteFunc(deployment.TasksOf(s.v, s.key), func(t rollout.Task) bool {
+		isWithheld := t.Spec == svc.Target && t.Desired == state.DesiredRun && slices.Contains(svc.Withheld, t.Gen)
+		return !isWithheld || !slices.ContainsFunc(s.trialsOf(&t.Task), isFailing)
 	})
+}
+
+// freeSlots stops those tasks if their update is superseded, because the rotation needs their places.
+func (s *serviceRun) freeSlots(svc *state.Service, isChanged map[int]bool) (moves []rollout.Move) {
+	isSuperseded := svc.Target != s.release.Services[s.service] && svc.Target != svc.Stable
+	if !isSuperseded || !isRotating(svc) || svc.Step != state.StepUpdating {
+		return nil
+	}
+	why := plan.Reasonf(rollout.ReasonSuperseded, "there is a newer value of a secret")
+	for _, t := range s.tasksWithFailingTrial(svc) {
+		if !isChanged[t.Slot] {
+			moves = append(moves, rollout.Move{Verb: rollout.Stop, Slot: t.Slot, Task: t.ID, Why: why})
+		}
+	}
+	return moves
 }
 
 // awaitsValues reports whether such an update waits until the version that serves has the values. The former ones may

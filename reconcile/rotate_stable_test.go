@@ -177,6 +177,8 @@ func TestPinnedStackNamesItsTasksAndACommand(t *testing.T) {
 	r.expectVersions("3 web:1/1")
 	r.expectText(r.oldValues(), r.tasksOf("web")[0].ID)
 	r.expectText(r.oldValues(), "`gitopsctl rollback shop c1000000`")
+	status, _ := reconcile.StatusOf(r.view(), "shop")
+	r.expectText(status.ValuesRollback, "c1000000")
 }
 
 func TestCanarySecretRunsTheSteps(t *testing.T) {

@@ -112,7 +112,8 @@ func (r *Rotation) Next() RotationOutput {
 			}
 		case next != nil && next != stale && r.finish(slot, next):
 			busy++
-		case stale != nil && stale.HasOldValues && r.isAboutToFree(slot, stale):
+		case stale != nil && stale.HasOldValues && r.Service.Step != state.StepPaused && hasOtherLiveTask(slot, stale):
+			// The rollout is about to free the slot.
 		case stale != nil && !r.Changed[slot.Number] && !Full(slot.Tasks):
 			waiting = append(waiting, stale)
 		}
@@ -138,12 +139,6 @@ func (r *Rotation) Next() RotationOutput {
 		}
 	}
 	return r.out
-}
-
-// isAboutToFree reports whether the rollout will soon replace a task, or drop its other task in the slot.
-func (r *Rotation) isAboutToFree(slot Slot, t *Task) bool {
-	isOverdue := findTask(slot.Tasks, func(o *Task) bool { return o.Desired == state.DesiredRun && o.Extension > 0 }) != nil
-	return r.Service.Step != state.StepPaused && !isOverdue && hasOtherLiveTask(slot, t)
 }
 
 func hasOtherLiveTask(slot Slot, t *Task) bool {

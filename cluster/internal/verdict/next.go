@@ -76,7 +76,7 @@ var stepRules = []struct {
 		return "wait for the operation that has stopped it; see `gitopsctl volume operations " + f.stack.Name + "`"
 	}},
 	{"a new value has failed", func(f failure) bool { return f.stack.Outcome.Trigger.IsValue() && !f.isKeptForData() }, nil},
-	{"tasks lack a value", func(f failure) bool { return f.adviseOnValues() != "" }, failure.adviseOnValues},
+	{"tasks lack a value", func(f failure) bool { return f.stack.ValuesRollback != "" }, failure.adviseOnValues},
 	{"only the image's check fails", failure.servesUnchecked, func(failure) string {
 		return "if the program works, set `healthcheck: {disable: true}`; otherwise wait, or push a fix"
 	}},
@@ -100,16 +100,11 @@ var stepRules = []struct {
 	}},
 }
 
-// adviseOnValues returns the rollback that gives tasks the current value of a secret, or "". Their former one may be
-// revoked, which no restore repairs.
+// adviseOnValues returns the rollback that gives tasks the current value of a secret. Their former one may be revoked,
+// which no restore repairs.
 func (f failure) adviseOnValues() string {
-	for _, p := range f.stack.Problems {
-		_, advice, _ := strings.Cut(p.Message, "; ")
-		if p.Rule == manifest.RuleSecretPending && strings.HasPrefix(advice, "run `gitopsctl rollback ") {
-			return "tasks lack the current value of " + p.Subject + "; " + advice + ", which keeps all writes"
-		}
-	}
-	return ""
+	step := Step{Kind: StepRollback, Stack: f.stack.Name, Revision: f.stack.ValuesRollback}
+	return "run " + step.command() + ", which gives its tasks the current secrets, and keeps all writes"
 }
 
 // failedJob returns the job for which the stack has stalled, or "".

@@ -67,15 +67,10 @@ func TestLosslessCommand(t *testing.T) {
 }
 
 func TestMissingValueComesBeforeARestore(t *testing.T) {
-	const apply = "run `gitopsctl rollback shop c1000000` to apply it to that version"
-	for advice, want := range map[string]string{apply: apply, "push a fix": "--with-data"} {
-		s := stalledWorker()
-		s.Problems = []manifest.Problem{{
-			Rule: manifest.RuleSecretPending, Message: "the current value of db has not reached shop/web.1.1; " + advice,
-		}}
-		next := Concerns(Evidence{Stacks: []reconcile.StackStatus{s}})[0].Next
-		if !strings.Contains(next, want) || advice == apply && strings.Contains(next, "--with-data") {
-			t.Errorf("want %q, got %s", want, next)
-		}
+	s := stalledWorker()
+	s.ValuesRollback = "c1000000ffff"
+	next := Concerns(Evidence{Stacks: []reconcile.StackStatus{s}})[0].Next
+	if !strings.HasPrefix(next, "run `gitopsctl rollback shop c1000000`") || strings.Contains(next, "--with-data") {
+		t.Error(next)
 	}
 }

@@ -101,6 +101,8 @@ type StackStatus struct {
 	StoppedNeed string `json:"stoppedNeed,omitempty"`
 	// LastErrors is when a route last failed that has not answered since, even if that is no outage yet.
 	LastErrors time.Time `json:"-"`
+	// ValuesRollback is the revision that a rollback must name to give tasks the current value of a secret.
+	ValuesRollback string `json:"-"`
 	// StillNew names the services that keep the new version after others were rolled back.
 	StillNew []string `json:"stillNew,omitempty"`
 	// StoppedBy names the stack of the same commit because of which this one is kept, stalled or rolled back.

@@ -33,7 +33,7 @@ func (st *StackStatus) addOldValues(v *state.View, s *state.Stack) {
 			st.Problems = append(slices.Clip(st.Problems), manifest.Problem{
 				Severity: manifest.Warn, Rule: manifest.RuleSecretPending, Stack: s.Name, Subject: name,
 				Message: fmt.Sprintf("the current value of %s has not reached %s; %s",
-					name, state.ListSome(lacking[name]), adviseOnOldValues(v, s, key)),
+					name, state.ListSome(lacking[name]), st.adviseOnOldValues(v, s, key)),
 			})
 		}
 	}
@@ -84,12 +84,13 @@ func isOnItsWay(v *state.View, s *state.Stack, svc *state.Service, wanted string
 
 func hasSecrets(c manifest.Container) bool { return len(c.Secrets) > 0 }
 
-// adviseOnOldValues returns the next step that gives the tasks of a service the current values.
-func adviseOnOldValues(v *state.View, s *state.Stack, key string) string {
+// adviseOnOldValues returns the next step that gives the tasks of a service the current values, and records a rollback.
+func (st *StackStatus) adviseOnOldValues(v *state.View, s *state.Stack, key string) string {
 	svc := lookup.Service(v, key)
 	target := v.ServiceSpec(svc.Target)
 	rollBack := func(to *state.Applied) string {
-		return fmt.Sprintf("run `gitopsctl rollback %s %.8s` to apply it to that version", s.Name, deployment.RevisionName(s, *to))
+		st.ValuesRollback = deployment.RevisionName(s, *to)
+		return fmt.Sprintf("run `gitopsctl rollback %s %.8s` to apply it to that version", s.Name, st.ValuesRollback)
 	}
 	switch {
 	case s.Pinned != nil:
