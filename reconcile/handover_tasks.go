@@ -114,15 +114,18 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 			return plan.Reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
 		}
 	}
-	if s.next.Pinned == nil && !s.isKept { // no guard has checked what a rollback starts
+	if s.next.Pinned == nil && !s.isOutgoing() { // no guard has checked what a rollback starts
 		return state.Reason{}
 	}
 	w := change.HeirWriting(s.v, s.name, target, mounts, node)
-	if w == nil && s.isKept { // its successor may have started while it had no task
+	if w == nil && s.isOutgoing() { // its successor may have started while it had no task
 		heir := change.HeirWriting(s.v, s.name, target, data.Mounts(s.declarations, target, nil), node)
 		if heir != nil && heir.Task.Desired == state.DesiredRun && heir.Task.Made.After(svc.Started) && heir.Task.Stack != s.name {
 			w = heir
 		}
+	}
+	if w != nil && s.next.Pinned == nil && !s.isKept && s.v.ServiceSpec(w.Task.Spec).ShareData {
+		return state.Reason{}
 	}
 	if w != nil && (s.isKept || !s.goes(w.Task.Key())) {
 		return plan.Reasonf(ReasonDataInUse, "%s now uses the data mounted at %s", w.Task.Key(), w.Target).
@@ -131,26 +134,31 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 	return state.Reason{}
 }
 
-// plannedWriter is a task that this plan creates in a tied stack.
+// isOutgoing reports whether the service has left Git but is still healed, as during a suspension or for its ties.
+func (s *serviceRun) isOutgoing() bool { return s.isKept || s.departureOf(s.service).HasLeftGit() }
+
+// plannedWriter is a task with data that this plan creates.
 type plannedWriter struct {
-	node   string
-	mounts []data.Mount
-	isKept bool
+	node       string
+	mounts     []data.Mount
+	isOutgoing bool
 }
 
-// claimData reports whether a task may be created in this plan. A kept service and its successor do not see each other's
-// new tasks, so the second one waits for the next plan.
+// claimData reports whether a task may be created in this plan. An outgoing service and its successor do not see each
+// other's new tasks, so the second one waits for the next plan.
 func (s *serviceRun) claimData(node string, target *manifest.Service) bool {
-	if s.next.Ties == nil {
+	mounts := data.Mounts(s.declarations, target, nil)
+	if len(mounts) == 0 || s.dry != nil && s.next.Ties == nil {
 		return true
 	}
-	mounts := data.Mounts(s.declarations, target, nil)
+	isOutgoing := s.isOutgoing()
 	for _, other := range s.plannedWriters {
-		if other.isKept != s.isKept && change.WouldShareData(mounts, other.mounts, other.node == node) {
+		if other.isOutgoing != isOutgoing && change.WouldShareData(mounts, other.mounts, other.node == node) {
+			s.plan.WakeAt(s.name, s.now.Log)
 			return false
 		}
 	}
-	s.plannedWriters = append(s.plannedWriters, plannedWriter{node, mounts, s.isKept})
+	s.plannedWriters = append(s.plannedWriters, plannedWriter{node, mounts, isOutgoing})
 	return true
 }
 

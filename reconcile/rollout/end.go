@@ -16,6 +16,9 @@ func (m *machine) updateStep() {
 	svc := &m.out.Service
 	if !m.isActive() {
 		m.recoverFromPause()
+		if m.in.Away.ID == ReasonAway && hasUnreachedSlot(m.in.Slots) && m.isPausedForStop() {
+			m.pause(m.in.Away) // a slot that is down until an operator acts matters more
+		}
 		return
 	}
 	if why := m.blockedReason(); why.ID != "" {
@@ -57,6 +60,24 @@ func (m *machine) updateStep() {
 		return
 	}
 	m.complete()
+}
+
+// isPausedForStop reports whether the update has failed only because prepared tasks wait for old ones to stop. That
+// says nothing about the new version, so the update may resume.
+func (m *machine) isPausedForStop() bool {
+	svc := &m.out.Service
+	if svc.Step != state.StepPaused || svc.Reason.ID != ReasonDeadline || svc.Bad != "" {
+		return false
+	}
+	waiting := 0
+	for _, slot := range m.in.Slots {
+		cur, old := splitCurrent(slot.Tasks)
+		isPrepared := cur != nil && cur.Desired == state.DesiredReady && cur.Report.Phase == state.PhaseCreated
+		if isPrepared && len(old) == 0 && stoppingTask(slot.Tasks) != nil && slices.Contains(svc.Failed, cur.ID) {
+			waiting++
+		}
+	}
+	return waiting > 0 && waiting == len(svc.Failed)
 }
 
 // recoverFromPause completes a paused rollout whose tasks have become healthy. A canary recovers
