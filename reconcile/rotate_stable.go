@@ -279,7 +279,8 @@ func (s *serviceRun) endRotation(svc *state.Service, out *rollout.RotationOutput
 	svc.Unrotated = plan.PassOn(rollout.ReasonUnrotated, prefix, out.Failure).Advise("set another value, or finish the update")
 	svc.FailedStable = svc.Stable
 	svc.FormerStable = svc.Stable
-	isWholeUpdate := svc.Target == svc.Stable && svc.Target == s.release.Services[s.service]
+	isWanted := svc.Target == s.release.Services[s.service]
+	isWholeUpdate := isWanted && svc.Target == svc.Stable
 	target := svc.Target
 	setStable(svc, former)
 	if isWholeUpdate { // the values were its whole update, which must not be tried again
