@@ -90,7 +90,7 @@ func (s *scanner) checkSealed(u *unit) bool {
 				s.RefuseSealed(placeholder, "the name of a variable in "+field, u.pos(n))
 			case isCommandLine(keys) && s.addsWords(u.text(n), placeholder):
 				s.Errorf(stackvalues.RuleSealed, u.pos(n), "variable %s is sealed, so it cannot be split into the words of %s; "+
-					"quote it to pass one argument, or if it is not secret, run `gitopsctl var set --stack %s --plain %[1]s`",
+					"quote it to pass one argument, or if it is not secret, run `gitopsctl var set --stack %s --plain %[1]s=VALUE`",
 					s.Sealed.Name(placeholder), field, s.Stack)
 			case len(keys) == 3 && keys[0] == "services":
 				s.Add(manifest.Notice, stackvalues.RuleSealed, u.pos(n), keys[1], "sealed variable %s is not split into words "+

@@ -49,5 +49,5 @@ func (l *loader) refuseDeciding(pos manifest.Pos, tokens []string, problem strin
 		names = append(names, l.in.Values.Sealed.Name(l.tokens[token]))
 	}
 	l.report.Errorf(stackvalues.RuleSealed, pos, "%s is sealed, but %s; if it is not secret, move it to a ConfigMap "+
-		"or store it with `gitopsctl var set --stack %s --plain %s`", strings.Join(names, " or "), problem, l.name, names[0])
+		"or store it with `gitopsctl var set --stack %s --plain %s=VALUE`", strings.Join(names, " or "), problem, l.name, names[0])
 }

@@ -55,7 +55,7 @@ func checkSealed(ctx context.Context, in *render.Input, req renderer.HCLRequest,
 	}
 	in.Report.Errorf(stackvalues.RuleSealed, pos, "the result depends on the sealed value of %s, which a job can only "+
 		"pass on; store the result instead, use a template, or if the value is not secret, run "+
-		"`gitopsctl var set --stack %s --plain %s`",
+		"`gitopsctl var set --stack %s --plain %s=VALUE`",
 		strings.Join(names, " or "), in.Report.Stack, names[0])
 	return false
 }

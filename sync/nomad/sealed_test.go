@@ -70,7 +70,7 @@ func TestPlaceholdersDecideNothing(t *testing.T) {
 		b := loadJob(t, c.job, manifest.Variable{Name: "tier", Value: "hunter2"})
 		got := rendertest.Problems(b)
 		if len(b.Problems) != 1 || !strings.HasPrefix(got, "shop/job.nomad:"+c.line+": error") ||
-			!strings.Contains(got, "--plain tier`") || strings.Contains(got, "hunter2") || strings.Contains(got, "TOKEN") {
+			!strings.Contains(got, "--plain tier=VALUE`") || strings.Contains(got, "hunter2") || strings.Contains(got, "TOKEN") {
 			t.Errorf("%s\ngot %s", c.job, got)
 		}
 	}

@@ -77,7 +77,7 @@ func (c *Converter) AddTemplate(k *manifest.Container, t manifest.FileTemplate, 
 	if name := sealedInAction(t, refs, err); name != "" {
 		c.Add(manifest.Error, stackvalues.RuleSealed, pos, k.Name, "variable %s is sealed, so it cannot be written into an action "+
 			"of template %s; read it there with (variable %[1]q), or if the value is not secret, run "+
-			"`gitopsctl var set --stack %[3]s --plain %[1]s`", name, t.Target, c.Out.Name)
+			"`gitopsctl var set --stack %[3]s --plain %[1]s=VALUE`", name, t.Target, c.Out.Name)
 		return
 	}
 	_, badSignal := signal.ParseSignal(t.OnChange)

@@ -27,7 +27,7 @@ func (s *Sealer) checkEnvTemplates(k *manifest.Container) {
 		found := s.Sealed.Find(strings.Join(templateAction.FindAllString(text, -1), ""))
 		if len(found) > 0 && manifest.CheckTemplate(asPlain) == nil { // an invalid template stays as text
 			s.Errorf(RuleSealed, s.Out.Origin(k.Name+".env["+name+"]"), "variable %s is sealed, so the template in %s cannot "+
-				"use it between {{ and }}; if the value is not secret, run `gitopsctl var set --stack %s --plain %[1]s`",
+				"use it between {{ and }}; if the value is not secret, run `gitopsctl var set --stack %s --plain %[1]s=VALUE`",
 				s.Sealed.Name(found[0]), name, s.Stack)
 		}
 	}
