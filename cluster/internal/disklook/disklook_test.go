@@ -51,6 +51,10 @@ func TestCopyThatIsOlderThanTheOriginal(t *testing.T) {
 		},
 		"appended a moment later": {tree{"db": {0, "ab"}}, tree{"db": {time.Second, "a"}}, "db"},
 		"added since":             {tree{"upload": {0, "a"}}, tree{}, "upload"},
+		"added before the copy got a new file": {tree{"upload": {time.Hour, "a"}}, tree{"conf": {0, "b"}}, "upload"},
+		"added before the copy was edited": {
+			tree{"upload": {time.Minute, "a"}, "conf": {time.Hour, "a"}}, tree{"conf": {0, "b"}}, "upload",
+		},
 		"the copy has an edit too": {
 			tree{"db": {time.Minute, "b"}, "conf": {time.Hour, "a"}}, tree{"db": {time.Hour, "a"}, "conf": {0, "b"}}, "db",
 		},

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -39,7 +38,7 @@ func HasOnly(ctx context.Context, dir string, matches func(string) bool) bool {
 }
 
 // Compare reports whether next has the files of old, apart from the few that a running program replaces. newer is the
-// path of the newest file in old that was written after its copy in next, or after all files of next if it has no copy.
+// path of the newest file in old that was written after its copy in next, or after next was copied if it has no copy.
 func Compare(ctx context.Context, next, old string) (hasFiles bool, newer string) {
 	const percent = 90
 	files, err := listFiles(ctx, old, next, maxCompared)
@@ -51,27 +50,42 @@ func Compare(ctx context.Context, next, old string) (hasFiles bool, newer string
 		return false, ""
 	}
 	defer root.Close()
-	lastWrite := sync.OnceValue(func() time.Time { return lastWriteTo(ctx, next) })
 	found := 0
-	var newest time.Time
+	var changed, added, common writtenFile // the newest of each kind
 	for _, name := range files {
-		copied, err := root.Lstat(filepath.Join(filepath.Base(next), name))
-		isCopied := err == nil && copied.Mode().IsRegular()
-		if isCopied {
-			found++
-		}
 		original, err := os.Stat(old + name)
-		if err != nil || !original.ModTime().After(newest) {
+		if err != nil {
 			continue
 		}
-		isChanged := isCopied && isOutdated(copied, original)
-		isAdded := !isCopied && !lastWrite().IsZero() && original.ModTime().Sub(lastWrite()) > timePrecision
-		if isChanged || isAdded {
-			newer = old + name
-			newest = original.ModTime()
+		copied, err := root.Lstat(filepath.Join(filepath.Base(next), name))
+		if err != nil || !copied.Mode().IsRegular() {
+			added.keepNewest(old+name, original.ModTime())
+			continue
+		}
+		found++
+		common.keepNewest(old+name, original.ModTime()) // not the copy's time, which an edit there changes
+		if isOutdated(copied, original) {
+			changed.keepNewest(old+name, original.ModTime())
 		}
 	}
-	return found*100 >= len(files)*percent, newer
+	if found == 0 {
+		common.at = lastWriteTo(ctx, next)
+	}
+	if isAddedLater := !common.at.IsZero() && added.at.Sub(common.at) > timePrecision; isAddedLater {
+		changed.keepNewest(added.path, added.at)
+	}
+	return found*100 >= len(files)*percent, changed.path
+}
+
+type writtenFile struct {
+	path string
+	at   time.Time
+}
+
+func (f *writtenFile) keepNewest(path string, at time.Time) {
+	if at.After(f.at) {
+		*f = writtenFile{path, at}
+	}
 }
 
 // isOutdated reports whether a file was written after it was copied.
