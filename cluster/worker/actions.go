@@ -25,7 +25,7 @@ func (w *Worker) startAction(
 	m.Busy = true
 	j := taskrun.Job{
 		Host: &w.host, Action: action, Images: maps.Clone(m.images), Nets: maps.Clone(w.networks),
-		NetworkErrs: w.networkErrors, View: view,
+		NetworkErrs: w.networkErrors, View: view, LateHooks: &sync.WaitGroup{},
 	}
 	if m.hostNames != nil {
 		j.HostNames = *m.hostNames
@@ -106,6 +106,10 @@ func (w *Worker) startAction(
 			w.queueVolumeRecords(j.FoundVolumes)
 			w.markChanged(touched...)
 		})
+		j.LateHooks.Wait()
+		if late := j.HookWarning(); late.ID != hookWarning.ID && late.ID != "" {
+			w.post(ctx, func() { m.hookWarning = late })
+		}
 	})
 }
 

@@ -91,6 +91,8 @@ type Host struct {
 	tags tagCache
 	// layerLock keeps a writable layer from being removed while a task claims it.
 	layerLock sync.Mutex
+	// hooking has the IDs of the containers whose repeated post_start hooks are running.
+	hooking sync.Map
 }
 
 // NewHost returns a host that remembers nothing yet.

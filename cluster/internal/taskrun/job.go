@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/network"
@@ -35,6 +36,8 @@ type Job struct {
 
 	View        *state.View // at the start, so that all values of an action are from one lease
 	Credentials uint64      // log index of the leased credentials that the task had then
+
+	LateHooks *sync.WaitGroup // the post_start hooks that may outlast the action
 }
 
 // Result is what an action adds to the memory of its task.

@@ -18,28 +18,49 @@ import (
 
 // This file runs post_start hooks, and decides whether a failure is fatal.
 
-// repeatSlack is how long a repeated hook may take beyond twice its first run. The task is not ready meanwhile.
+// repeatSlack is how long a task waits for its repeated hooks beyond twice their first run.
 const repeatSlack = 30 * time.Second
 
-// postStart runs the remaining post_start hooks of a container, and kills it if one fails. A failure is only a warning
-// if that hook has succeeded on the container's files before, or if it runs beside the command of a one-off task.
+// postStart runs the remaining post_start hooks of a container. If all have succeeded on its files before and are much
+// slower now, it returns, and they go on in [Job.LateHooks].
 func (j *Job) postStart(ctx context.Context, c *manifest.Container, id string) error {
-	if len(c.PostStart) == 0 {
+	if _, isRunning := j.hooking.Load(id); isRunning || len(c.PostStart) == 0 {
 		return nil
 	}
 	_, layer := j.findLayer(id)
-	deadline := time.Now().Add(j.Task.Spec.Update.Deadline.Std())
+	if len(layer.Hooks) < len(c.PostStart) {
+		return j.runPostStart(ctx, c, id, len(layer.Hooks))
+	}
+	patience := repeatSlack
+	for _, took := range layer.Hooks {
+		patience += 2 * took.Std()
+	}
+	done := make(chan error, 1)
+	j.hooking.Store(id, nil)
+	j.LateHooks.Go(func() {
+		defer j.hooking.Delete(id)
+		done <- j.runPostStart(ctx, c, id, len(layer.Hooks))
+	})
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(patience):
+		return nil
+	}
+}
+
+// runPostStart kills the container if a hook fails. A failure is only a warning if the hook is one of the first
+// repeated ones, or if it runs beside the command of a one-off task.
+func (j *Job) runPostStart(ctx context.Context, c *manifest.Container, id string, repeated int) error {
+	run := j.hookRun("post_start", id, j.Task.Spec.Update.Deadline.Std())
+	deadline := time.Now().Add(run.Limit)
 	for i := range c.PostStart {
-		run := j.hookRun("post_start", id, j.Task.Spec.Update.Deadline.Std())
-		isRepeated := i < len(layer.Hooks)
-		if isRepeated {
-			run.Limit = min(run.Limit, 2*layer.Hooks[i].Std().Round(time.Second)+repeatSlack)
-		}
+		isRepeated := i < repeated
 		began := time.Now()
 		if run.hasRun(i) { // under an earlier release, which did not record how long it took
 			began = began.Add(-run.Limit)
 		}
-		err := run.runOne(ctx, i, &c.PostStart[i], min(run.Limit, time.Until(deadline)))
+		err := run.runOne(ctx, i, &c.PostStart[i], time.Until(deadline))
 		switch {
 		case err == nil && !isRepeated:
 			j.recordHook(id, time.Since(began))
