@@ -10,7 +10,7 @@ import (
 
 // Reading numbers the ways in which releases have rendered files. A release that renders the same files to other
 // services must raise it. See [state.Source.Reading].
-const Reading = 4
+const Reading = 5
 
 // closedExposuresReading is the first reading in which private exposures need allowFrom.
 const closedExposuresReading = 1
