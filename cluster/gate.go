@@ -85,6 +85,9 @@ func (n *Node) checkLaterStarts(ctx context.Context, op api.Operation) error {
 	if op.Kind == api.RollBackWithData.Kind {
 		return n.checkDataRollback(ctx, op)
 	}
+	if slices.Contains(followGit, op.Kind) {
+		return n.checkWantedPaths(ctx, op)
+	}
 	if starts := starters[op.Kind]; starts != nil {
 		return n.permit(ctx, op.Stack, starts(n.View(), op))
 	}

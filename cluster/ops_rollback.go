@@ -27,7 +27,7 @@ func (n *Node) rollBack(ctx context.Context, op api.Operation) (api.Result, erro
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := n.checkRollbackImages(ctx, v, &e.Value, op, rendered); err != nil {
+	if err := n.checkRollbackTarget(ctx, v, &e.Value, op, rendered); err != nil {
 		return api.Result{}, err
 	}
 	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
@@ -35,7 +35,8 @@ func (n *Node) rollBack(ctx context.Context, op api.Operation) (api.Result, erro
 	})
 }
 
-func (n *Node) checkRollbackImages(
+// checkRollbackTarget does the checks that ask nodes or registries.
+func (n *Node) checkRollbackTarget(
 	ctx context.Context, v *state.View, s *state.Stack, op api.Operation, rendered *admission.EarlierStack,
 ) error {
 	to, item, err := findRollbackTarget(v, s, op.Revision, rendered)
@@ -43,6 +44,9 @@ func (n *Node) checkRollbackImages(
 		return nil
 	}
 	if v, err = viewWith(v, item); err != nil {
+		return err
+	}
+	if err := n.checkPaths(ctx, v, op, to.Release); err != nil {
 		return err
 	}
 	return n.reviewer.CheckRollbackImages(ctx, v, s, to)

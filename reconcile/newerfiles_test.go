@@ -57,6 +57,20 @@ func TestPathWithNewerFilesWaits(t *testing.T) {
 	}
 }
 
+func TestCopyWaitsIfItsStackHasAGate(t *testing.T) {
+	for inUse, wantsApproval := range map[string]bool{"/srv/a": true, "": false} { // copied, or moved
+		w := vipWorld(t, state.Format)
+		w.deployRouted("fleet", mountingStack("bind:/srv/a:/data"))
+		gated := mountingStack("bind:/srv/b:/data")
+		gated[0].Approval = true
+		w.acceptStacks(gated, reconcile.MountFinding{KeepsFiles: true, InUse: inUse})
+		e, _ := w.view().Stacks.Get("shop")
+		if wanted := e.Value.Wanted; wanted.IsHeld() != wantsApproval {
+			t.Errorf("with files in %q, the revision is %+v", inUse, wanted)
+		}
+	}
+}
+
 func TestCopyGrowsStaleAfterARollback(t *testing.T) {
 	for _, newer := range []string{"", "/srv/a/db"} {
 		w := vipWorld(t, state.Format)

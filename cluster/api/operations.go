@@ -101,11 +101,14 @@ func (k OperationKind) authorize(c Caller, stack string) error {
 	return cmp.Or(c.authorize(string(k), o.least, o.scoped), c.reach(stack))
 }
 
-// authorize is [OperationKind.authorize], except that a caller may also sync its own source, and that a forced rollback
+// authorize is [OperationKind.authorize], except that a caller may also sync its own source, and that a forced deployment
 // or run is an approval.
 func (op Operation) authorize(c Caller) error {
 	if isRollback := op.Kind == OpRollback || op.Kind == RollBackWithData.Kind; isRollback && op.Force {
 		return c.authorize("rollback --force", RoleOperator, clusterScope)
+	}
+	if followsGit := op.Kind == OpResume || op.Kind == OpUnpin || op.Kind == OpRetry; followsGit && op.Force {
+		return c.authorize(string(op.Kind)+" --force", RoleOperator, clusterScope)
 	}
 	if op.Kind == OpRun && op.Force {
 		return c.authorize("run --force", RoleAdmin, clusterScope)

@@ -40,7 +40,7 @@ in a stack that you rolled back, the stack follows Git again.
 		},
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait for the outcome")
-	return cmd
+	return withOlderPaths(&op, cmd)
 }
 
 // deploy performs an operation that starts a deployment, and optionally waits for its outcome.

@@ -56,7 +56,7 @@ old version then does not work, it says so, the restored data stays, and --wait 
 
 func (c *cli) unpinCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpUnpin}
-	return c.stackOperation(&op, "unpin STACK", "Follow Git again after a rollback",
+	return withOlderPaths(&op, c.stackOperation(&op, "unpin STACK", "Follow Git again after a rollback",
 		`Unpin a stack that was rolled back, and deploy the newest accepted revision.`,
-		"  gitopsctl unpin shop")
+		"  gitopsctl unpin shop"))
 }

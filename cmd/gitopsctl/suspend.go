@@ -20,9 +20,15 @@ but not deployed. Failed tasks are still restarted.`,
 
 func (c *cli) resumeCmd() *cobra.Command {
 	op := api.Operation{Kind: api.OpResume}
-	return c.stackOperation(&op, "resume STACK", "Resume deploying commits to a stack",
+	return withOlderPaths(&op, c.stackOperation(&op, "resume STACK", "Resume deploying commits to a stack",
 		`Resume a suspended stack and deploy the newest accepted revision.`,
-		"  gitopsctl resume shop")
+		"  gitopsctl resume shop"))
+}
+
+// withOlderPaths adds --force to a command that deploys a revision which was accepted earlier.
+func withOlderPaths(op *api.Operation, cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().BoolVar(&op.Force, "force", false, "go ahead although a service would get a host path with older files")
+	return cmd
 }
 
 // stackOperation makes a command that is one operation on a stack, or, where its use says so, on one of the stack's services.

@@ -40,6 +40,25 @@ func (rv *Reviewer) lookAtDisks(ctx context.Context, in *revision) mountFindings
 	return rv.cfg.LookAtDisks(ctx, in.loaded.Bundle, in.reviews)
 }
 
+// addCopyWarnings warns in each step that gives a running service a copy of its data. The nodes compare only some of
+// the files, and none of what a program saves when it stops.
+func addCopyWarnings(v *state.View, steps []reconcile.Step, findings mountFindings) {
+	for change, found := range findings {
+		isCopy := found.KeepsFiles && found.InUse != ""
+		if !isCopy || len(reconcile.HoldsOn(v, change.Stack, change.Service)) > 0 {
+			continue
+		}
+		why := state.Reason{ID: "files.left-behind", Message: "it is not stopped, so its copied data may lack the latest writes"}.
+			Advise("stop it before you copy the data")
+		for i := range steps {
+			s := &steps[i]
+			if s.Stack == change.Stack && s.Service == change.Service && !slices.Contains(s.Warnings, why) {
+				s.Warnings = append(s.Warnings, why)
+			}
+		}
+	}
+}
+
 // addWrittenWarnings warns in each step that takes away files which its service wrote to a mount from the repository.
 func addWrittenWarnings(v *state.View, steps []reconcile.Step, b *manifest.Bundle, open filediff.Opener) {
 	for i := range steps {

@@ -33,7 +33,8 @@ func (a *acceptance) checkEmptyStarts() []hold {
 				deleted, _ = a.lostVolumes(a.gone)
 				hasDeleted = true
 			}
-			isHarmless := isScratchOfJob(start.Data, next.Service(start.Service)) || start.Found.KeepsFiles ||
+			start.HasGate = next.Gated() && start.Found.KeepsFiles && start.Found.InUse != ""
+			isHarmless := isScratchOfJob(start.Data, next.Service(start.Service)) || start.Found.KeepsFiles && !start.HasGate ||
 				a.in.KeepsFiles != nil && a.in.KeepsFiles(start.Change)
 			if isHarmless && !slices.Contains(deleted, data.CopyKey(start.Data)) {
 				continue
