@@ -73,3 +73,20 @@ func TestCorrectionsOfOtherFormatsKeepNoComposeStack(t *testing.T) {
 		}
 	}
 }
+
+// Release 0.10.0 has reading 4, in which an HTTPRoute's `add` replaced a header.
+func TestKubernetesStackOfTheLastReleaseIsKept(t *testing.T) {
+	w := newSourceWorld(t, state.Format)
+	w.deploysAsRendered("c1", "env.A=old", nil)
+	source := w.view().Sources.Ref("fleet").Value
+	source.Reading = 4
+	w.put(state.Set("fleet", source))
+	in, err := scenario.Intake("fleet", "c1", "shop\n  web web:1 env.A=new")
+	if err != nil {
+		t.Fatal(err)
+	}
+	in.Bundle.Stacks[0].Format = "kubernetes"
+	if got := reconcile.KeepDeployed(w.view(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != "old" {
+		t.Errorf("A is %s without a commit", got)
+	}
+}
