@@ -71,7 +71,7 @@ func Assess(v *state.View, e api.Evidence, now reconcile.Now) *Assessment {
 	findNeeds := reconcile.NeededServices(v)
 	for _, c := range all {
 		c = s.restate(c)
-		if rule := ruleOf(&c); !rule.isSilent && !api.IsPreviewSource(c.Source) && s.pastCrashes(c) == 0 {
+		if rule := RuleOf(&c); !rule.isSilent && !api.IsPreviewSource(c.Source) && s.pastCrashes(c) == 0 {
 			s.Alerts = append(s.Alerts, s.newAlert(c, rule, findNeeds))
 		}
 	}

@@ -30,7 +30,7 @@ type Origin struct {
 func (a *Alert) Origin() Origin { return Origin{a.Kind, a.Subject, a.Reason, a.Stack} }
 
 // Rule returns the rule that the concern had.
-func (o Origin) Rule() Rule { return ruleOf(&api.Concern{Kind: o.Kind, Reason: o.Reason}) }
+func (o Origin) Rule() Rule { return RuleOf(&api.Concern{Kind: o.Kind, Reason: o.Reason}) }
 
 // Ending is what the absence of a concern means.
 type Ending int

@@ -85,7 +85,8 @@ var classes = []struct {
 	{"hold or stall", hasKind(api.ConcernDeployment, api.ConcernSource), hold},
 }
 
-func ruleOf(c *api.Concern) Rule {
+// RuleOf returns the rule of a concern.
+func RuleOf(c *api.Concern) Rule {
 	for _, class := range classes {
 		if class.applies(c) {
 			return class.rule
