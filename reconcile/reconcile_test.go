@@ -187,7 +187,7 @@ func (w *world) propose(p reconcile.Plan) {
 		isDelay := slices.Contains([]reconcile.Action{reconcile.ActWait, reconcile.ActBlock, reconcile.ActFail}, s.Action)
 		isFailure := s.Action == reconcile.ActFinish && s.Service == "" && s.Reason.ID != reconcile.ReasonDone
 		if (isDelay || isFailure) && state.TraitsOf(s.Reason.ID).EndedBy == "" {
-			w.t.Errorf("reason %q delays or fails a deployment; declare it in reconcile/state/traits.go", s.Reason.ID)
+			w.t.Errorf("reason %q delays or fails a deployment; give its row in reconcile/catalog a Fault and an EndedBy", s.Reason.ID)
 		}
 	}
 	w.t.Helper()

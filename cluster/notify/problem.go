@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/internal/alerting"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -95,7 +96,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	p.notification = describe(kindNotice, severity, c.Stack, c.Title, state.Reason{ID: c.Reason, Message: detailsOf(c)})
 	p.Node, p.Recovery = c.Node, c.Subject+" is back"
 	p.Commit, p.Task = c.Commit, c.Task
-	switch {
+	switch row := catalog.Lookup(c.Reason); {
 	case c.Kind == api.ConcernService:
 		subject, p.Kind, p.Fingerprint = healthPrefix+c.Stack, kindDegraded, c.Subject+string(severity)
 		p.Time = c.Since.UTC()
@@ -122,7 +123,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		if source.Value.Trouble == nil && len(source.Value.Waiting) == 0 && c.Severity == api.SeverityWarning {
 			p.Kind, p.Fingerprint = kindNotice, c.Reason
 		}
-	case c.Reason == reconcile.ReasonGone, c.Reason == reconcile.ReasonHeld:
+	case row.Kind == kindNodeLost:
 		id, _ := api.FindGone(v, c.Node) // fails only if several lost nodes have the name; they then share a subject
 		subject, p.Kind, p.Time = "node/"+id, kindNodeLost, c.Since.UTC()
 		if severity != api.NotifySeverityError { // drained; it is news if a service turns out to need it
@@ -135,11 +136,9 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		case c.Reason == api.ReasonSiteUnproven: // the title names no site
 			p.Title = c.Subject + ": " + c.Cause
 			p.Recovery = resolvedPrefix + truncate(c.Cause, maxTitle*3/4)
-		case strings.HasPrefix(c.Reason, "backup."):
+		case row.Kind == kindBackup:
 			p.Kind, p.Severity = kindBackup, api.NotifySeverityError
-		case c.Reason == api.ReasonRestoreFailed: // it also ends by time
-			p.Fingerprint, p.Recovery = shortHash(c.Message), ""
-		case strings.HasPrefix(c.Reason, "image"): // each new version is news; other messages vary with time
+		case row.Repeats: // other messages vary with time
 			p.Fingerprint, p.Recovery = shortHash(c.Message), ""
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -240,8 +240,7 @@ func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 	plan.Summary = api.Summarize(plan.Steps)
 	for i, step := range plan.Steps {
 		// These may repeat why an earlier revision failed.
-		isStanding := step.Action == reconcile.ActWait || strings.HasPrefix(step.Reason.ID, "build.") ||
-			step.Reason.ID == rollout.ReasonAway
+		isStanding := step.Action == reconcile.ActWait || step.Reason.Is(catalog.ClassStanding)
 		if isStanding && step.Stack != "" && !step.Reason.Is(state.ClassHold) {
 			plan.Steps[i].Reason = step.Reason.Restate("%s", publicReason(step.Reason))
 		}

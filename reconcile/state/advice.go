@@ -8,7 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
 )
 
-// This file keeps the next step of a reason apart from its cause. A step without particulars belongs in traits.go.
+// This file keeps the next step of a reason apart from its cause. A step without particulars belongs in its row.
 
 // separatorLen is the length of the punctuation and the space before a next step.
 const separatorLen = len("; ")

@@ -137,7 +137,7 @@ func drainedNode(s *Assessment, a *Alert) {
 // unfetchedSource covers a forge while a source cannot be fetched, because both usually have one server and token.
 func unfetchedSource(s *Assessment, a *Alert) {
 	for _, c := range s.concerns {
-		if c.Kind == api.ConcernSource && isOutside(&c) {
+		if c.Kind == api.ConcernSource && state.TraitsOf(c.Reason).Fault == state.FaultOutside {
 			a.Suspects = append(a.Suspects, c.Subject)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -101,7 +102,7 @@ func (s *Assessment) lacksEvidence(o Origin, stack *stackState) bool {
 	case o.Kind == api.ConcernService:
 		return isUnproven || stack.hasReturningSite()
 	}
-	return strings.HasPrefix(o.Reason, "site.") && (isUnproven || stack.hasUnaskedSite())
+	return catalog.Lookup(o.Reason).Is(catalog.ClassSite) && (isUnproven || stack.hasUnaskedSite())
 }
 
 // pastCrashes returns how often a service has crashed, if a concern is only about that and its tasks serve again. Else it

@@ -3,15 +3,11 @@
 package alerting
 
 import (
-	"path"
-	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
-	"github.com/gitopsd/gitopsd/reconcile"
-	"github.com/gitopsd/gitopsd/reconcile/state"
-	"github.com/gitopsd/gitopsd/sync/manifest"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 )
 
 // ReasonFlapping is given for a service that keeps failing, each time too briefly for an alert.
@@ -39,77 +35,41 @@ type Rule struct {
 	inhibitedBy []inhibitor
 }
 
-var (
-	silent  = Rule{isSilent: true}
-	pause   = Rule{ClearFor: MinClearFor, IsPause: true}
-	hold    = Rule{ClearFor: MinClearFor}
-	urgent  = Rule{ClearFor: MaxGap}
-	symptom = delayed(startingNode, silentNode, restartedDependency, stoppedDependency)
-)
+var symptom = delayed(startingNode, silentNode, restartedDependency, stoppedDependency)
 
 func delayed(by ...inhibitor) Rule { return Rule{IsDelayed: true, ClearFor: MaxGap, inhibitedBy: by} }
 
-// classes gives each concern its rule. The first that applies decides. Besides the inhibitors of its rule, a concern
-// is inhibited by its cause.
-var classes = []struct {
-	name    string
-	applies func(*api.Concern) bool
-	rule    Rule
-}{
-	{"sent as an event", hasKind(api.ConcernRollback, api.ConcernDrift), silent},
-	{"becomes another concern", hasReason(api.ReasonRoutePending, "node.agent-stopped"), silent},
-	{"failed delivery", hasReason("notify.failed"), silent},
-	{"program may not need the call", hasReason("docker.unserved"), silent},
-	{"note", isNote, silent},
-	{"advice for a setup that works", hasReason("team.shared"), silent},
-
-	{"paused rollout", hasClass(state.ClassStep), pause},
-	{"absent node", hasReason(reconcile.ReasonGone, reconcile.ReasonHeld), delayed(drainedNode)},
-	{"runtime", hasReason(reconcile.ReasonRuntime), delayed()},
-	{"overlay", hasReason(reconcile.ReasonOverlayUnreachable), delayed(startingNode, silentNode)},
-	{"stop", hasReason(api.ReasonStopped, verdict.ReasonProxyStopped), delayed(stoppedDependency)},
-	{"wait or symptom", hasClass(state.ClassWaiting | state.ClassSymptom), symptom},
-	{"site", hasReason(reconcile.ReasonRouteErrors, api.ReasonSiteUnproven, "port.closed", "route.unreachable"), symptom},
-	{"default certificate", mayBeDefaultCertificate, symptom},
-	{"other outage", hasKind(api.ConcernService), delayed()},
-
-	{"backup", hasReason("backup.*"), urgent},
-	{"lost data", hasReason("volume.data-missing", "volume.restore-*", "volume.rollback-failed", "volume.split",
-		"standby.failed-over", "job.undone"), urgent},
-	{"disk", hasReason("node.disk-*", "node.host-disk", "disk.full"), urgent},
-	{"certificate", hasReason("*certificate*"), urgent},
-	{"security", hasReason("image.vulnerable", "process.unlisted", "node.cloned", manifest.RuleExposed), urgent},
-
-	{"forge", hasReason("forge.failed"), delayed(unfetchedSource)},
-	{"other system", isOutside, delayed()},
-	{"hold or stall", hasKind(api.ConcernDeployment, api.ConcernSource), hold},
+// rules has the rule of each alert class. Besides the inhibitors of its rule, a concern is inhibited by its cause.
+var rules = map[catalog.Alert]Rule{
+	catalog.Undeclared: delayed(),
+	catalog.Silent:     {isSilent: true},
+	catalog.Usual:      delayed(),
+	catalog.Urgent:     {ClearFor: MaxGap},
+	catalog.Pause:      {ClearFor: MinClearFor, IsPause: true},
+	catalog.Delayed:    delayed(),
+	catalog.Symptom:    symptom,
+	catalog.Link:       delayed(startingNode, silentNode),
+	catalog.Stop:       delayed(stoppedDependency),
+	catalog.Absence:    delayed(drainedNode),
+	catalog.Forge:      delayed(unfetchedSource),
 }
 
 // RuleOf returns the rule of a concern.
 func RuleOf(c *api.Concern) Rule {
-	for _, class := range classes {
-		if class.applies(c) {
-			return class.rule
-		}
+	class := catalog.Lookup(c.Reason).Alert
+	isSentAsEvent := c.Kind == api.ConcernRollback || c.Kind == api.ConcernDrift
+	isHoldOrStall := c.Kind == api.ConcernDeployment || c.Kind == api.ConcernSource
+	switch {
+	case isSentAsEvent, isNote(c):
+		class = catalog.Silent
+	case mayBeDefaultCertificate(c):
+		class = catalog.Symptom
+	case c.Kind == api.ConcernService && (class == catalog.Urgent || class == catalog.Forge):
+		class = catalog.Delayed
+	case isHoldOrStall && (class == catalog.Usual || class == catalog.Undeclared):
+		return Rule{ClearFor: MinClearFor}
 	}
-	return delayed()
-}
-
-func hasKind(kinds ...api.ConcernKind) func(*api.Concern) bool {
-	return func(c *api.Concern) bool { return slices.Contains(kinds, c.Kind) }
-}
-
-func hasClass(class state.ReasonClass) func(*api.Concern) bool {
-	return func(c *api.Concern) bool { return state.TraitsOf(c.Reason).Is(class) }
-}
-
-func hasReason(patterns ...string) func(*api.Concern) bool {
-	return func(c *api.Concern) bool {
-		return slices.ContainsFunc(patterns, func(pattern string) bool {
-			matches, _ := path.Match(pattern, c.Reason) // the patterns are constant
-			return matches
-		})
-	}
+	return rules[class]
 }
 
 // isNote reports whether a concern is no news. A newer image is, but an outside upstream may be off on purpose.
@@ -117,8 +77,6 @@ func isNote(c *api.Concern) bool {
 	isNews := c.Kind == api.ConcernFeature && c.Reason != api.ReasonSiteUnproven
 	return c.Severity == api.SeverityInfo && !isNews
 }
-
-func isOutside(c *api.Concern) bool { return state.TraitsOf(c.Reason).Fault == state.FaultOutside }
 
 // mayBeDefaultCertificate reports whether a certificate has only just ceased to match, as while its proxy starts.
 func mayBeDefaultCertificate(c *api.Concern) bool {

@@ -3,16 +3,11 @@ package verdict
 import (
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file makes expired credentials the cause of what follows from them.
-
-// effectsOfExpiry are the reasons that expired credentials explain anywhere in their stack.
-var effectsOfExpiry = []string{
-	state.ReasonExpired, "secret-store.read", reconcile.ReasonRouteErrors, reconcile.ReasonErrorsRose,
-}
 
 // isExpiry reports whether a concern is the secret store's notice of expired credentials.
 func (c Concern) isExpiry() bool { return c.Kind == ConcernFeature && c.Reason == state.ReasonExpired }
@@ -34,7 +29,7 @@ func traceExpiries(all []Concern) {
 		for i := range all {
 			c := &all[i]
 			isSymptom := c.is(state.ClassSymptom) && slices.Contains(expiry.users, c.Subject)
-			isEffect := isSymptom || slices.Contains(effectsOfExpiry, c.Reason)
+			isEffect := isSymptom || c.is(catalog.ClassExpiry)
 			if isEffect && c.Stack == expiry.Stack && c.follows == "" && !c.isExpiry() {
 				c.follows = expiry.Subject
 			}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -195,7 +196,7 @@ func describeOutage(c *Concern, svc *reconcile.ServiceStatus, task *reconcile.Ta
 // service waits for something else, such as a user's decision.
 func isBetterExplained(svc *reconcile.ServiceStatus, r state.Report) bool {
 	why := svc.Reason
-	isAboutTask := strings.HasPrefix(why.ID, "rollout.") || why.ID == r.Reason.ID || why.ID == r.Ended.ID
+	isAboutTask := why.Is(catalog.ClassRollout) || why.ID == r.Reason.ID || why.ID == r.Ended.ID
 	awaitsUser := svc.NeedsDecision || why.Is(state.ClassStep)
 	return r.Reason.ID == reconcile.ReasonRuntime || isAboutTask && !awaitsUser
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -35,7 +36,7 @@ func hasRunOnlyJobs(s reconcile.StackStatus) bool {
 
 // mayHaveServed reports false only for a task that has never started, and that a dependency keeps from starting.
 func mayHaveServed(t reconcile.TaskStatus) bool {
-	return t.Report.StartedUnix != 0 || t.Report.Attempt > 1 || !strings.HasPrefix(t.Report.Reason.ID, "depends_on.")
+	return t.Report.StartedUnix != 0 || t.Report.Attempt > 1 || !t.Report.Reason.Is(catalog.ClassDependency)
 }
 
 // awaitFirstReports gives tasks that are still being created a moment to start, or to report what they wait for.

@@ -1,0 +1,30 @@
+package catalog
+
+// nodeRows are about nodes and the cluster.
+var nodeRows = map[string]Row{
+	"cluster-hook.failed":    {Alert: Usual},
+	"cluster-hook.max-nodes": {Alert: Usual},
+	"cluster.no-leader":      {Alert: Usual},
+	"disk.full":              {Alert: Urgent},
+	"logs.undelivered":       {Alert: Usual},
+	"node.agent-stopped":     {Alert: Silent},
+	"node.cloned":            {Alert: Urgent},
+	"node.disk-full":         {Alert: Urgent},
+	"node.disk-low":          {Alert: Urgent},
+	"node.dns":               {Alert: Usual},
+	"node.evicted":           {Alert: Usual},
+	"node.firewall":          {Alert: Usual},
+	"node.gone":              {Alert: Absence, Kind: "node-lost", Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown},
+	"node.held":              {Alert: Absence, Kind: "node-lost", Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown},
+	"node.host-disk":         {Alert: Urgent},
+	"node.listener":          {Alert: Usual},
+	"node.not-joined":        {Alert: Usual, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown},
+	"node.overcommitted":     {Alert: Usual},
+	"node.port":              {Alert: Usual},
+	"node.runtime":           {Alert: Delayed, Fault: FaultCluster, EndedBy: ByOperator, Class: ClassNodeDown | ClassWaiting},
+	"node.stuck":             {Alert: Usual},
+	"node.unreached":         {Alert: Usual},
+	"notify.failed":          {Alert: Silent},
+	"record.unreadable":      {Alert: Usual},
+	"restore.pending":        {Alert: Usual},
+}
