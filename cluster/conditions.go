@@ -13,7 +13,7 @@ import (
 )
 
 // ReasonEvicted is the reason ID for a node that its cluster no longer accepts.
-const ReasonEvicted = "node.evicted"
+const ReasonEvicted = state.ReasonEvicted
 
 // Conditions returns the problems that affect this node's view of all stacks. See
 // [api.ConditionReporter].

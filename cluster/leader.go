@@ -155,7 +155,7 @@ func (l *leader) bootstrap(ctx context.Context) error {
 }
 
 // ReasonStandstill is the reason ID of the event that records a period without a leader.
-const ReasonStandstill = "cluster.standstill"
+const ReasonStandstill = state.ReasonStandstill
 
 // minLeaderlessPeriod is the shortest recorded period without a leader. Elections and restarts take
 // less.

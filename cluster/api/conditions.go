@@ -16,9 +16,6 @@ import (
 // stale, even if it still knows a leader's name. An election takes less time.
 const StaleAfter = 10 * time.Second
 
-// evictedCondition is the ID with which a [ConditionReporter] says that its node was removed.
-const evictedCondition = "node.evicted"
-
 // quorum is what one node knows about the availability of the Raft cluster.
 type quorum struct {
 	lost        bool
@@ -78,7 +75,7 @@ func clusterConditions(v *state.View, backend Backend, q quorum, c Caller) []sta
 		}
 		conditions = slices.Compact(conditions)
 	}
-	evicted := slices.ContainsFunc(conditions, func(r state.Reason) bool { return r.ID == evictedCondition })
+	evicted := slices.ContainsFunc(conditions, func(r state.Reason) bool { return r.ID == state.ReasonEvicted })
 	if q.lost && !evicted {
 		conditions = slices.Insert(conditions, 0, q.condition(c))
 	}

@@ -132,7 +132,7 @@ func (m *metrics) collectConcerns(concerns []Concern, v *state.View, gauge func(
 	counts := map[[5]string]int{}
 	for _, c := range concerns {
 		// A node without a leader must not keep alerts firing that the rest of the cluster has resolved.
-		isFirstHand := c.Reason == ReasonNoLeader || c.Reason == evictedCondition || c.Kind == ConcernNode && c.Node == self
+		isFirstHand := c.Reason == ReasonNoLeader || c.Reason == state.ReasonEvicted || c.Kind == ConcernNode && c.Node == self
 		if !c.Inherited && (isFirstHand || !isStale) {
 			counts[[5]string{string(c.Kind), c.Subject, c.Stack, c.Reason, string(c.Severity)}]++
 		}

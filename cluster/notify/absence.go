@@ -10,9 +10,6 @@ import (
 
 // This file reports the absence of the leader.
 
-// reasonStandstill is a reason of package cluster.
-const reasonStandstill = "cluster.standstill"
-
 // A server saves the log time ever more rarely while the log is idle. After a power cut, the unsaved time looks like
 // part of the outage.
 const (
@@ -31,7 +28,7 @@ func (o *observation) addStandstills(v *state.View) {
 		at, _ := state.EventTime(key)
 		unsaved := minUnsavedTime + min(at.Sub(previous), maxUnsavedTime)
 		previous = at
-		if e.Value.Reason.ID != reasonStandstill {
+		if e.Value.Reason.ID != state.ReasonStandstill {
 			continue
 		}
 		saved := api.WallTime(v, at.Add(-time.Nanosecond)) // log time has stood still since
@@ -39,7 +36,7 @@ func (o *observation) addStandstills(v *state.View) {
 		if length <= maxQuietStandstill {
 			continue
 		}
-		why := state.Reason{ID: reasonStandstill, Message: fmt.Sprintf(
+		why := state.Reason{ID: state.ReasonStandstill, Message: fmt.Sprintf(
 			"Until %s UTC, a majority of the servers was off or cut off, unless the clock has jumped. "+
 				"Nothing was deployed, backed up or reported meanwhile.", e.Value.Time.UTC().Format(time.DateTime))}
 		title := "the cluster had no leader for at least " + formatSpan(length.Truncate(time.Minute))

@@ -17,7 +17,7 @@ func TestLongStandstillIsReportedOnce(t *testing.T) {
 		standStill := func(d time.Duration) {
 			lag += d
 			c.apply(state.Set(state.EventKey(time.Now(), 0), state.Event{
-				Time: time.Now().Add(lag), Kind: "standstill", Reason: state.Reason{ID: reasonStandstill},
+				Time: time.Now().Add(lag), Kind: "standstill", Reason: state.Reason{ID: state.ReasonStandstill},
 			}))
 		}
 		standStill(0)

@@ -21,7 +21,7 @@ const (
 	ReasonProxy       = "route.proxy"
 	ReasonAuth        = "route.auth"
 	ReasonUnreachable = "route.unreachable"
-	ReasonNoTasks     = "route.no-tasks"
+	ReasonNoTasks     = state.ReasonNoTasks
 	ReasonCertificate = "certificate.failed"
 	ReasonExpiring    = "certificate.expiring"
 )

@@ -192,15 +192,13 @@ func taskTable(c *cli, services []reconcile.ServiceStatus, all bool) *table {
 // phaseOf returns a task's phase, or what keeps it there.
 func phaseOf(r state.Report) cell {
 	switch {
-	case r.Reason.ID == reasonImageMissing && !r.Running():
+	case r.Reason.ID == state.ReasonImageMissing && !r.Running():
 		return cell{"image not found", bad}
 	case r.Phase == state.PhaseWaiting && r.Retry && r.Reason.ID != "" && r.Reason.ID == r.Ended.ID:
 		return cell{"restarting", bad}
 	}
 	return word(cmp.Or(string(r.Phase), "pending"))
 }
-
-const reasonImageMissing = "image.missing"
 
 // taskReason returns the ID of a task's problem. A running task that has failed before also has the last cause.
 func taskReason(r state.Report) string {

@@ -95,11 +95,10 @@ func areFailuresStarting(st api.Status, stacks []string) bool {
 // isStartingAfterLoss reports whether a task is at any step between its node's reboot and its readiness, and has met no
 // obstacle.
 func isStartingAfterLoss(t reconcile.TaskStatus) bool {
-	const reasonLost, reasonOrder, reasonUnready = "task.lost", "task.order", "task.unready"
 	r := t.Report
-	wasLost := r.Reason.ID == reasonLost || r.Ended.ID == reasonLost
-	awaitsFirstProbe := r.Reason.ID == reasonUnready && r.Health == state.HealthStarting
-	isWaiting := r.Reason.ID == reasonOrder || r.Reason.Is(state.ClassWaiting) || awaitsFirstProbe
+	wasLost := r.Reason.ID == state.ReasonLost || r.Ended.ID == state.ReasonLost
+	awaitsFirstProbe := r.Reason.ID == state.ReasonUnready && r.Health == state.HealthStarting
+	isWaiting := r.Reason.ID == state.ReasonOrder || r.Reason.Is(state.ClassWaiting) || awaitsFirstProbe
 	hasObstacle := r.Reason.ID != "" && !isWaiting
 	return wasLost && !hasObstacle && !r.Ready() && t.Desired == state.DesiredRun
 }

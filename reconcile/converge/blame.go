@@ -7,13 +7,13 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// summaries describe failures by reason ID. The reasons of images are those of package worker.
+// summaries describe failures by reason ID.
 var summaries = map[string]string{
-	ReasonOOM:       "out of memory",
-	ReasonKilled:    "killed by a runtime rule",
-	ReasonUnhealthy: "health check",
-	"image.missing": "no such image or tag",
-	"image.denied":  "denied access",
+	ReasonOOM:                "out of memory",
+	ReasonKilled:             "killed by a runtime rule",
+	ReasonUnhealthy:          "health check",
+	state.ReasonImageMissing: "no such image or tag",
+	state.ReasonImageDenied:  "denied access",
 }
 
 // Blame returns the cause of a failure that is due to a task with the given report.

@@ -207,15 +207,14 @@ const (
 	ReasonKilled    = "process.killed"
 	ReasonUnhealthy = "task.unhealthy"
 	ReasonStarting  = "task.starting"
-	ReasonUnready   = "task.unready"
+	ReasonUnready   = state.ReasonUnready
 	ReasonInit      = "task.init"
-	ReasonOrder     = "task.order"
+	ReasonOrder     = state.ReasonOrder
 	ReasonAttempts  = "task.attempts"
-	ReasonLost      = "task.lost"
+	ReasonLost      = state.ReasonLost
 	ReasonRecovered = "task.recovered"
 	ReasonCrashLoop = "task.crash-loop"
 	ReasonLease     = "task.lease"
-	reasonHook      = "task.hook"
 	// ReasonJoinedStopped is given by a task that runs without a joined service, because an operator stopped it.
 	ReasonJoinedStopped = "task.joined-stopped"
 )

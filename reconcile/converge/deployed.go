@@ -14,12 +14,6 @@ import (
 
 // This file bounds the waits of a deployed version. Its dependencies order its start, and do not prevent it.
 
-// The reasons of other packages that say why a dependency is down.
-const (
-	reasonStopped     = "service.stopped"
-	reasonDataMissing = "volume.data-missing"
-)
-
 // Gates evaluates [Gate] for the tasks of a node, and remembers how long it has waited. Its zero value is ready for use.
 type Gates struct {
 	// since has the time from which each condition has been unmet. It is the node's own, because log time stands still
@@ -152,7 +146,7 @@ func addsNetAdmin(spec *manifest.Service) bool {
 // isDataInFlux reports whether a dependency is held for a restore, a move or a failover.
 func isDataInFlux(v *state.View, c condition) bool {
 	return slices.ContainsFunc(lookup.Holds(v, c.stack, c.Service), func(h state.Hold) bool {
-		return h.Reason.ID != reasonStopped && h.Reason.ID != ReasonOneOff && h.Backup == ""
+		return h.Reason.ID != state.ReasonStopped && h.Reason.ID != ReasonOneOff && h.Backup == ""
 	})
 }
 
@@ -160,7 +154,7 @@ func isDataInFlux(v *state.View, c condition) bool {
 // and its data.
 func (p *gatePass) isStarting(c condition, node string) bool {
 	key := state.ServiceKey(c.stack, c.Service)
-	isStop := func(h state.Hold) bool { return h.Reason.ID == reasonStopped }
+	isStop := func(h state.Hold) bool { return h.Reason.ID == state.ReasonStopped }
 	if !p.v.Services.Has(key) || slices.ContainsFunc(lookup.Holds(p.v, c.stack, c.Service), isStop) {
 		return false
 	}
@@ -175,7 +169,7 @@ func (p *gatePass) isStarting(c condition, node string) bool {
 		n, _ := p.v.Nodes.Get(e.Value.Node)
 		isLost := n.Value.Gone != nil && e.Value.Node != node
 		hasFailed := r.Phase == state.PhaseFailed || slices.Contains(svc.Failed, id)
-		isRefused := r.Reason.Is(state.ClassRefusal) || r.Reason.ID == reasonDataMissing || r.Reason.ID == reasonStopped
+		isRefused := r.Reason.Is(state.ClassRefusal) || r.Reason.ID == state.ReasonDataMissing || r.Reason.ID == state.ReasonStopped
 		if !isLost && !hasFailed && !isRefused {
 			return true
 		}

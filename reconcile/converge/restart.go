@@ -187,8 +187,8 @@ func (p *taskPlanner) exitReason(c Container, killed bool) state.Reason {
 		which = " in its container " + c.Name
 	}
 	switch t := p.mem.Trouble; {
-	case t != nil && t.Reason.ID == reasonHook:
-		return plan.Reasonf(reasonHook, "was killed%s, because its %s", which, t.Reason.Message)
+	case t != nil && t.Reason.ID == state.ReasonHook:
+		return plan.Reasonf(state.ReasonHook, "was killed%s, because its %s", which, t.Reason.Message)
 	case c.KilledFor != "":
 		return plan.Reasonf(ReasonKilled, "was killed by a runtime rule for running %s%s", c.KilledFor, which)
 	case c.OOM:

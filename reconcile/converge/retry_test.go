@@ -11,7 +11,7 @@ import (
 func TestRetryKeepsReportingItsError(t *testing.T) {
 	spec := manifest.Service{Name: "db", Containers: []manifest.Container{{Name: "db"}}}
 	spec.Restart.Condition = manifest.RestartAny
-	missing := state.Reason{ID: reasonDataMissing, Message: "the data is missing"}
+	missing := state.Reason{ID: state.ReasonDataMissing, Message: "the data is missing"}
 	for name, c := range map[string]struct {
 		container Container
 		memory    Memory

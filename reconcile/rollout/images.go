@@ -3,15 +3,11 @@ package rollout
 import (
 	"slices"
 	"time"
+
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // This file keeps a slow or unavailable registry from failing a rollout.
-
-// The reasons of package worker for a task that waits for its image.
-const (
-	reasonPulling  = "image.pulling"
-	reasonRegistry = "image.registry"
-)
 
 // silentPullLimit is how long a pull may report no progress, as while it waits for other pulls or unpacks a layer.
 // A download that stalls is reported by its node much sooner.
@@ -20,7 +16,7 @@ const silentPullLimit = time.Hour
 // IsPulling reports whether a task that has never been ready is downloading an image, or waiting for its registry.
 func (t *Task) IsPulling() bool {
 	id := t.Report.Reason.ID
-	return (id == reasonPulling || id == reasonRegistry) && t.Done.IsZero() && !t.Report.HasEnded()
+	return (id == state.ReasonPulling || id == state.ReasonRegistry) && t.Done.IsZero() && !t.Report.HasEnded()
 }
 
 // awaitsImage reports whether a task is exempt from its progress deadline, because its image has not arrived. If the
@@ -29,9 +25,9 @@ func (m *machine) awaitsImage(t *Task) bool {
 	if !t.IsPulling() || !mayAwaitImages(&m.in) {
 		return false
 	}
-	if t.Report.Reason.ID == reasonRegistry {
+	if t.Report.Reason.ID == state.ReasonRegistry {
 		if m.isOverdue(t) {
-			m.blocked = t.blame(reasonRegistry, " is waiting for its registry, and continues by itself: ").Quote(t.Report.Reason)
+			m.blocked = t.blame(state.ReasonRegistry, " is waiting for its registry, and continues by itself: ").Quote(t.Report.Reason)
 		}
 		return true
 	}
@@ -46,5 +42,5 @@ func mayAwaitImages(in *Input) bool {
 // awaitsRegistry reports whether a new task of the slot cannot get its image now.
 func awaitsRegistry(slot Slot) bool {
 	cur, _ := splitCurrent(slot.Tasks)
-	return cur != nil && cur.IsPulling() && cur.Report.Reason.ID == reasonRegistry
+	return cur != nil && cur.IsPulling() && cur.Report.Reason.ID == state.ReasonRegistry
 }

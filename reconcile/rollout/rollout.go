@@ -304,7 +304,7 @@ func resumeIfUnblocked(in Input) state.Service {
 			return !slot.Extra && !slot.Away && cur == nil && Full(slot.Tasks)
 		})
 	}
-	if svc.Reason.ID == reasonRegistry {
+	if svc.Reason.ID == state.ReasonRegistry {
 		waits = slices.ContainsFunc(in.Slots, awaitsRegistry) && mayAwaitImages(&in)
 	}
 	if Awaits(svc.Reason) { // any other cause is derived again
@@ -359,7 +359,7 @@ func gateReason(slots []Slot, kind func(state.Reason) bool) state.Reason {
 	for _, slot := range slots {
 		if t := findTask(slot.Tasks, func(t *Task) bool {
 			return t.Current && t.Desired == state.DesiredRun && t.Report.Phase == state.PhaseWaiting &&
-				kind(t.Report.Reason) && t.Report.Reason.ID != reasonRegistry
+				kind(t.Report.Reason) && t.Report.Reason.ID != state.ReasonRegistry
 		}); t != nil {
 			return t.Report.Reason
 		}

@@ -32,4 +32,4 @@ func (v *View) LocalHold(stack, service string) (Hold, bool) {
 }
 
 // Reason returns why the service does not run.
-func (s LocalStop) Reason() Reason { return Reason{ID: "service.stopped", Message: s.Why} }
+func (s LocalStop) Reason() Reason { return Reason{ID: ReasonStopped, Message: s.Why} }

@@ -1,7 +1,9 @@
 package explain
 
 import (
+	"io/fs"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -44,5 +46,33 @@ func TestEachReasonHasARow(t *testing.T) {
 		case !hasRow && !isExempt && !isProblemOfFile(id, where):
 			t.Errorf("%s: give %q a row in reconcile/catalog, or add it to withoutRows if no status can have it", where, id)
 		}
+	}
+}
+
+func TestEachReasonHasOneConstant(t *testing.T) {
+	definition := regexp.MustCompile(`(?m)^(?:const |\t)[rR]eason\w* += "(.+?)"`)
+	tree := os.DirFS("../../..")
+	defined := map[string]string{}
+	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && name != "." && strings.HasPrefix(entry.Name(), "."), name == "fixtures":
+			return fs.SkipDir
+		case !strings.HasSuffix(name, ".go"), strings.HasSuffix(name, "_test.go"):
+			return nil
+		}
+		text, err := fs.ReadFile(tree, name)
+		for _, match := range definition.FindAllStringSubmatch(string(text), -1) {
+			id := match[1]
+			if defined[id] != "" && slices.Contains(catalog.IDs(), id) {
+				t.Errorf("%s and %s both define %q; move it to reconcile/state/reasons.go", defined[id], name, id)
+			}
+			defined[id] = name
+		}
+		return err
+	})
+	if err != nil || len(defined) < len(withoutRows) {
+		t.Fatalf("found %d constants: %v", len(defined), err)
 	}
 }

@@ -71,7 +71,7 @@ func (c *comparison) compareStack(ctx context.Context, name string) (out []api.D
 	if len(status.Unapplied) > 0 {
 		d := difference(name, "", manifest.Revision{}, asDrift(status.Unapplied))
 		d.Git = status.Revision
-		d.Reason = status.Reasons[slices.IndexFunc(status.Reasons, func(why state.Reason) bool { return why.ID == "network-kept" })]
+		d.Reason = status.Reasons[slices.IndexFunc(status.Reasons, func(why state.Reason) bool { return why.ID == state.ReasonNetworkKept })]
 		out = append(out, d)
 	}
 	if status.Sync != reconcile.Synced {

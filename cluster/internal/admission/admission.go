@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/replication"
@@ -32,7 +33,7 @@ import (
 
 // Reason IDs set by admission.
 const (
-	ReasonFetch     = "source.fetch"
+	ReasonFetch     = api.ReasonSourceUnreachable
 	ReasonNewPolicy = "policy.changed"
 	ReasonNoPolicy  = "policy.missing"
 )

@@ -14,9 +14,9 @@ var errNoSpace = syscall.ENOSPC
 
 // The reasons of failed actions.
 const (
-	ReasonImageMissing = "image.missing"
-	ReasonImageDenied  = "image.denied"
-	ReasonRegistry     = "image.registry"
+	ReasonImageMissing = state.ReasonImageMissing
+	ReasonImageDenied  = state.ReasonImageDenied
+	ReasonRegistry     = state.ReasonRegistry
 	ReasonImage        = "image.failed"
 	ReasonProcessLimit = "task.process-limit"
 	ReasonPortTaken    = "port.taken"
@@ -25,7 +25,7 @@ const (
 	ReasonStop         = "task.stop"
 	ReasonDisk         = "disk.full"
 	ReasonVolume       = "volume.missing"
-	ReasonDataMissing  = "volume.data-missing"
+	ReasonDataMissing  = state.ReasonDataMissing
 	ReasonLink         = "volume.link"
 	ReasonPrivate      = "volume.private"
 	ReasonUndrained    = "task.undrained"
@@ -77,6 +77,6 @@ func Classify(v converge.Verb, err error) converge.Trouble {
 
 // Reasons that name the call that a task is waiting for. They are progress, not failures.
 const (
-	ReasonPulling   = "image.pulling"
+	ReasonPulling   = state.ReasonPulling
 	ReasonPreparing = "task.preparing"
 )

@@ -14,12 +14,13 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Reasons of lifecycle hooks, reloads and shared namespaces.
 const (
-	ReasonHook   = "task.hook"
+	ReasonHook   = state.ReasonHook
 	ReasonReload = converge.ReasonReload
 	ReasonShared = "task.shared"
 )

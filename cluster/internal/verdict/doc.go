@@ -6,6 +6,8 @@
 // types under their released names.
 package verdict
 
+import "github.com/gitopsd/gitopsd/reconcile/state"
+
 // The reasons that the rules know, apart from those of package reconcile.
 const (
 	ReasonNoLeader      = "cluster.no-leader"
@@ -13,11 +15,11 @@ const (
 	ReasonDiskFull      = "node.disk-full"
 	ReasonNodeNotJoined = "node.not-joined"
 	ReasonStackMissing  = "stack.missing"
-	ReasonStopped       = "service.stopped"
+	ReasonStopped       = state.ReasonStopped
 	ReasonRoutePending  = "route.pending"
 	ReasonSiteUnproven  = "site.unproven"
 	RuleVariableUnset   = "variable-unset"
 
-	reasonNoTasks     = "route.no-tasks"      // the notice of a route whose service has no ready task
-	reasonDataMissing = "volume.data-missing" // of a waiting task, and of the notice that lists the remedies
+	reasonNoTasks     = state.ReasonNoTasks     // the notice of a route whose service has no ready task
+	reasonDataMissing = state.ReasonDataMissing // of a waiting task, and of the notice that lists the remedies
 )

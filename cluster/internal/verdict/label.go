@@ -18,10 +18,7 @@ const (
 	LabelCanaryFailing     = "Canary failing"
 )
 
-const (
-	headlinePartlyRolledBack = "was partly rolled back"
-	reasonNetworkKept        = "network-kept"
-)
+const headlinePartlyRolledBack = "was partly rolled back"
 
 // LabelOf returns the label of a stack's latest deployment, or "" if its outcome says it all.
 func LabelOf(s *reconcile.StackStatus) (label string) {

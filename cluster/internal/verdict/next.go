@@ -256,7 +256,7 @@ func (c *Concern) advise(f failure) {
 func (c *Concern) findCulprit(all []reconcile.StackStatus) (found *reconcile.StackStatus) {
 	for i := 0; i < len(all) && c.site != "" && c.Action != ""; i++ {
 		o := &all[i].Outcome
-		isSuspect := o.Kind == state.Stalled && o.Reason.Cause.Site == c.site && o.Reason.ID != reasonSiteAwaited
+		isSuspect := o.Kind == state.Stalled && o.Reason.Cause.Site == c.site && o.Reason.ID != state.ReasonSiteAwaited
 		if isSuspect && all[i].Source == c.Source {
 			found = &all[i]
 		}

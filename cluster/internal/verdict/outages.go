@@ -12,9 +12,6 @@ import (
 
 // This file connects the outage of a site to its cause, and to the updates that have stalled for it.
 
-// reasonSiteAwaited is that of a deployment which has stalled for a site that does not need it.
-const reasonSiteAwaited = "site.awaited"
-
 // isStalledForOutage reports whether the stall of a stack explains the failure of its site, and has the advice.
 func isStalledForOutage(s *reconcile.StackStatus) bool {
 	return s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == s.Down.ID
@@ -92,7 +89,7 @@ func findSharedCause(s *reconcile.StackStatus, stacks map[string]*reconcile.Stac
 
 // findAwaitedOutage returns the concern of the site for which a stack has stalled, if c is about that stall.
 func findAwaitedOutage(c *Concern, statuses map[string]*reconcile.StackStatus, ofStack map[string][]*Concern) *Concern {
-	if c.Reason != reasonSiteAwaited {
+	if c.Reason != state.ReasonSiteAwaited {
 		return nil
 	}
 	stalled := statuses[c.Stack]

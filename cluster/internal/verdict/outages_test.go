@@ -70,7 +70,7 @@ func TestStoppedDatabaseIsTheOneCause(t *testing.T) {
 }
 
 func TestStallForAnUnrelatedSiteIsItsEffect(t *testing.T) {
-	why := state.Reason{ID: reasonSiteAwaited, Message: "a site fails", Cause: state.Cause{Code: state.CauseOtherStack, Site: "blog.test"}}
+	why := state.Reason{ID: state.ReasonSiteAwaited, Message: "a site fails", Cause: state.Cause{Code: state.CauseOtherStack, Site: "blog.test"}}
 	photos := reconcile.StackStatus{
 		Name: "photos", Outcome: state.Outcome{Kind: state.Stalled, Reason: why}, Reasons: []state.Reason{why},
 		Updates: []reconcile.Update{{Service: "web", Phase: reconcile.UpdateOpen, Checkpoint: time.Unix(1, 0)}},

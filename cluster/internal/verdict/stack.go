@@ -36,7 +36,7 @@ var reasonRules = []struct {
 	{"stall", (*stackReport).isStall, (*stackReport).addStall},
 	{"rollback", (*stackReport).isRollback, (*stackReport).addRollback},
 	{"earlier rollback", (*stackReport).isUndoneEarlier, (*stackReport).addEarlierRollback},
-	{"unapplied network settings", hasID(reasonNetworkKept), (*stackReport).addDifference},
+	{"unapplied network settings", hasID(state.ReasonNetworkKept), (*stackReport).addDifference},
 	{"anything else", (*stackReport).isUnstated, (*stackReport).addNote},
 }
 

@@ -14,7 +14,7 @@ import (
 // This file decides whether a deployment is blamed for the broken site of another stack.
 
 // ReasonSiteAwaited is given for a deployment during which a site has failed that does not need its stack.
-const ReasonSiteAwaited = "site.awaited"
+const ReasonSiteAwaited = state.ReasonSiteAwaited
 
 // checkOthers handles the broken sites of other stacks. Those for which this one may have to go back come first,
 // because a stall would prevent that.

@@ -11,9 +11,6 @@ import (
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// reasonImageDenied is set by workers.
-const reasonImageDenied = "image.denied"
-
 // DescribeRollback describes a RolledBack outcome.
 func DescribeRollback(id, stack string, o state.Outcome) state.Reason {
 	prefix := fmt.Sprintf("%s was rolled back to %s: ", o.Revision, o.To)
@@ -37,7 +34,7 @@ func NextStep(stack string, o state.Outcome) string {
 		return correctionOf(stack, o.Trigger) + "; if the image is right, " + retry
 	case o.Reason.ID == plan.ReasonRouteErrors:
 		return AdviseLogs(stack, o.Reason) + ", and push a fix; if the commit is right, " + retry + AdviseAccepting(stack, o.Reason)
-	case o.Reason.ID == reasonImageDenied:
+	case o.Reason.ID == state.ReasonImageDenied:
 		return "a new registry login retries it; otherwise push a fix, or " + retry
 	case traits.Fault == state.FaultChange && traits.EndedBy == state.ByOperator && traits.Next(stack) != "":
 		return traits.Next(stack) + " and " + retry + ", or push a fix"

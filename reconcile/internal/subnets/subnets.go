@@ -20,7 +20,7 @@ import (
 
 // Reasons about a network with new settings.
 const (
-	ReasonKept      = "network-kept"
+	ReasonKept      = state.ReasonNetworkKept
 	ReasonRecreated = "network.recreated"
 )
 
