@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// This file moves an incident from pending to firing, and through clearing to its end.
+// This file moves an incident through its phases. Only returned, fire and vanished change the phase.
 
 const (
 	blipWindow = time.Hour
@@ -40,37 +40,52 @@ type incident struct {
 	HasWorked bool `json:"worked,omitempty" since:"14"`
 }
 
+// phase is a set of the stages of an incident.
+type phase int
+
+const (
+	pending  phase = 1 << iota // its concern exists, and nothing has been sent
+	firing                     // it has been sent
+	fading                     // its concern has gone before that
+	clearing                   // its concern has gone afterward, and the recovery waits
+
+	announced = firing | clearing
+	gone      = fading | clearing
+)
+
+func (in incident) phase() phase {
+	switch isSent, isPresent := in.Sent != nil, in.Absent.IsZero(); {
+	case isPresent && isSent:
+		return firing
+	case isPresent:
+		return pending
+	case isSent:
+		return clearing
+	}
+	return fading
+}
+
+func (in incident) is(phases phase) bool { return in.phase()&phases != 0 }
+
 // advancePresent handles an incident whose concern exists.
 func (p *pass) advancePresent(in incident, a *alert) incident {
 	now := p.now.Log
-	wasAbsent := !in.Absent.IsZero()
-	if gap := now.Sub(in.Absent); wasAbsent && gap > alerting.MaxGap {
-		in.HasRelapsed = true
-		if !in.Pending.IsZero() {
-			in.Pending = in.Pending.Add(gap) // it was frozen
-		}
-		if in.hasOutageEnded() {
-			in.Level = unsentLevel
-		}
+	hasReturned := in.is(gone)
+	if hasReturned {
+		in = in.returned(a, now)
 	}
-	if wasAbsent && in.isFollowedByNewFault(a) {
-		in.Began = now
-	}
-	in.Absent = time.Time{}
-	in.Cleared = time.Time{}
-	in.HasWorked = false
-	if in.Sent != nil && !in.isChangedBy(a) {
+	if in.is(firing) && !in.isChangedBy(a) {
 		if now.Sub(in.Pending) > p.to.delay()+alerting.MaxGap {
 			in.Pending = time.Time{}
 		}
 		return in
 	}
 	in.Began = cmp.Or(in.Began, now)
-	if in.Sent == nil {
+	if in.is(pending) {
 		in.Origin = a.origin
 		in.Level = max(in.Level, a.level)
 	}
-	if by := p.inhibitionOf(&in, a, wasAbsent); by != notInhibited {
+	if by := p.inhibitionOf(&in, a, hasReturned); by != notInhibited {
 		return in.inhibited(by)
 	}
 	in.Pending = cmp.Or(in.Pending, now)
@@ -82,9 +97,35 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 	return in
 }
 
-// hasOutageEnded reports whether a sent outage has ended, although its recovery is still waiting.
-func (in incident) hasOutageEnded() bool {
-	return in.HasWorked && in.Sent != nil && in.Sent.Kind == kindDegraded
+// returned leads from fading to pending, and from clearing to firing.
+func (in incident) returned(a *alert, now time.Time) incident {
+	if gap := now.Sub(in.Absent); gap > alerting.MaxGap {
+		in.HasRelapsed = true
+		if !in.Pending.IsZero() {
+			in.Pending = in.Pending.Add(gap) // it was frozen
+		}
+		if hasOutageEnded := in.is(clearing) && in.HasWorked && in.Sent.Kind == kindDegraded; hasOutageEnded {
+			in.Level = unsentLevel
+		}
+	}
+	if in.isFollowedByNewFault(a) {
+		in.Began = now
+	}
+	in.Absent = time.Time{}
+	in.Cleared = time.Time{}
+	in.HasWorked = false
+	return in
+}
+
+// vanished leads from pending to fading, and from firing to clearing. Without evidence of the end, its wait restarts.
+func (in incident) vanished(now time.Time, hasEvidence bool) incident {
+	in.Absent = cmp.Or(in.Absent, now)
+	in.Cleared = cmp.Or(in.Cleared, now)
+	in.HasWorked = in.HasWorked || hasEvidence
+	if !hasEvidence {
+		in.Cleared = time.Time{}
+	}
+	return in
 }
 
 // isFollowedByNewFault reports whether an alert that returns after a gap has a beginning of its own.
@@ -111,7 +152,7 @@ func (in incident) inhibited(by inhibition) incident {
 	in.Pending = time.Time{}
 	in.IsEffect = true
 	in.IsBlip = false
-	if by == explained && in.Sent == nil {
+	if by == explained && in.is(pending) {
 		in.Began = time.Time{}
 		in.Level = 0
 	}
@@ -126,17 +167,18 @@ func (p *pass) dueTime(in *incident, a *alert, graceEnd time.Time) time.Time {
 		}
 		due = later(due, graceEnd)
 	}
-	if isGrouped := in.Sent != nil && !in.isOutdoneBy(a) && !a.IsPause; isGrouped {
+	if isGrouped := in.is(firing) && !in.isOutdoneBy(a) && !a.IsPause; isGrouped {
 		due = later(due, in.SentAt.Add(p.to.window()))
 	}
 	return due
 }
 
+// fire leads from pending to firing, or sends the change of a firing incident.
 func (p *pass) fire(in incident, a *alert) incident {
 	sent := a.problem
 	sent.notification = sent.sanitized()
 	switch began := p.wallTime(in.Began); {
-	case in.Sent != nil:
+	case in.is(firing):
 		sent.Time = in.Sent.Time
 		if in.Began.After(in.SentAt) { // a worse fault has followed a gap
 			sent.Time = began
@@ -157,20 +199,15 @@ func (p *pass) fire(in incident, a *alert) incident {
 
 // advanceAbsent handles an incident whose concern has gone.
 func (p *pass) advanceAbsent(key incidentKey, in incident) (next incident, hasEnded bool) {
-	in.Absent = cmp.Or(in.Absent, p.now.Log)
 	ending := p.EndingOf(in.Origin)
 	// A service that has so far crashed at once has recovered when it keeps running. A slow crash loop stays one outage.
-	mayRelapse := ending == alerting.MayRelapse && (in.Sent == nil || in.HasRelapsed)
-	if ending == alerting.Removed || ending == alerting.Unknown || mayRelapse {
-		in.Cleared = time.Time{}
+	mayRelapse := ending == alerting.MayRelapse && (!in.is(announced) || in.HasRelapsed)
+	hasEvidence := ending != alerting.Removed && ending != alerting.Unknown && !mayRelapse
+	in = in.vanished(p.now.Log, hasEvidence)
+	if !hasEvidence || !p.hasReached(in.Cleared.Add(p.clearFor(&in, ending))) {
 		return in, ending == alerting.Removed
 	}
-	in.Cleared = cmp.Or(in.Cleared, p.now.Log)
-	in.HasWorked = true
-	if !p.hasReached(in.Cleared.Add(p.clearFor(&in, ending))) {
-		return in, false
-	}
-	if in.Sent != nil {
+	if in.is(clearing) {
 		p.sendRecovery(key.subject, &in)
 	} else if in.IsBlip {
 		p.countBlip(in.Subject)
@@ -180,7 +217,7 @@ func (p *pass) advanceAbsent(key incidentKey, in incident) (next incident, hasEn
 
 func (p *pass) clearFor(in *incident, ending alerting.Ending) time.Duration {
 	switch {
-	case in.Sent == nil:
+	case in.is(fading):
 		return alerting.MaxGap
 	case ending == alerting.Doubtful:
 		return alerting.MaxGrace

@@ -26,7 +26,7 @@ func (p *pass) inhibitionOf(in *incident, a *alert, hasReturned bool) (by inhibi
 		return explained
 	}
 	for _, cause := range p.causesOf(in, a) {
-		if p.incident(cause.key).Sent != nil || p.now.Log.Before(cause.IntendedUntil) {
+		if p.incident(cause.key).is(announced) || p.now.Log.Before(cause.IntendedUntil) {
 			return explained
 		}
 		if !p.hasReached(in.Began.Add(alerting.MaxGrace)) { // a cause that comes and goes may never fire
@@ -40,14 +40,14 @@ func (p *pass) inhibitionOf(in *incident, a *alert, hasReturned bool) (by inhibi
 }
 
 // backdate starts the delay of a cause when its effect was seen, if that was earlier.
-func (p *pass) backdate(cause *alert, pending time.Time) {
+func (p *pass) backdate(cause *alert, seen time.Time) {
 	in := p.incident(cause.key)
-	if pending.IsZero() || !pending.Before(in.Pending) {
+	if seen.IsZero() || !seen.Before(in.Pending) {
 		return
 	}
-	in.Pending = pending
+	in.Pending = seen
 	p.store(cause.key, in)
-	p.hasReached(pending.Add(p.to.delay()))
+	p.hasReached(seen.Add(p.to.delay()))
 }
 
 // causesOf returns the other alerts of the destination that account for one.
@@ -60,7 +60,7 @@ func (p *pass) causesOf(in *incident, a *alert) (causes []*alert) {
 		related = append(related, p.representativeOf(subject))
 	}
 	for _, other := range p.alerts { // sites are requested in turn, so one that needs this one may have been sent first
-		if a.Site != "" && slices.Contains(other.Suspects, a.Subject) && p.incident(other.key).Sent != nil {
+		if a.Site != "" && slices.Contains(other.Suspects, a.Subject) && p.incident(other.key).is(announced) {
 			related = append(related, other)
 		}
 	}
@@ -82,7 +82,7 @@ func (p *pass) representativeOf(subject string) (found *alert) {
 	for _, a := range p.byCause[subject] {
 		switch {
 		case !p.receives(a):
-		case a.CausedBy == "", p.incident(a.key).Sent != nil:
+		case a.CausedBy == "", p.incident(a.key).is(announced):
 			return a
 		case found == nil:
 			found = a

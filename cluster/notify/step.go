@@ -53,7 +53,7 @@ func advance(stored map[string]topic, to destination, o *observation) *pass {
 		p.clearIncidents(subject)
 	}
 	for _, a := range o.alerts {
-		if in := p.incident(a.key); p.receives(a) || in.Sent != nil {
+		if in := p.incident(a.key); p.receives(a) || in.is(announced) {
 			p.store(a.key, p.advancePresent(in, a))
 		}
 	}
@@ -76,7 +76,7 @@ func (p *pass) clearIncidents(subject string) {
 	all := p.topics[subject].Incidents
 	for _, part := range state.Keys(all) {
 		key := incidentKey{subject, part}
-		if a := p.byKey[key]; a != nil && (p.receives(a) || all[part].Sent != nil) {
+		if a := p.byKey[key]; a != nil && (p.receives(a) || all[part].is(announced)) {
 			continue
 		}
 		in, hasEnded := p.advanceAbsent(key, all[part])
