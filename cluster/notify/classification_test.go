@@ -19,7 +19,7 @@ import (
 
 // classNames are in the order of their bits.
 var classNames = strings.Fields(`public waiting resumes node gate unplaced data refusal crash symptom no-answer step
-	node-down fails hold`)
+	node-down fails hold rollout site expiry standing dependency news`)
 
 // TestClassification records what follows from each ID, as a concern of each kind and severity.
 func TestClassification(t *testing.T) {

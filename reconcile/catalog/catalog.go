@@ -85,6 +85,7 @@ const (
 	ClassExpiry                       // expired credentials explain it anywhere in their stack
 	ClassStanding                     // a plan may repeat it from an earlier revision
 	ClassDependency                   // a task waits for a service of its depends_on
+	ClassNews                         // its notice is sent as a warning even with the severity info
 )
 
 const seeLogs = "see `gitopsctl logs SUBJECT`"

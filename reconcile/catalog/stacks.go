@@ -42,7 +42,7 @@ var stackRows = map[string]Row{
 	"rollout.snapshot-awaited": {Alert: Usual, Fault: NoFault, EndedBy: ByItself, Class: ClassRollout},
 	"source.fetch":             {Alert: Delayed, Fault: FaultOutside, EndedBy: ByItself, next: "run `gitopsctl source test SUBJECT`"},
 	"source.first":             {Alert: Usual, Fault: NoFault, EndedBy: ByApproval, Class: ClassPublic},
-	"source.local":             {Alert: Usual},
+	"source.local":             {Alert: Silent},
 	"source.omitted":           {Alert: Usual, Fault: NoFault, EndedBy: ByApproval},
 	"source.rewind":            {Alert: Usual, Fault: NoFault, EndedBy: ByApproval},
 	"source.unsigned":          {Alert: Usual, Fault: FaultChange, EndedBy: ByCommit},

@@ -14,7 +14,7 @@ var taskRows = map[string]Row{
 	"drift.paused":          {Alert: Usual},
 	"identity.failed":       {Alert: Usual},
 	"identity.unavailable":  {Alert: Usual},
-	"image.available":       {Alert: Usual, Repeats: true},
+	"image.available":       {Alert: Usual, Repeats: true, Class: ClassNews},
 	"image.denied":          {Alert: Usual, Repeats: true},
 	"image.earlier-digest":  {Alert: Usual, Repeats: true},
 	"image.failed":          {Alert: Usual, Repeats: true},

@@ -50,7 +50,12 @@ func (s *Assessment) EndingOf(o Origin) Ending {
 	stack, exists := s.stacks[o.Stack]
 	isDown := func(c api.Concern) bool { return c.Stack == o.Stack && c.Severity == api.SeverityCritical }
 	hasLooped := func(c api.Concern) bool { return c.Subject == o.Subject && s.pastCrashes(c) > MinBlips }
+	isStillNoted := func(c api.Concern) bool { // the note of a site is about another site
+		return c.Kind == api.ConcernFeature && c.Reason == o.Reason && c.Stack == o.Stack && isNote(&c) && !isOfSite(o)
+	}
 	switch {
+	case slices.ContainsFunc(s.concerns, isStillNoted):
+		return Unknown
 	case o.Stack == "":
 		return s.endingInCluster(o)
 	case !exists:
@@ -102,8 +107,10 @@ func (s *Assessment) lacksEvidence(o Origin, stack *stackState) bool {
 	case o.Kind == api.ConcernService:
 		return isUnproven || stack.hasReturningSite()
 	}
-	return catalog.Lookup(o.Reason).Is(catalog.ClassSite) && (isUnproven || stack.hasUnaskedSite())
+	return isOfSite(o) && (isUnproven || stack.hasUnaskedSite())
 }
+
+func isOfSite(o Origin) bool { return catalog.Lookup(o.Reason).Is(catalog.ClassSite) }
 
 // pastCrashes returns how often a service has crashed, if a concern is only about that and its tasks serve again. Else it
 // returns 0. `status` keeps such a concern for some minutes.

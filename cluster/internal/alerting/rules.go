@@ -72,9 +72,10 @@ func RuleOf(c *api.Concern) Rule {
 	return rules[class]
 }
 
-// isNote reports whether a concern is no news. A newer image is, but an outside upstream may be off on purpose.
+// isNote reports whether a concern is only for those who read `status`.
 func isNote(c *api.Concern) bool {
-	isNews := c.Kind == api.ConcernFeature && c.Reason != api.ReasonSiteUnproven
+	row := catalog.Lookup(c.Reason)
+	isNews := c.Kind == api.ConcernFeature && (row.Is(catalog.ClassNews) || row.Alert == catalog.Undeclared)
 	return c.Severity == api.SeverityInfo && !isNews
 }
 
