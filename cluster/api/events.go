@@ -119,6 +119,7 @@ func eventsAfter(v *state.View, c Caller, after eventCursor, q EventQuery) []Eve
 			if e.Value.Kind == string(OpSourceAdd) { // releases up to 0.5.0 stored a token that was the user of the URL
 				e.Value.Reason.Message = manifest.MaskText(e.Value.Reason.Message)
 			}
+			e.Value.Time = cmp.Or(e.Value.Occurred, e.Value.Time)
 			out = append(out, EventInfo{Key: key, Index: e.Version, Event: e.Value})
 		}
 	}

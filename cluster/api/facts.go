@@ -87,11 +87,15 @@ func (c calendar) stack(s reconcile.StackStatus) reconcile.StackStatus {
 	s.Outcome = c.outcome(s.Outcome)
 	s.DownSince = c.wall(s.DownSince)
 	s.LastErrors = c.wall(s.LastErrors)
+	for i := range s.OtherOutages {
+		s.OtherOutages[i].Since = c.wall(s.OtherOutages[i].Since)
+	}
 	for i := range s.Sites {
 		site := &s.Sites[i]
 		site.Asked = c.wall(site.Asked)
 		site.FailingSince = c.wall(site.FailingSince)
 		site.Confirmed = c.wall(site.Confirmed)
+		site.Recovered = c.wall(site.Recovered)
 		site.Certificate.MismatchedSince = c.wall(site.Certificate.MismatchedSince)
 	}
 	for i := range s.Services {

@@ -170,6 +170,9 @@ func (w *Worker) ensureCheck(
 	if !has {
 		return
 	}
+	if k == healthCheck {
+		m.Timing = spec
+	}
 	// The check outlives this pass. It must not retain the pass's other assignments, or its view of the state.
 	a = new(*a)
 	a.MayMigrate = nil

@@ -249,6 +249,7 @@ func (w *Worker) step(ctx context.Context, group *sync.WaitGroup, view *state.Vi
 	}
 	for id, m := range w.memory {
 		m.Ended = w.lastReports[id].Ended
+		m.Outage = w.lastReports[id].Outage
 		in.Memory[id] = m.Memory
 	}
 	out := converge.Next(in)

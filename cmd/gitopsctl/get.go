@@ -181,6 +181,9 @@ func taskTable(c *cli, services []reconcile.ServiceStatus, all bool) *table {
 			if !all && !listed(s, k) {
 				continue
 			}
+			if ended := k.Report.Outage.EndedUnix; ended != 0 && k.Report.Running() { // later reports only end the doubt
+				k.Since = time.Unix(ended, 0)
+			}
 			t.add(k.ID, text(k.ID), text(cmp.Or(k.NodeName, k.Node)), phaseOf(k.Report), word(string(k.Report.Health)),
 				text(fmt.Sprint(k.Report.Restarts())), text(c.when(k.Since)), text(taskReason(k.Report)),
 				text(string(k.Desired)), text(k.Image), text(revision(k.Revision)))

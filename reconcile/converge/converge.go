@@ -127,6 +127,8 @@ type Memory struct {
 	Network bool                    // the task's network namespace exists
 	Ended   state.Reason            // why the previous attempt ended
 	Ends    []time.Time             // exit times, for restart_policy.window
+	Timing  manifest.Health         // of the health check, with its defaults
+	Outage  state.Outage            // of the previous report, which the log may not have yet
 
 	Stale   int       // attempt that must restart, because the output of a template has changed
 	StaleAt time.Time // when it does, if it is ready; see ScheduleRestart
@@ -237,6 +239,7 @@ func Next(in Input) Output {
 		assigned[a.ID] = true
 		p := taskPlanner{in: &in, out: &out, a: a, mem: in.Memory[a.ID], all: byTask[a.ID]}
 		rep := p.plan()
+		rep.Outage = p.trackOutage(&rep)
 		if p.isFinalReport(rep.Attempt) && rep.Phase == a.Last.Phase && !rep.Released {
 			rep = a.Last // a rewrite, even in other words, would change the time at which the task is shown to have ended
 		}

@@ -3,6 +3,7 @@ package converge
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -51,7 +52,14 @@ func Events(t state.Task, old, now state.Report) []state.Event {
 		if now.Ended.Message != "" {
 			why.Message += ", after it " + now.Ended.Message
 		}
+		down := time.Duration(now.Outage.EndedUnix-now.Outage.BeganUnix) * time.Second
+		if down >= minCrashLoop {
+			why.Message += "; it first failed " + down.String() + " earlier"
+		}
 		record(EventRecovered, why)
+		if leftLoop && now.Outage.EndedUnix != 0 {
+			out[len(out)-1].Occurred = time.Unix(now.Outage.EndedUnix, 0).UTC()
+		}
 	}
 	if now.Reason.IsOfJoined() && !old.Reason.IsOfJoined() {
 		record(EventTrouble, now.Reason)

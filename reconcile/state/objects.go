@@ -178,6 +178,8 @@ type Event struct {
 	Reason   Reason            `json:"reason"`
 	// Process is set in the events of runtime rules.
 	Process *EventProcess `json:"process,omitempty" since:"13"`
+	// Occurred is set if the event became certain only later. The API reports it as Time.
+	Occurred time.Time `json:"occurred,omitzero" since:"14"`
 }
 
 // EventProcess describes a program that a runtime rule does not list.

@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
 
 // SitesFormat is the first log format in which the agent requests sites.
 const SitesFormat = 10
@@ -10,6 +14,9 @@ const PollingFormat = 12
 
 // SiteCausesFormat is the first log format in which a [Site] says what may have caused its failure.
 const SiteCausesFormat = 13
+
+// SiteCallsFormat is the first log format with [Site.Calls].
+const SiteCallsFormat = 14
 
 // Sites are written by the leader. A name starts with the site's stack and a slash.
 const Sites Records[Site] = "site"
@@ -76,6 +83,12 @@ type Site struct {
 	Certificate    SiteCertificate `json:"certificate,omitzero" since:"12"`
 	// Needs names the other stacks that a failing site needs, apart from its proxy. Spaces separate them.
 	Needs string `json:"needs,omitempty" since:"13"`
+	// Calls names the services of its own stack that a failing site needs. Spaces separate them.
+	Calls string `json:"calls,omitempty" since:"14"`
+	// Margin is how long before FailingSince the site was last seen to work.
+	Margin manifest.Duration `json:"margin,omitzero" since:"14"`
+	// Recovered is when it first worked again after it was last down.
+	Recovered time.Time `json:"recovered,omitzero" since:"14"`
 	// IsProxyHung is set if the site fails because its proxy answers for no host.
 	IsProxyHung bool `json:"proxyHung,omitempty" since:"13"`
 	// NotWatched says why a failure between deployments may go unnoticed. Only a status has it; it is never stored.

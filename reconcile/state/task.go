@@ -170,6 +170,16 @@ type Report struct {
 	RestartUnix int64 `json:"restartUnix,omitempty" since:"14"`
 	// Warning is a problem of a running task that does not affect its health.
 	Warning Reason `json:"warning,omitzero" since:"14"`
+	// Outage is the latest period in which the task did not serve.
+	Outage Outage `json:"outage,omitzero" since:"14"`
+}
+
+// Outage spans the failures of a task that follow each other closely. Its times are seconds on the node's clock.
+type Outage struct {
+	BeganUnix int64 `json:"beganUnix" since:"14"`           // the first failure
+	EndedUnix int64 `json:"endedUnix,omitempty" since:"14"` // when it served again; zero until then
+	// Margin is how much earlier it may have begun, because a health check must fail several times.
+	Margin manifest.Duration `json:"margin,omitzero" since:"14"`
 }
 
 // Running reports whether the task's containers run.

@@ -3,10 +3,13 @@ package report
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -117,7 +120,21 @@ func (t Text) Concern(c api.Concern) {
 	}
 	c = c.Described()
 	t.Headline(label.style, label.text, Reason(state.Reason{ID: c.Reason, Message: c.Title}))
+	if isOutage := c.IsCrash() || c.Reason == reconcile.ReasonRouteErrors; isOutage && !c.Since.IsZero() {
+		t.Details(Detail{"since", c.Since.UTC().Format(time.RFC3339) + Margin(c.Margin)})
+	}
 	t.Details(Details(c)...)
+}
+
+// Margin returns the remark that follows the start of an outage, if polling leaves that uncertain by some seconds.
+func Margin(d manifest.Duration) string {
+	switch {
+	case d.Std() < 5*time.Second:
+		return ""
+	case d.Std() < time.Minute:
+		return fmt.Sprintf(" (began up to %.0fs earlier)", d.Std().Seconds())
+	}
+	return fmt.Sprintf(" (began up to %.0fm earlier)", math.Ceil(d.Std().Minutes()))
 }
 
 // isInQuotes reports whether a position of a text is between backticks or double quotes.

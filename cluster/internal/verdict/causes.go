@@ -104,8 +104,7 @@ func lostNodeOf(c *Concern, s *reconcile.StackStatus, lost []string) string {
 
 // failedProxyOf returns the proxy through which the site of a concern fails, if that service is down itself, or else "".
 func failedProxyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*Concern) string {
-	isOwnStall := s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == c.Reason
-	if c.site == "" || isOwnStall {
+	if c.site == "" || c.isOwnStall(s) {
 		return ""
 	}
 	for i := range s.Sites {
@@ -119,6 +118,25 @@ func failedProxyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*C
 		}
 	}
 	return ""
+}
+
+// isOwnStall reports whether the deployment of a stack has stalled for a concern.
+func (c *Concern) isOwnStall(s *reconcile.StackStatus) bool {
+	if c.outage != nil {
+		return isStalledForOutage(c.outage)
+	}
+	return s.Outcome.Reason.ID == c.Reason
+}
+
+// neededBySites returns the services of a stack that one depends on, or names in its settings.
+func neededBySites(s *reconcile.StackStatus, service string) []string {
+	needed := slices.Clone(findService(s, service).DependsOn)
+	for i := range s.Sites {
+		if s.Sites[i].Service == service {
+			needed = append(needed, strings.Fields(s.Sites[i].Calls)...)
+		}
+	}
+	return needed
 }
 
 // dependencyOf returns the subject of the service or stack that a concern waits for, or "".
@@ -136,9 +154,10 @@ func dependencyOf(c *Concern, s *reconcile.StackStatus, ofStack map[string][]*Co
 			return c.Reason == reasonNoTasks && o.Kind == ConcernService && (o.Subject == c.Subject || c.Subject == s.Name)
 		})
 	}
-	if c.Reason == reconcile.ReasonRouteErrors && s.Outcome.Reason.ID != c.Reason { // a service behind the route is down
+	if c.Reason == reconcile.ReasonRouteErrors && !c.isOwnStall(s) {
+		needed := neededBySites(s, c.service())
 		return find(s.Name, func(o *Concern) bool {
-			return o.Kind == ConcernService && o.Severity == SeverityCritical && o.Subject != c.Subject
+			return o.Kind == ConcernService && o.Severity == SeverityCritical && slices.Contains(needed, o.service())
 		})
 	}
 	if !c.isDependent { // a running service fails when one that it needs is down

@@ -6,7 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // Severity ranks a [Concern].
@@ -58,12 +60,15 @@ type Concern struct {
 	Severity Severity  `json:"severity"`
 	Message  string    `json:"message"`          // the object and the cause
 	Action   string    `json:"action,omitempty"` // the next step, unless Message includes it
-	Since    time.Time `json:"since,omitzero"`   // the last change of the evidence, if known
+	Since    time.Time `json:"since,omitzero"`   // the first failure, or else the last change of the evidence
 	Stack    string    `json:"stack,omitempty"`
 	Source   string    `json:"source,omitempty"`
 	Node     string    `json:"node,omitempty"`   // its name
 	Task     string    `json:"task,omitempty"`   // ID of the task that is at fault
 	Volume   string    `json:"volume,omitempty"` // ID of the volume whose data is missing
+
+	// Margin is how much earlier than Since it may have begun, because the evidence is polled.
+	Margin manifest.Duration `json:"margin,omitzero"`
 
 	// These say the same as Message and Action, in parts for people.
 	Title string `json:"title,omitempty"` // a headline that quotes no program
@@ -85,6 +90,8 @@ type Concern struct {
 
 	// Inherited marks a stack's copy of its source's concern, for readers who do not see the source.
 	Inherited bool `json:"-"`
+	// Reported is when the task that is at fault last reported.
+	Reported time.Time `json:"-"`
 	// Occurrence changes when the same concern has a new problem to report, such as another expired certificate.
 	Occurrence string `json:"-"`
 
@@ -98,6 +105,8 @@ type Concern struct {
 	blamedTask       string   // the task whose failure it waits for
 	users            []string // see [Notice.Users]
 	follows          string   // the subject of its direct cause
+
+	outage *reconcile.StackStatus // its stack, with the failure of site as Down
 }
 
 // Sentence returns the message followed by the action.

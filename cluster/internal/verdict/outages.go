@@ -14,7 +14,9 @@ import (
 
 // isStalledForOutage reports whether the stall of a stack explains the failure of its site, and has the advice.
 func isStalledForOutage(s *reconcile.StackStatus) bool {
-	return s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == s.Down.ID
+	stalledFor := s.Outcome.Reason.Cause.Site
+	isLaterNeighbor := stalledFor != "" && stalledFor != s.Down.Cause.Site && s.DownSince.After(s.Outcome.Ended)
+	return s.Outcome.Kind == state.Stalled && s.Outcome.Reason.ID == s.Down.ID && !isLaterNeighbor
 }
 
 // hungProxyOf returns the proxy that answers for no host, if that is why the site of a stack is down.
@@ -31,7 +33,7 @@ func hungProxyOf(s *reconcile.StackStatus) string {
 // fault, so nothing else reports them.
 func addSharedCauses(all []Concern, stacks map[string]*reconcile.StackStatus) []Concern {
 	for i := range len(all) {
-		s := stacks[all[i].Stack]
+		s := all[i].outage
 		if all[i].site == "" || s == nil || isStalledForOutage(s) {
 			continue
 		}
@@ -40,6 +42,7 @@ func addSharedCauses(all []Concern, stacks map[string]*reconcile.StackStatus) []
 			continue
 		}
 		all[i].follows = cause.Subject
+		cause.Margin = all[i].Margin
 		at := slices.IndexFunc(all, func(c Concern) bool {
 			return c.Subject == cause.Subject && c.Kind == ConcernService && c.Severity.AtLeast(cause.Severity)
 		})
@@ -47,19 +50,17 @@ func addSharedCauses(all []Concern, stacks map[string]*reconcile.StackStatus) []
 		case at < 0:
 			all = append(all, cause)
 		case all[at].site != "" || all[at].isSharedCause: // the proxy's own port or page is one more of its sites
-			cause.Since = earliest(all[at], cause)
+			if isEarlier(all[at].Since, cause.Since) {
+				cause.Since, cause.Margin = all[at].Since, all[at].Margin
+			}
 			all[at] = cause
 		}
 	}
 	return all
 }
 
-func earliest(a, b Concern) time.Time {
-	if b.Since.IsZero() || !a.Since.IsZero() && a.Since.Before(b.Since) {
-		return a.Since
-	}
-	return b.Since
-}
+// isEarlier treats a zero time as unknown, and so as the later one.
+func isEarlier(a, b time.Time) bool { return b.IsZero() || !a.IsZero() && a.Before(b) }
 
 // findSharedCause returns the concern of the service that takes the site of a stack down.
 func findSharedCause(s *reconcile.StackStatus, stacks map[string]*reconcile.StackStatus) (c Concern, isFound bool) {

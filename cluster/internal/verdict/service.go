@@ -209,6 +209,11 @@ func describeTask(c *Concern, t *reconcile.TaskStatus) {
 	c.Reason = why.ID
 	c.Task = t.ID
 	c.Since = t.Since
+	c.Reported = t.Since
+	if o := r.Outage; o.BeganUnix != 0 && (o.EndedUnix == 0 || why.ID == converge.ReasonCrashLoop) {
+		c.Since = time.Unix(o.BeganUnix, 0).UTC()
+		c.Margin = o.Margin
+	}
 	c.quote(key+": ", why)
 	isBetweenCrashes := why.ID == r.Ended.ID || why.ID == converge.ReasonCrashLoop || why.ID == converge.ReasonStarting
 	switch {

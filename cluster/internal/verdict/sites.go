@@ -12,11 +12,11 @@ import (
 // ReasonProxyStopped is given for a stack whose sites are unreachable, because a user has stopped their proxy.
 const ReasonProxyStopped = "site.proxy-stopped"
 
-// siteConcerns returns the outage of a stack's sites, a warning for the first that is not known to work, and a note for
+// siteConcerns returns the outages of a stack's sites, a warning for the first that is not known to work, and a note for
 // those whose upstream outside is off.
 func siteConcerns(s *reconcile.StackStatus) (all []Concern) {
 	if s.Down.ID != "" && !s.Removing {
-		all = append(all, siteOutage(s))
+		all = siteOutages(s)
 	}
 	if s.StoppedProxy != "" && !s.Removing {
 		why := state.Reason{ID: ReasonProxyStopped, Message: "its sites are unreachable, because the proxy " + s.StoppedProxy + " is stopped"}
@@ -53,6 +53,24 @@ func siteConcerns(s *reconcile.StackStatus) (all []Concern) {
 
 const titleOfSilence = " does not answer"
 
+// siteOutages returns one concern for each service with a failing site, and one for all that have stalled a deployment.
+func siteOutages(s *reconcile.StackStatus) []Concern {
+	all := []Concern{siteOutage(s)}
+	hasStall := isStalledForOutage(s)
+	for _, o := range s.OtherOutages {
+		other := *s
+		other.Down, other.DownSince, other.StoppedNeed = o.Why, o.Since, o.StoppedNeed
+		if isStall := isStalledForOutage(&other); !isStall || !hasStall {
+			all = append(all, siteOutage(&other))
+			hasStall = hasStall || isStall
+		}
+	}
+	return all
+}
+
+// SiteOf returns the URL that fails, if a concern is about a site.
+func SiteOf(c Concern) string { return c.site }
+
 func siteOutage(s *reconcile.StackStatus) Concern {
 	why := s.Down
 	c := newStackConcern(ConcernService, state.ServiceKey(s.Name, why.Cause.Service), SeverityCritical, why)
@@ -62,6 +80,12 @@ func siteOutage(s *reconcile.StackStatus) Concern {
 	}
 	c.Since = s.DownSince
 	c.site = why.Cause.Site
+	c.outage = s
+	for i := range s.Sites {
+		if site := &s.Sites[i]; site.URL == c.site && site.FailingSince.Equal(c.Since) {
+			c.Margin = site.Margin
+		}
+	}
 	if why.ID == reconcile.ReasonErrorsRose { // some requests succeed, and the message has the next step
 		c.Severity = SeverityError
 	}

@@ -217,15 +217,24 @@ func describeWithLog(v *state.View, site *state.Site, stack string) state.Reason
 	return why
 }
 
-// Outage returns why a site of a stack is down, and since when. A service without a task reports that itself.
-func Outage(v *state.View, stack string, all []state.Site) (why state.Reason, since time.Time) {
+// Outage says why a site of a service is down, and since when.
+type Outage struct {
+	Why   state.Reason
+	Since time.Time
+	// StoppedNeed names a service that the site needs, if a user has stopped that. The status sets it.
+	StoppedNeed string
+}
+
+// Outages returns one for each service of a stack whose site is down. A service without a task reports that itself.
+func Outages(v *state.View, stack string, all []state.Site) (found []Outage) {
 	for _, site := range all {
 		isDown := site.IsDown && site.Grade == state.SiteFailing && site.Answer != state.AnswerNoTask
-		if isDown && isServing(v, state.ServiceKey(stack, site.Service), nil) {
-			return describeWithLog(v, &site, stack), site.FailingSince
+		isFound := slices.ContainsFunc(found, func(o Outage) bool { return o.Why.Cause.Service == site.Service })
+		if isDown && !isFound && isServing(v, state.ServiceKey(stack, site.Service), nil) {
+			found = append(found, Outage{Why: describeWithLog(v, &site, stack), Since: site.FailingSince})
 		}
 	}
-	return why, since
+	return found
 }
 
 // ChangedStacks returns the stacks whose decisions may depend on the sites that have changed after an index.

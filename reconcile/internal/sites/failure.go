@@ -3,6 +3,8 @@ package sites
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
@@ -24,6 +26,8 @@ func clearFailure(s *state.Site) {
 	s.Confirmed = time.Time{}
 	s.IsDown = false
 	s.IsUnrelated = false
+	s.Margin = 0
+	s.Calls = ""
 	s.Needs = ""
 	s.IsProxyHung = false
 }
@@ -66,8 +70,24 @@ func (r *round) recordCauses(t *discovery.Target, s *state.Site) {
 	s.IsProxyHung = false
 	if r.v.Format >= state.SiteCausesFormat && s.IsDown && s.Grade == state.SiteFailing && !s.IsTrial {
 		s.Needs = r.findNeeds(t, s)
+		s.Calls = r.findCalls(t, s)
 		s.IsProxyHung = r.isProxyHung(t, s)
 	}
+}
+
+// findCalls returns [state.Site.Calls]. A host that a proxy serves itself needs none of the applications behind it.
+func (r *round) findCalls(t *discovery.Target, s *state.Site) string {
+	isBehind := func(other *state.Site) bool { return other.Proxy == t.Service && other.Service != s.Service }
+	if r.v.Format < state.SiteCallsFormat || t.IsNamedHost() && slices.ContainsFunc(r.groups.SitesOf(s.Stack), isBehind) {
+		return ""
+	}
+	var names []string
+	for _, key := range r.needs.CalledBy(s) {
+		if name, isOwn := strings.CutPrefix(key, s.Stack+"/"); isOwn {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, " ")
 }
 
 // isStarting reports whether a failure looks like a slow start, which may last until the progress deadline.

@@ -135,7 +135,9 @@ func (r *round) receive(id string, t *discovery.Target) {
 	case q.mode == ModeConnect:
 		hasChanged = q.answer == state.AnswerTimeout
 	default:
-		hasChanged = r.interpret(t, q.answer) != s.Answer
+		if hasChanged = r.interpret(t, q.answer) != s.Answer; !hasChanged && s.Grade == state.SiteWorking {
+			w.worked = w.sent
+		}
 	}
 	if hasChanged {
 		w.phase = phaseConfirming

@@ -41,6 +41,9 @@ func (r *round) record(id string, t *discovery.Target) {
 	case "":
 		clearFailure(s)
 	default:
+		if before.Grade == state.SiteWorking && s.FailingSince.IsZero() {
+			s.Margin = manifest.Duration(w.sent.Sub(plan.Later(w.worked, before.Asked)).Truncate(time.Second))
+		}
 		r.recordFailure(t, s, w)
 		r.recordRejection(t, s, r.sites[siteID])
 	}
@@ -142,6 +145,10 @@ func (r *round) recordSuccess(id string, t *discovery.Target, before *state.Site
 	if r.isOfNewAttempt(s) {
 		site.Rejected = ""
 	}
+	if before.IsDown {
+		s.Recovered = w.sent
+	}
+	w.worked = w.sent
 	s.ServedBy = w.open.attempt
 	s.Good = s.Answer
 	s.AddedBy = ""

@@ -19,6 +19,7 @@ type watch struct {
 	sent      time.Time // the last request for a page
 	attempts  string    // [state.Site.Attempts] at that time
 	contacted time.Time // the last request, handshake or connection
+	worked    time.Time // the last request or poll that showed it to work
 	nextPoll  time.Time
 
 	busy     time.Time // when the site's networks were last seen to change

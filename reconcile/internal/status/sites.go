@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
@@ -14,9 +15,20 @@ import (
 
 // This file adds what the records of a stack's sites do not say themselves.
 
+func (st *StackStatus) addOutages(v *state.View) {
+	for i, o := range answers.Outages(v, st.Name, st.Sites) {
+		o.StoppedNeed = st.findStoppedNeed(v, o.Why.Cause.Site)
+		if i == 0 {
+			st.Down, st.DownSince, st.StoppedNeed = o.Why, o.Since, o.StoppedNeed
+		} else {
+			st.OtherOutages = append(st.OtherOutages, o)
+		}
+	}
+}
+
 // findStoppedNeed returns [StackStatus.StoppedNeed].
-func (st *StackStatus) findStoppedNeed(v *state.View) string {
-	at := slices.IndexFunc(st.Sites, func(site state.Site) bool { return site.IsDown && site.URL == st.Down.Cause.Site })
+func (st *StackStatus) findStoppedNeed(v *state.View, url string) string {
+	at := slices.IndexFunc(st.Sites, func(site state.Site) bool { return site.IsDown && site.URL == url })
 	if at < 0 || !hasStoppedService(v) { // the search reads all sites
 		return ""
 	}

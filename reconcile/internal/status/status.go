@@ -99,6 +99,8 @@ type StackStatus struct {
 	StoppedProxy string `json:"stoppedProxy,omitempty"`
 	// StoppedNeed names a service that the site of Down needs, such as its database, if a user has stopped that.
 	StoppedNeed string `json:"stoppedNeed,omitempty"`
+	// OtherOutages has the failing sites of other services than that of Down.
+	OtherOutages []answers.Outage `json:"-"`
 	// LastErrors is when a route last failed that has not answered since, even if that is no outage yet.
 	LastErrors time.Time `json:"-"`
 	// ValuesRollback is the revision that a rollback must name to give tasks the current value of a secret.
@@ -258,12 +260,11 @@ func (st *StackStatus) addServices(v *state.View, s *state.Stack, rel *state.Rel
 
 // addHealth adds the health, and then the services that do not affect it.
 func (st *StackStatus) addHealth(v *state.View, s *state.Stack, rel *state.Release) {
-	st.Down, st.DownSince = answers.Outage(v, st.Name, st.Sites)
+	st.addOutages(v)
 	if st.Down.ID == "" && stackHealth(s, st) == Healthy { // otherwise the errors have an explanation
 		st.Down = answers.RegressionOf(v, s, rel)
 	}
 	st.Health = stackHealth(s, st)
-	st.StoppedNeed = st.findStoppedNeed(v)
 	sites.MarkUnwatched(v, st.Sites)
 	st.dropOutdatedAnswers(v)
 	if !s.Removing {
