@@ -138,8 +138,9 @@ func (s *serviceRun) trimRunHistory() state.Item {
 	slices.SortFunc(s.earlierRuns, func(a, b rollout.Task) int { return cmp.Compare(b.Gen, a.Gen) })
 	var item state.Item
 	runs := map[int]int{} // by slot, without the latest run
+	failure := jobs.KeptFailure(s.v, s.earlierRuns, s.now.Log)
 	for i, t := range s.earlierRuns {
-		if runs[t.Slot]++; runs[t.Slot] < manifest.DefaultHistory && i < maxRetainedTasks {
+		if runs[t.Slot]++; runs[t.Slot] < manifest.DefaultHistory && i < maxRetainedTasks || t.ID == failure {
 			continue
 		}
 		if s.node(t.Node) == nil {

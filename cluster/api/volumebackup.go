@@ -292,6 +292,8 @@ type BackupResult struct {
 	Snapshot    string    `json:"snapshot,omitempty"`
 	Bytes       int64     `json:"bytes,omitempty"`
 	Error       string    `json:"error,omitempty"`
+	// IsUnreachable is set if Error is about a repository that could not be opened.
+	IsUnreachable bool `json:"unreachable,omitempty" since:"14"`
 	// Suspect says why the last successful backup may not restore the data.
 	Suspect string `json:"suspect,omitempty"`
 	// RetentionError says why old snapshots could not be deleted.

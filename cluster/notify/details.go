@@ -89,16 +89,14 @@ func sourceOf(v *state.View, n notification) (state.Source, bool) {
 	if n.Commit == "" {
 		return state.Source{}, false
 	}
-	if stack, ok := v.Stacks.Get(n.Stack); ok {
-		source, ok := v.Sources.Get(stack.Value.Source)
-		return source.Value, ok
-	}
-	for _, source := range v.Sources.All() {
-		if source.Value.Seen.Commit == n.Commit {
-			return source.Value, true
+	stack, hasStack := v.Stacks.Get(n.Stack)
+	for _, e := range v.Sources.All() {
+		if s := &e.Value; !hasStack && s.Seen.Commit == n.Commit || s.Policy && s.Accepted.Commit == n.Commit {
+			return *s, true
 		}
 	}
-	return state.Source{}, false
+	source, ok := v.Sources.Get(stack.Value.Source)
+	return source.Value, ok
 }
 
 // toLine keeps a commit's text from imitating further lines of a message, or reversing their direction.

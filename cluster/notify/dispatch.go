@@ -21,6 +21,8 @@ const (
 	maxBackoff    = 5 * time.Minute
 	maxRetryAfter = time.Hour
 	actor         = "leader"
+	// maxRefusals is how often a message is sent that only some services of an Apprise server may get.
+	maxRefusals = 3
 )
 
 // dispatcher queues and delivers notifications during one term. Only its loop writes topics.
@@ -45,6 +47,9 @@ type sender struct {
 	busy    bool
 	backoff time.Duration
 	retryAt time.Time
+
+	refusals int // with errSomeServices
+	refused  int // the size of that batch, which must not grow
 }
 
 type result struct {
@@ -192,6 +197,9 @@ func (d *dispatcher) startDelivery(ctx context.Context, name string) time.Durati
 		return min(wait, backoff)
 	}
 	s.busy = true
+	if s.refusals > 0 {
+		due = due[:min(len(due), s.refused)]
+	}
 	d.running.Go(func() {
 		batch := d.details.add(ctx, d.View(), firstBatch(to.Value.Type, due))
 		if to.Value.Logs {
@@ -199,8 +207,8 @@ func (d *dispatcher) startDelivery(ctx context.Context, name string) time.Durati
 		}
 		if to.Value.Type != api.NotifyWebhook {
 			omitRepeatedCommits(batch)
+			batch = leadWithWorst(firstBatch(to.Value.Type, batch))
 		}
-		batch = firstBatch(to.Value.Type, batch)
 		r := result{to.Value, batch, d.send(ctx, to.Value, batch)}
 		select {
 		case d.results <- r:
@@ -212,38 +220,44 @@ func (d *dispatcher) startDelivery(ctx context.Context, name string) time.Durati
 
 func (d *dispatcher) finishDelivery(ctx context.Context, r result) error {
 	v, now, name := d.View(), d.Now(), r.to.Name
-	partial := ""
-	if rejected, ok := errors.AsType[*rejectedError](r.err); ok { // the other recipients must not get it again
-		partial, r.err = truncate(rejected.Error(), maxText), nil
-	}
-	d.senders[name].finish(r.err)
+	last, _ := deliveries.Get(v, name)
+	next := delivery{LastSent: last.Value.LastSent}
 	if r.err != nil {
-		last, _ := deliveries.Get(v, name)
-		failed := delivery{LastSent: last.Value.LastSent, Error: truncate(r.err.Error(), maxText)}
-		if failed.Error == last.Value.Error {
-			return nil
-		}
-		return control.ProposeAll(ctx, d, actor, []state.Item{{deliveries.Set(name, failed)}})
+		next.Error = truncate(r.err.Error(), maxText)
 	}
-	items := []state.Item{{deliveries.Set(name, delivery{LastSent: now.Wall.UTC(), Error: partial})}}
+	if _, isPartial := errors.AsType[*rejectedError](r.err); isPartial || r.err == nil {
+		next.LastSent = now.Wall.UTC()
+		r.err = nil // the other recipients must not get it again
+	}
+	isDone := d.senders[name].finish(r)
+	if !isDone && next.Error == last.Value.Error {
+		return nil
+	}
+	items := []state.Item{{deliveries.Set(name, next)}}
 	for key, e := range topics.Below(v, name+"/") {
-		if e.Value.acknowledge(r.to, r.batch, now) {
+		if isDone && e.Value.acknowledge(r.to, r.batch, now) {
 			items = append(items, state.Item{topics.Put(key, e.Version, e.Value)})
 		}
 	}
 	return control.ProposeAll(ctx, d, actor, items)
 }
 
-func (s *sender) finish(err error) {
+// finish reports whether a batch leaves the queue, and otherwise schedules its retry.
+func (s *sender) finish(r result) (isDone bool) {
 	s.busy = false
-	if err == nil {
-		s.backoff = 0
-		return
+	if errors.Is(r.err, errSomeServices) {
+		s.refusals++
+		s.refused = len(r.batch)
+	}
+	if r.err == nil || s.refusals == maxRefusals {
+		*s = sender{version: s.version}
+		return true
 	}
 	s.backoff = min(max(2*s.backoff, passInterval), maxBackoff)
 	delay := s.backoff
-	if refused, ok := errors.AsType[*statusError](err); ok {
+	if refused, ok := errors.AsType[*statusError](r.err); ok {
 		delay = max(delay, min(refused.retryAfter, maxRetryAfter))
 	}
 	s.retryAt = time.Now().Add(delay)
+	return false
 }

@@ -7,7 +7,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/internal/alerting"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -75,7 +78,8 @@ func (p *pass) advancePresent(in incident, a *alert) incident {
 		in = in.returned(a, now)
 	}
 	if in.is(firing) && !in.isChangedBy(a) {
-		if now.Sub(in.Pending) > p.to.delay()+alerting.MaxGap {
+		// The moments of restarts after kills for memory do not add up to an outage.
+		if now.Sub(in.Pending) > p.to.delay()+alerting.MaxGap || a.Reason == converge.ReasonOOM {
 			in.Pending = time.Time{}
 		}
 		return in
@@ -210,7 +214,7 @@ func (p *pass) advanceAbsent(key incidentKey, in incident) (next incident, hasEn
 	if in.is(clearing) {
 		p.sendRecovery(key.subject, &in)
 	} else if in.IsBlip {
-		p.countBlip(in.Subject)
+		p.countBlip(in.Subject, in.Reason)
 	}
 	return in, true
 }
@@ -234,12 +238,21 @@ func (p *pass) sendRecovery(subject string, in *incident) {
 	n := in.Sent.notification
 	n.Kind = kindRecovered
 	n.Severity = api.NotifySeverityInfo
-	n.Title = in.Sent.recoveryTitle(p.wallTime(in.Cleared))
+	n.IsDown = false
+	if n.Reason == rollout.ReasonPolicy { // another commit has ended it
+		n.Commit = ""
+	}
 	n.Message = ""
+	ended := p.wallTime(in.Cleared)
+	if in.Sent.Kind == kindDegraded && !n.Time.IsZero() {
+		ended = cmp.Or(p.ServedAgain(in.Origin, n.Time), ended)
+		n.Message = "From " + n.Time.Format(time.RFC3339) + report.Margin(in.Sent.Margin) + " to " + ended.Format(time.RFC3339) + "."
+	}
+	n.Title = in.Sent.recoveryTitle(ended)
 	n.Task = ""
 	if at, isRolledBack := p.rollbacks[n.Stack]; isRolledBack && in.Sent.Kind == kindDegraded {
 		if !n.Time.After(at.Add(alerting.ErrorMemory)) {
-			n.Message = "It runs the previous version."
+			n.Message += " It runs the previous version."
 		}
 	}
 	p.enqueue(subject, n)
@@ -264,8 +277,9 @@ func (p *pass) noteCrash(a *alert) {
 	}
 }
 
-func (p *pass) countBlip(service string) {
+func (p *pass) countBlip(service, reason string) {
 	t := p.topics[blipPrefix+service]
+	t.Last = reason
 	t.Blips = slices.Concat(t.Blips[max(0, len(t.Blips)+1-alerting.MinBlips):], []time.Time{p.now.Log})
 	p.topics[blipPrefix+service] = t
 }
@@ -276,7 +290,8 @@ func (p *pass) advanceBlips(subject string) {
 	t.Blips = slices.DeleteFunc(slices.Clone(t.Blips), func(at time.Time) bool { return p.hasReached(at.Add(blipWindow)) })
 	service := strings.TrimPrefix(subject, blipPrefix)
 	stack, _, _ := strings.Cut(service, "/")
-	why := state.Reason{ID: alerting.ReasonFlapping, Message: "now: it works\nnext: see `gitopsctl logs " + service + "`"}
+	details := api.Concern{Cause: titleOf("", state.Reason{ID: t.Last}), Now: "it works", Next: "see `gitopsctl logs " + service + "`"}
+	why := state.Reason{ID: alerting.ReasonFlapping, Message: detailsOf(details)}
 	n := describe(kindNotice, api.NotifySeverityWarning, stack, service+" has failed three times within an hour", why)
 	ending := p.EndingOf(alerting.Origin{Kind: api.ConcernService, Subject: service, Stack: stack})
 	switch {

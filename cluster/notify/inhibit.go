@@ -52,7 +52,8 @@ func (p *pass) backdate(cause *alert, seen time.Time) {
 
 // causesOf returns the other alerts of the destination that account for one.
 func (p *pass) causesOf(in *incident, a *alert) (causes []*alert) {
-	if cause := p.representativeOf(a.CausedBy); cause != nil && cause != a {
+	// The failed backup of one stack does not stand for that of another.
+	if cause := p.representativeOf(a.CausedBy); cause != nil && cause != a && (a.Repository == "" || cause.Stack == "") {
 		causes = append(causes, cause)
 	}
 	var related []*alert
@@ -62,6 +63,10 @@ func (p *pass) causesOf(in *incident, a *alert) (causes []*alert) {
 	for _, other := range p.alerts { // sites are requested in turn, so one that needs this one may have been sent first
 		if a.Site != "" && slices.Contains(other.Suspects, a.Subject) && p.incident(other.key).is(announced) {
 			related = append(related, other)
+		}
+		isMissing := other.CausedBy == a.Subject && other.Reason == "backup.snapshot-missing"
+		if isMissing && p.incident(other.key).is(announced) { // as by an earlier release
+			causes = append(causes, other)
 		}
 	}
 	for _, cause := range related {

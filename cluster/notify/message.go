@@ -82,10 +82,26 @@ func (m message) chatLinks() (markup string) {
 
 func (m message) origin() string { return strings.TrimSpace("gitopsd " + truncate(m.Cluster, 64)) }
 
+// mostSevere prefers a complete outage to other errors.
 func (m message) mostSevere() notification {
-	return slices.MaxFunc(m.Notifications, func(a, b notification) int {
-		return cmp.Compare(a.Severity.Rank(), b.Severity.Rank())
-	})
+	return slices.MaxFunc(m.Notifications, func(a, b notification) int { return cmp.Compare(a.rank(), b.rank()) })
+}
+
+func (n notification) rank() int {
+	if n.IsDown {
+		return outageLevel
+	}
+	return n.Severity.Rank()
+}
+
+// leadWithWorst moves the most severe notification to the top, unless it would pass one of its own stack.
+func leadWithWorst(batch []notification) []notification {
+	worst := message{Notifications: batch}.mostSevere()
+	at := slices.IndexFunc(batch, func(n notification) bool { return n.Stack == worst.Stack })
+	if batch[at].ID != worst.ID {
+		return batch
+	}
+	return slices.Concat(batch[at:at+1], batch[:at], batch[at+1:])
 }
 
 // urgency returns how loud a phone should be: 0 for routine news, 1 for a warning and 2 for an error.

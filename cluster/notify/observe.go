@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // observation is everything that can be reported at one time.
@@ -178,6 +179,8 @@ func summarizeDeployment(v *state.View, before, after api.Deployment) string {
 		old, next := v.FindSpec(from.Value.Services[name]), v.FindSpec(to.Value.Services[name])
 		switch {
 		case from.Value.Services[name] == to.Value.Services[name]:
+		case old != nil && next != nil && manifest.EffectOf(old, next) != manifest.Replace:
+			changed = append(changed, name+" (no restart)")
 		case old != nil && next != nil && old.Main().Image != next.Main().Image:
 			changed = append(changed, name+" to "+verdict.FamiliarName(next.Main().Image))
 		default:

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // This file words a concern, and assigns it to an incident.
@@ -44,8 +45,9 @@ type alert struct {
 // problem is reported when it appears and when its fingerprint changes. Its time is when it began.
 type problem struct {
 	notification
-	Fingerprint string `json:"fingerprint,omitempty"`
-	Recovery    string `json:"recovery,omitempty"` // title of the message when it ends; empty for none
+	Fingerprint string            `json:"fingerprint,omitempty"`
+	Recovery    string            `json:"recovery,omitempty"`         // title of the message when it ends; empty for none
+	Margin      manifest.Duration `json:"margin,omitzero" since:"14"` // see [api.Concern]
 }
 
 func newAlert(v *state.View, from alerting.Alert) *alert {
@@ -96,6 +98,8 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	p.notification = describe(kindNotice, severity, c.Stack, c.Title, state.Reason{ID: c.Reason, Message: detailsOf(c)})
 	p.Node, p.Recovery = c.Node, c.Subject+" is back"
 	p.Commit, p.Task = c.Commit, c.Task
+	p.IsDown = c.Severity == api.SeverityCritical
+	p.Margin = c.Margin
 	switch row := catalog.Lookup(c.Reason); {
 	case c.Kind == api.ConcernService:
 		subject, p.Kind, p.Fingerprint = healthPrefix+c.Stack, kindDegraded, c.Subject+string(severity)
@@ -108,7 +112,7 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	case c.Kind == api.ConcernDeployment:
 		stack, _ := v.Stacks.Get(c.Stack)
 		subject, p.Kind = blockedPrefix+c.Stack, kindBlocked
-		p.Commit, p.Fingerprint = cmp.Or(c.Commit, lastCommitOf(&stack.Value)), c.Reason+stack.Value.Wanted.Release
+		p.Commit, p.Fingerprint = cmp.Or(c.Commit, lastCommitOf(v, &stack.Value)), c.Reason+stack.Value.Wanted.Release
 		p.Recovery = c.Stack + " is no longer blocked"
 		if c.Reason != reconcile.ReasonRender && !isStalled(stack.Value) {
 			p.Severity = api.NotifySeverityWarning // it is held on purpose
@@ -132,6 +136,9 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	default:
 		subject, p.Recovery = noticePrefix+c.Reason+"/"+c.Stack+c.Node, resolvedPrefix+c.Title
 		p.Fingerprint = c.Occurrence
+		if c.Repository != "" && c.Stack == "" { // it stays one incident when a backup fails
+			subject = noticePrefix + c.Subject
+		}
 		switch {
 		case c.Reason == api.ReasonSiteUnproven: // the title names no site
 			p.Title = c.Subject + ": " + c.Cause
@@ -145,12 +152,25 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 	return subject, p
 }
 
-// lastCommitOf returns the commit that has changed or removed a stack.
-func lastCommitOf(s *state.Stack) string {
+// lastCommitOf returns the commit that has changed or removed a stack, or that of the policy that denies what it runs.
+func lastCommitOf(v *state.View, s *state.Stack) string {
+	if s.Wanted.Verdict.Deny && s.Applied != nil && s.Wanted.Release == s.Applied.Release {
+		return recentPolicyCommit(v)
+	}
 	if s.Removing {
 		return s.Outcome.Revision.Commit
 	}
 	return s.Wanted.Revision.Commit
+}
+
+// recentPolicyCommit returns "" unless a commit has just changed the policy. An exemption can also expire.
+func recentPolicyCommit(v *state.View) string {
+	for _, e := range v.Sources.All() {
+		if e.Value.Policy && v.At.Sub(e.At) < alerting.MaxGrace {
+			return e.Value.Accepted.Commit
+		}
+	}
+	return ""
 }
 
 func isStalled(s state.Stack) bool {

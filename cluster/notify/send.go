@@ -25,6 +25,10 @@ import (
 
 const sendTimeout = 15 * time.Second
 
+// errSomeServices is Apprise's answer if any of its services fails. The others may have got the message.
+var errSomeServices = errors.New("the server could not notify one of its services, or none has the tag " +
+	"(?tag=all selects all); see its log")
+
 // statusError is an unsuccessful HTTP response. It omits the body, which may repeat the secret URL.
 type statusError struct {
 	code       int
@@ -121,9 +125,9 @@ func checkResponse(destinationType string, resp *http.Response) error {
 	const unknownCheck = "OK (not found)" // the answer of Healthchecks.io
 	switch {
 	case destinationType == api.NotifyTelegram && resp.StatusCode == http.StatusBadRequest:
-		return errors.New("the server refused the message; check chat_id, and that the bot is in that chat")
+		return describeTelegramRefusal(resp.Body)
 	case destinationType == api.NotifyApprise && resp.StatusCode == http.StatusFailedDependency:
-		return errors.New("the server could not notify one of its services, or none has the tag; see its log")
+		return errSomeServices
 	case resp.StatusCode >= http.StatusMultipleChoices:
 		return &statusError{resp.StatusCode, parseRetryAfter(resp.Header.Get("Retry-After"))}
 	case destinationType == api.NotifyApprise && resp.StatusCode == http.StatusNoContent:
@@ -135,6 +139,18 @@ func checkResponse(destinationType string, resp *http.Response) error {
 	}
 	return nil
 }
+
+// describeTelegramRefusal quotes only plain words and a number, which cannot hold the token.
+func describeTelegramRefusal(body io.Reader) error {
+	data, _ := io.ReadAll(io.LimitReader(body, maxText)) // the refusal stands without its details
+	details := ""
+	for _, match := range telegramDetail.FindAllStringSubmatch(string(data), 2) {
+		details += strings.TrimSuffix(": "+match[1], ": ") + strings.TrimSuffix(", now "+match[2], ", now ")
+	}
+	return errors.New("the server refused the message" + details + "; check chat_id, and that the bot is in that chat")
+}
+
+var telegramDetail = regexp.MustCompile(`"description": ?"([A-Za-z :_]+)"|"migrate_to_chat_id": ?(-\d+)`)
 
 func parseRetryAfter(value string) time.Duration {
 	if date, err := http.ParseTime(value); err == nil {

@@ -52,6 +52,7 @@ type notification struct {
 	Node     string             `json:"node,omitempty"`
 	Commit   string             `json:"commit,omitempty"`
 	Task     string             `json:"task,omitempty" since:"11"` // that has failed
+	IsDown   bool               `json:"down,omitempty" since:"14"` // it is about a complete outage
 	Count    int                `json:"count"`                     // of grouped changes; this is the latest
 
 	// These are added for each delivery; see Details.
@@ -93,7 +94,7 @@ type topic struct {
 	Blips     []time.Time         `json:"blips,omitempty" since:"13"`     // log times
 	Open      *problem            `json:"open,omitempty"`                 // what was sent and has not ended
 	Sequence  uint64              `json:"sequence,omitempty"`             // of the last queued occurrence
-	Last      string              `json:"last,omitempty"`                 // its identity
+	Last      string              `json:"last,omitempty"`                 // its identity, or the reason of the last blip
 	Pending   []notification      `json:"pending,omitempty"`              // not delivered yet
 	Outages   []string            `json:"outages,omitempty"`              // hashes of the services that Open covers
 	// QuietUntil is the log time until which further drift is grouped.

@@ -85,6 +85,7 @@ func (j *job) Run(ctx context.Context) {
 			err = withoutFileName(err)
 		}
 		r.Error = fmt.Sprintf("%.1000s", err)
+		r.IsUnreachable = restic.IsUnreachable(err)
 		r.Done = j.op.Phase != workflow.Reverting // no service may start on half-swapped data
 	}
 	if j.report(ctx, r) && !r.Done {

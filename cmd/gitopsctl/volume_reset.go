@@ -15,8 +15,8 @@ func (c *cli) volumeResetCmd() *cobra.Command {
 		Use:   "reset VOLUME",
 		Short: "Undo the edits to committed files in a writable repository mount",
 		Long: `Give the committed files of a volume of the kind checkout their content from Git again. The edited
-versions are kept on the node, and files that Git does not have stay. No task restarts. On a
-terminal, it asks first.
+versions are kept in the directory reset of the volume on its node, and files that Git does not
+have stay. No task restarts. On a terminal, it asks first.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl volume reset shop/html",

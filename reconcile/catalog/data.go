@@ -10,7 +10,7 @@ var dataRows = map[string]Row{
 	"backup.overdue":            {Alert: Urgent, Kind: "backup"},
 	"backup.repository-exposed": {Alert: Urgent, Kind: "backup"},
 	"backup.retention-failed":   {Alert: Urgent, Kind: "backup"},
-	"backup.snapshot-missing":   {Alert: Urgent, Kind: "backup"},
+	"backup.snapshot-missing":   {Alert: Usual, Kind: "backup"},
 	"backup.suspect":            {Alert: Urgent, Kind: "backup"},
 	"backup.verify-failed":      {Alert: Urgent, Kind: "backup"},
 	"checkpoint.skipped":        {Alert: Usual},

@@ -127,11 +127,8 @@ func (s *Assessment) restate(c api.Concern) api.Concern {
 }
 
 func (s *Assessment) newAlert(c api.Concern, rule Rule, findNeeds func(string) []string) Alert {
-	a := Alert{Concern: c, Rule: rule}
+	a := Alert{Concern: c, Rule: rule, Site: verdict.SiteOf(c)}
 	stack := s.stacks[c.Stack]
-	if c.Reason == stack.Down.ID && c.Subject == state.ServiceKey(c.Stack, stack.Down.Cause.Service) {
-		a.Site = stack.Down.Cause.Site
-	}
 	if c.Severity.AtLeast(api.SeverityError) && (c.Kind == api.ConcernService || c.Kind == api.ConcernDeployment) {
 		s.addOutcome(&a)
 	}
@@ -165,7 +162,7 @@ func (s *Assessment) addOutcome(a *Alert) {
 	switch {
 	case a.hasStalledStack:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(MaxGap)
-	case a.Since.After(ended): // it began afterward
+	case cmp.Or(a.Reported, a.Since).After(ended): // it began afterward
 	case result.Applied != "" && result.Failure != nil:
 		a.OutcomeUntil = stored.Value.Outcome.Ended.Add(lag)
 	}
@@ -201,7 +198,9 @@ func (s *Assessment) addSuspects(a *Alert) {
 		isNeededOutage := other.Severity == api.SeverityCritical && slices.Contains(a.needs, other.Subject)
 		standsForBoth := slices.Contains(other.needs, a.Subject) && a.Subject <= other.Subject
 		root := cmp.Or(other.CausedBy, other.Subject)
-		if !isNeededOutage || standsForBoth || root == a.Subject {
+		// A site has its cause already if a setting names that service, so any other need in its stack is a guess.
+		isGuess := a.Site != "" && other.Stack == a.Stack && !slices.Contains(s.declaredNeeds(&a.Concern), other.Subject)
+		if !isNeededOutage || standsForBoth || root == a.Subject || isGuess {
 			continue
 		}
 		a.Suspects = append(a.Suspects, root)

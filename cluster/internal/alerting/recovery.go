@@ -113,10 +113,10 @@ func (s *Assessment) lacksEvidence(o Origin, stack *stackState) bool {
 func isOfSite(o Origin) bool { return catalog.Lookup(o.Reason).Is(catalog.ClassSite) }
 
 // pastCrashes returns how often a service has crashed, if a concern is only about that and its tasks serve again. Else it
-// returns 0. `status` keeps such a concern for some minutes.
+// returns 0. `status` keeps such a concern for some minutes. Kills for memory are not past, because the limit stays.
 func (s *Assessment) pastCrashes(c api.Concern) (crashes int) {
 	svc := s.service(c.Subject)
-	if !c.IsCrash() || c.Severity == api.SeverityCritical || svc.Ready < svc.Desired {
+	if !c.IsCrash() || c.Severity == api.SeverityCritical || svc.Ready < svc.Desired || c.Reason == converge.ReasonOOM {
 		return 0
 	}
 	for i := range svc.Tasks {

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -210,6 +211,13 @@ func (r *Repository) mask(text string) string {
 		}
 	}
 	return text
+}
+
+var openFailure = regexp.MustCompile(`<config/|unable to open (config file|repository)`)
+
+// IsUnreachable reports whether restic has failed because it could not open its repository.
+func IsUnreachable(err error) bool {
+	return errors.Is(err, errNoRepository) || err != nil && openFailure.MatchString(err.Error())
 }
 
 func explain(ctx context.Context, command string, err error, output string) error {

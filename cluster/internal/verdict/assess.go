@@ -37,7 +37,7 @@ func Concerns(e Evidence) []Concern {
 	for _, n := range e.Notices {
 		all = append(all, n.concern())
 	}
-	all = append(all, networkConcerns(e.Network)...)
+	all = append(addRepositoryCauses(all), networkConcerns(e.Network)...)
 	for i := range all {
 		c := &all[i]
 		if s := stacks[c.Stack]; s != nil {

@@ -71,7 +71,7 @@ func (a Audience) admit(c *Concern, all, admitted []Concern) bool {
 		}
 		c.Severity = c.Severity.atMost(SeverityWarning) // the stack itself runs as it should
 		return a.OwnsSource(c.Source) && a.sources[c.Source] && !slices.ContainsFunc(all, isInherited)
-	case c.Kind == ConcernNode && !a.nodes[c.Node]:
+	case c.Kind == ConcernNode && !a.nodes[c.Node], c.isRepository(): // its stacks have their own concerns
 		return false
 	}
 	return !a.IsScoped || hideOutage(c, admitted)

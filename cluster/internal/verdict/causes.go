@@ -12,6 +12,8 @@ import (
 
 // This file finds the concerns that only follow from another one, so that people are told each cause once.
 
+const reasonBackupFailed = "backup.failed"
+
 func (c Concern) isRestatedBy(notice Concern) bool {
 	return c.Kind == ConcernService && notice.Kind == ConcernFeature && notice.Reason == c.Reason &&
 		notice.Subject == c.Subject && notice.Severity.AtLeast(c.Severity)
@@ -41,10 +43,12 @@ func (c Concern) isUnreachableNode() bool {
 	return c.Kind == ConcernNode && (c.Reason == reconcile.ReasonGone || c.Reason == reconcile.ReasonHeld)
 }
 
+func (c Concern) isRepository() bool { return c.Repository != "" && c.Stack == "" }
+
 // canCause reports whether other concerns can follow from this one.
 func (c Concern) canCause() bool {
 	isOfStack := c.Kind == ConcernService || c.Kind == ConcernDeployment
-	return c.takesTasksDown() || c.isExpiry() || c.Severity.AtLeast(SeverityWarning) && isOfStack
+	return c.takesTasksDown() || c.isExpiry() || c.isRepository() || c.Severity.AtLeast(SeverityWarning) && isOfStack
 }
 
 // traceCauses records what each concern directly follows from.
@@ -258,4 +262,25 @@ func Causes(all []Concern) []Concern {
 	}
 	sortConcerns(out)
 	return out
+}
+
+// addRepositoryCauses adds one concern for each unavailable backup repository. It quotes a failed backup if there is
+// one, and so takes its urgency.
+func addRepositoryCauses(all []Concern) []Concern {
+	quoted := map[string]Concern{}
+	for i := range all {
+		if c := &all[i]; c.Repository != "" {
+			c.follows = "repository " + c.Repository
+			if quoted[c.follows].Reason != reasonBackupFailed {
+				quoted[c.follows] = *c
+			}
+		}
+	}
+	for _, subject := range state.Keys(quoted) {
+		c := quoted[subject]
+		c.Subject, c.Stack, c.follows = subject, "", ""
+		c.Title = "backup " + subject + " is unavailable"
+		all = append(all, c)
+	}
+	return all
 }

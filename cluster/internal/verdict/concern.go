@@ -90,6 +90,8 @@ type Concern struct {
 
 	// Inherited marks a stack's copy of its source's concern, for readers who do not see the source.
 	Inherited bool `json:"-"`
+	// Repository is set for the concern of an unavailable backup repository, and for its effects.
+	Repository string `json:"-"`
 	// Reported is when the task that is at fault last reported.
 	Reported time.Time `json:"-"`
 	// Occurrence changes when the same concern has a new problem to report, such as another expired certificate.
@@ -154,6 +156,8 @@ type Notice struct {
 	Since    time.Time // wall time; optional
 	// Users has the keys of the services that depend on expired credentials, separated by spaces.
 	Users string
+	// Repository names the backup repository whose absence is the cause, with its node if it is a directory.
+	Repository string
 	// AdminAction replaces Action in the status that an admin reads. It may quote settings that others must not see.
 	AdminAction string
 	// Occurrence tells notices with the same reason and subject apart. See [Concern.Occurrence].
@@ -164,6 +168,7 @@ func (n Notice) concern() Concern {
 	c := newConcern(ConcernFeature, cmp.Or(n.Stack, "cluster"), cmp.Or(n.Severity, SeverityWarning), n.Reason)
 	c.Stack, c.Task, c.Action, c.Since = n.Stack, n.Task(n.Stack), n.Action, n.Since
 	c.Volume = n.Volume
+	c.Repository = n.Repository
 	c.Occurrence = n.Occurrence
 	if n.Users != "" {
 		c.users = strings.Fields(n.Users)

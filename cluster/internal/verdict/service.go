@@ -133,6 +133,8 @@ func outageState(svc *reconcile.ServiceStatus, task *reconcile.TaskStatus) strin
 		return "did not complete"
 	case svc.Ready < svc.Desired:
 		return "is partly down"
+	case task != nil && task.Report.Ended.ID == converge.ReasonOOM && task.Report.Reason.ID == converge.ReasonCrashLoop:
+		return "keeps running out of memory"
 	case svc.Step == state.StepDone:
 		return "is failing"
 	}

@@ -112,6 +112,9 @@ func adviseOnOutage(s *reconcile.StackStatus) string {
 	}
 	stack, _, _ := strings.Cut(s.Down.Cause.Task, "/")
 	advice := state.TraitsOf(s.Down.ID).Next(cmp.Or(stack, s.Name))
+	if needed := neededBySites(s, s.Down.Cause.Service); len(needed) > 0 {
+		advice += "; it needs " + state.ListSome(slices.Compact(slices.Sorted(slices.Values(needed))))
+	}
 	mayHaveHungProxy := func(site state.Site) bool {
 		return site.URL == s.Down.Cause.Site && site.Proxy != "" && site.Answer == state.AnswerTimeout
 	}

@@ -2,6 +2,7 @@ package workcopy
 
 import (
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -105,8 +106,12 @@ func TestResetUndoesOnlyEdits(t *testing.T) {
 	dir := n.run("1", n.version(files{"a": "git", "b": "git", "c": "git"}))
 	write(t, dir, files{"a": "edited", "db": "rows"})
 	check(t, os.Remove(dir+"/b"))
-	if count, err := n.store.Reset(n.key, n.tasks(n.key)); count != 2 || err != nil || !slices.Equal(n.replaced(), []string{"edited"}) {
-		t.Errorf("reset %d files and kept %q: %v", count, n.replaced(), err)
+	if count, err := n.store.Reset(n.key, n.tasks(n.key)); count != 2 || err != nil {
+		t.Errorf("reset %d files: %v", count, err)
+	}
+	kept := slices.Collect(maps.Values(read(n.store.dirOf(n.key) + "/" + resetDir)))
+	if status := n.sweep(true); !slices.Equal(kept, []string{"edited"}) || status[0].Replaced != "" {
+		t.Errorf("kept %q, with the status %+v", kept, status)
 	}
 	n.want(dir, files{"a": "git", "b": "git", "c": "git", "db": "rows"})
 }

@@ -34,6 +34,7 @@ const (
 	filesDir    = "files"
 	indexFile   = "index.json"
 	replacedDir = "replaced"
+	resetDir    = "reset" // has the edits that a user has discarded, which need no notice
 )
 
 // Store holds the copies below one directory. It is safe for concurrent use.
@@ -110,8 +111,9 @@ type index struct {
 type workCopy struct {
 	index
 	dir    string
-	number int  // later copies have higher ones
-	isNew  bool // it is being created, and will be synced as a whole
+	number int    // later copies have higher ones
+	isNew  bool   // it is being created, and will be synced as a whole
+	aside  string // replaces replacedDir
 }
 
 // mountPath returns what containers mount. A mounted file is the only entry of its directory.

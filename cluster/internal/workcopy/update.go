@@ -1,6 +1,7 @@
 package workcopy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -280,7 +281,7 @@ func (c *workCopy) makeParents(root *os.Root, name string) error {
 // asideDir returns the directory for the files that were written while the copy had a version.
 func (c *workCopy) asideDir(digest string) string {
 	hex := strings.TrimPrefix(digest, "sha256:")
-	return filepath.Join(filepath.Dir(c.dir), replacedDir, hex[:min(len(hex), 12)])
+	return filepath.Join(filepath.Dir(c.dir), cmp.Or(c.aside, replacedDir), hex[:min(len(hex), 12)])
 }
 
 func (c *workCopy) openAside(digest string, create bool) (*os.Root, error) {

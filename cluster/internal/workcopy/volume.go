@@ -94,6 +94,7 @@ func (s *Store) Reset(k Key, tasks Tasks) (count int, err error) {
 			count++
 		}
 		v.IsRollback = false
+		c.aside = resetDir
 		if err := c.update(v); err != nil {
 			return count, err
 		}

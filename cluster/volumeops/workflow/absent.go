@@ -81,19 +81,32 @@ func (h history) absentNotice(c *coverage, m member) []api.Notice {
 		if !isAbsent(c.v, repository, h.resultIn(repository, replica).Snapshot) {
 			continue
 		}
-		cause, fix := "it was replaced or is not mounted", "mount or add the earlier repository again, or run"
+		cause, fix, moved := "it was replaced or is not mounted", "mount or add the earlier repository again, or run", ""
 		saved := h.Saved[replica]
 		hasMoved := func(p Part) bool { return p.Replica == replica && len(saved) > 0 && saved[0].Node != p.Node }
 		location, _ := Repositories.Get(c.v, repository)
 		if strings.HasPrefix(location.Value.URL, "/") && slices.ContainsFunc(c.candidates(m), hasMoved) {
-			cause = "its data has moved from " + nodeName(c.v, saved[0].Node) + ", where that directory is another one"
+			moved = nodeName(c.v, saved[0].Node)
+			cause = "its data has moved from " + moved + ", and here that directory is another one, or is not mounted"
 			fix = "mount that directory on the new node, or run"
 		}
 		message := "repository " + repository + " lacks the last snapshot of " + m.key() + ": " + cause
 		return []api.Notice{{
 			Stack: m.stack.Name, Service: m.spec.Name, Reason: state.Reason{ID: ReasonAbsent, Message: message},
-			Action: fix + " `gitopsctl volume backup " + m.key() + "`",
+			Action: fix + " `gitopsctl volume backup " + m.key() + "`", Repository: c.repositoryOf(m, replica),
+			Occurrence: moved, // the repository may work, so its later failure is news
 		}}
 	}
 	return nil
+}
+
+// repositoryOf returns [api.Notice.Repository] for a replica. A directory is another one on each node.
+func (c *coverage) repositoryOf(m member, replica string) string {
+	repo, _ := Repositories.Get(c.v, m.spec.Backup.Repository)
+	parts := c.candidates(m)
+	at := slices.IndexFunc(parts, func(p Part) bool { return p.Replica == replica })
+	if at >= 0 && strings.HasPrefix(repo.Value.URL, "/") {
+		return m.spec.Backup.Repository + " on " + nodeName(c.v, parts[at].Node)
+	}
+	return m.spec.Backup.Repository
 }

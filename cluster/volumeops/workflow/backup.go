@@ -518,6 +518,7 @@ func (h *history) addResults(op *Operation, service string, current []Part) (add
 		}
 		result, s := h.Results[part.Replica], part.Snapshot
 		result.Error = op.Error
+		result.IsUnreachable = op.IsUnreachable
 		if isSaved {
 			result.LastSuccess, result.Snapshot, result.Bytes, result.Suspect = s.Time, s.ID, s.Bytes, s.Suspect
 			h.Saved[part.Replica] = part.Volumes

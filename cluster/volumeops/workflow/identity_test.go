@@ -123,3 +123,18 @@ func TestFailedMoveOfAVolumeWithoutDataAdvisesToForgetIt(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyFaultsOfTheRepositoryNameIt(t *testing.T) {
+	w := newWorld(t, manifest.Backup{}, shop)
+	w.apply(state.Item{Repositories.Set("nas", api.Repository{Name: "nas", URL: "/nas"})})
+	w.start(Operation{Kind: Backup, Trigger: Manual})
+	w.apply(SurveyDirectories(w.view(), "n1", func(string, string) bool { return true })...)
+	w.fails = Preparing
+	for _, w.isUnreachable = range []bool{true, false} {
+		w.start(Operation{Kind: Backup, Trigger: Manual})
+		got := Notices(w.view(), w.now)
+		if len(got) != 2 || (got[0].Repository == "nas on n1") != w.isUnreachable || got[1].Repository != "nas on n1" {
+			t.Errorf("unreachable is %t: got %+v", w.isUnreachable, got)
+		}
+	}
+}

@@ -126,12 +126,18 @@ func Notices(v *state.View, now reconcile.Now) (notices []api.Notice) {
 		if c.hasNothingToSave(m) {
 			continue
 		}
-		why := e.Value.problem(key, now)
+		why, unreachable := e.Value.problem(key, now), ""
+		for _, replica := range state.Keys(e.Value.Results) {
+			if e.Value.Results[replica].IsUnreachable {
+				unreachable = c.repositoryOf(m, replica)
+			}
+		}
 		if err := CheckRepository(v, policy.Repository, stack); err != nil {
 			why = state.Reason{ID: ReasonBackup, Message: key + " cannot be backed up: " + err.Error()}
+			unreachable = ""
 		}
 		if why.ID != "" {
-			notices = append(notices, api.Notice{Stack: stack, Service: service, Reason: why})
+			notices = append(notices, api.Notice{Stack: stack, Service: service, Reason: why, Repository: unreachable})
 		}
 		notices = append(notices, c.damageNotices(m)...)
 		notices = append(notices, e.Value.absentNotice(c, m)...)

@@ -136,6 +136,7 @@ func (p *planner) findFailure(op *Operation) string {
 			return "node " + nodeName(p.v, node) + " is unreachable" + op.recoveryHint()
 		}
 		if r, _ := op.ReportOf(p.v, node); r.Error != "" {
+			op.IsUnreachable = r.IsUnreachable
 			return "on " + nodeName(p.v, node) + ": " + r.Error + op.emptyVolumeHint(p.v)
 		}
 	}

@@ -189,6 +189,8 @@ type Operation struct {
 	Error    string        `json:"error,omitempty"`
 	Warning  string        `json:"warning,omitempty"`
 	OldData  bool          `json:"oldData,omitempty"`
+	// IsUnreachable is set if Error is about a repository that could not be opened.
+	IsUnreachable bool `json:"unreachable,omitempty" since:"14"`
 	// IsAbandoned is set once an operator has given up reverting a failed restore.
 	IsAbandoned bool `json:"abandoned,omitempty" since:"11"`
 	// IsListed is set while the old data is among [state.Copies].
@@ -210,6 +212,8 @@ type Report struct {
 	Snapshots map[int]Snapshot `json:"snapshots,omitempty"` // by index of the part
 	Waiting   string           `json:"waiting,omitempty"`   // why the work makes no progress
 	Sizes     map[string]Size  `json:"sizes,omitempty"`     // by volume key
+	// IsUnreachable marks the error of a repository that could not be opened.
+	IsUnreachable bool `json:"unreachable,omitempty" since:"14"`
 	// IsRefusal marks the error of a rehearsal that had nothing to check the data with.
 	IsRefusal bool `json:"refusal,omitempty"`
 	// Verified has the damage in each snapshot that a verification has read, or "" for none, by index of the part.

@@ -30,6 +30,8 @@ type world struct {
 	sizes         map[string]Size // by volume key
 	rehearsed     string          // the snapshot of the last rehearsal
 	trace         []string        // starts of images, and phases that nodes worked on
+
+	isUnreachable bool // the repository is why it fails
 }
 
 type daily struct{}
@@ -188,6 +190,7 @@ func (w *world) runAgents() {
 			}
 			if op.Phase == w.fails {
 				r.Error = "disk full"
+				r.IsUnreachable = w.isUnreachable
 			}
 			if w.apply(state.Item{Reports.OnNode(node).Set(id, r)}); op.Phase != Cleaning {
 				w.trace = append(w.trace, string(op.Phase))

@@ -5,8 +5,10 @@ package jobs
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -60,6 +62,19 @@ func CheckDeadline(p *plan.Plan, t *state.Task, spec *manifest.Service, now plan
 // HasRunFailed reports whether a run failed. Being replaced by the next run is not a failure.
 func HasRunFailed(t state.Task, r state.Report) bool {
 	return r.Phase == state.PhaseFailed && t.End.ID != ReasonReplacedRun
+}
+
+// KeptFailure returns the ID of the newest run that has failed within a week, or "". It stays beyond the history limit.
+func KeptFailure(v *state.View, runs []rollout.Task, now time.Time) string {
+	const keepFailure = 7 * 24 * time.Hour
+	var newest state.Task
+	for i := range runs {
+		t := &runs[i]
+		if r, _ := v.Reports.Get(t.ID); HasRunFailed(t.Task, r.Value) && now.Sub(r.At) < keepFailure && t.Gen > newest.Gen {
+			newest = t.Task
+		}
+	}
+	return newest.ID
 }
 
 // RunFailureReason explains a failed run.

@@ -421,13 +421,13 @@ func (r *cronRun) startPreparedRuns() {
 
 // trimHistory removes the finished runs that exceed the history limit.
 func (r *cronRun) trimHistory() {
-	kept := 0
+	kept, failure := 0, KeptFailure(r.View, r.tasks, r.Now.Log)
 	for i := range slices.Backward(r.tasks) {
 		t := &r.tasks[i]
 		if t.Ended.IsZero() || t.Desired == state.DesiredStop {
 			continue
 		}
-		if kept++; kept <= r.target.Schedule.History || r.changed[t.ID] {
+		if kept++; kept <= r.target.Schedule.History || r.changed[t.ID] || t.ID == failure {
 			continue
 		}
 		if !r.View.Nodes.Has(t.Node) {
