@@ -20,11 +20,15 @@ func (p *taskPlanner) trackOutage(rep *state.Report) state.Outage {
 	serves := rep.Ready() && !lacksJoined
 	hasFailed := p.a.Last.Ready() || lacksJoined || rep.Failures > 0 || rep.Retry
 	isRelapse := p.a.Last.Reason.ID == ReasonCrashLoop || now-o.EndedUnix < int64(sameOutage.Seconds())
+	isRelapse = isRelapse && !o.Routine
+	isStarting := rep.Reason.ID == "" || rep.Reason.ID == ReasonStarting
 	switch isOpen := o.BeganUnix != 0 && o.EndedUnix == 0; {
 	case p.a.Spec.Job(), p.a.Desired == state.DesiredStop:
 	case isOpen && serves:
 		o.EndedUnix = now
-	case isOpen, serves, !hasFailed:
+	case isOpen:
+		o.Routine = o.Routine && (isStarting || p.hasDoneItsWork(rep))
+	case serves, !hasFailed:
 	case o.BeganUnix != 0 && isRelapse:
 		o.EndedUnix = 0
 	default:
@@ -34,7 +38,7 @@ func (p *taskPlanner) trackOutage(rep *state.Report) state.Outage {
 }
 
 func (p *taskPlanner) beginOutage(rep *state.Report) state.Outage {
-	o := state.Outage{BeganUnix: p.in.Now.Unix()}
+	o := state.Outage{BeganUnix: p.in.Now.Unix(), Routine: p.hasDoneItsWork(rep)}
 	if exited := p.firstExited().Exited; !exited.IsZero() { // the agent may have been off then
 		o.BeganUnix = min(o.BeganUnix, exited.Unix())
 	}
@@ -42,4 +46,9 @@ func (p *taskPlanner) beginOutage(rep *state.Report) state.Outage {
 		o.Margin = (check.Interval + check.Timeout) * manifest.Duration(check.Retries)
 	}
 	return o
+}
+
+// hasDoneItsWork reports whether a task restarts after a useful run without a failure, like a worker with a time limit.
+func (p *taskPlanner) hasDoneItsWork(rep *state.Report) bool {
+	return rep.Retry && rep.Reason.ID == ReasonExit && rep.ExitCode == 0 && p.firstExited().hadUsefulRun()
 }

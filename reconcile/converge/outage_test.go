@@ -62,3 +62,24 @@ func TestRecoveryIsDatedWhenTheTaskRanAgain(t *testing.T) {
 		t.Errorf("got %+v", events)
 	}
 }
+
+func TestCleanExitAfterAUsefulRunIsRoutine(t *testing.T) {
+	for _, c := range []struct {
+		ran       time.Duration
+		code      int
+		isRoutine bool
+	}{{20 * time.Second, 0, true}, {time.Second, 0, false}, {20 * time.Second, 1, false}} {
+		container := crashed("web", c.ran)
+		container.ExitCode = c.code
+		_, rep := afterExit(Memory{}, container)
+		if rep.Outage.Routine != c.isRoutine {
+			t.Errorf("%+v: got %+v", c, rep)
+		}
+		for reason, stays := range map[string]bool{ReasonStarting: c.isRoutine, ReasonUnhealthy: false} {
+			p := taskPlanner{in: &Input{}, a: &Assignment{Last: rep}}
+			if got := p.trackOutage(&state.Report{Reason: state.Reason{ID: reason}}); got.Routine != stays {
+				t.Errorf("%+v, then %s: got %+v", c, reason, got)
+			}
+		}
+	}
+}

@@ -180,6 +180,8 @@ type Outage struct {
 	EndedUnix int64 `json:"endedUnix,omitempty" since:"14"` // when it served again; zero until then
 	// Margin is how much earlier it may have begun, because a health check must fail several times.
 	Margin manifest.Duration `json:"margin,omitzero" since:"14"`
+	// Routine marks the restart of a program that has done its work and exited with code 0, while nothing has failed.
+	Routine bool `json:"routine,omitempty" since:"14"`
 }
 
 // Running reports whether the task's containers run.

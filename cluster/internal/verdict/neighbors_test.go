@@ -59,3 +59,15 @@ func TestReaderOfOneStackGetsItsOwnBackupConcern(t *testing.T) {
 		}
 	}
 }
+
+func TestRoutineRestartIsNoOutage(t *testing.T) {
+	for _, isRoutine := range []bool{true, false} {
+		svc := reconcile.ServiceStatus{Stack: "shop", Name: "worker", Health: reconcile.Degraded, Desired: 1, Step: state.StepDone}
+		svc.Tasks = make([]reconcile.TaskStatus, 1)
+		svc.Tasks[0].Desired = state.DesiredRun
+		svc.Tasks[0].Report = state.Report{Phase: state.PhaseWaiting, Retry: true, Outage: state.Outage{BeganUnix: 1, Routine: isRoutine}}
+		if c, found := serviceConcern(&reconcile.StackStatus{}, &svc); found == isRoutine {
+			t.Errorf("routine %t: got %+v", isRoutine, c)
+		}
+	}
+}

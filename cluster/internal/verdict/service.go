@@ -37,6 +37,8 @@ func serviceConcern(stack *reconcile.StackStatus, svc *reconcile.ServiceStatus) 
 		c.Title = c.Subject + " is down"
 		c.Since = svc.DownSince
 		return c, true
+	case isRestartingRoutinely(svc):
+		return Concern{}, false
 	case isUnhealthy(svc), cannotStart(svc, task): // a rollout that cannot start a task is Progressing until its deadline
 		return outageConcern(svc, task), true
 	}
@@ -52,6 +54,19 @@ func newServiceConcern(svc *reconcile.ServiceStatus, severity Severity, why stat
 // servesUnchecked reports whether a service serves although it fails the health check of its image.
 func servesUnchecked(svc *reconcile.ServiceStatus) bool {
 	return svc.Down.ID == converge.ReasonUnhealthy
+}
+
+// isRestartingRoutinely reports whether a service only lacks tasks that have exited by design, and restart.
+func isRestartingRoutinely(svc *reconcile.ServiceStatus) bool {
+	restarting := 0
+	for i := range svc.Tasks {
+		r := &svc.Tasks[i].Report
+		isObserved := r.Phase != state.PhaseUnknown && svc.Tasks[i].Desired == state.DesiredRun
+		if isObserved && r.Outage.Routine && r.Outage.EndedUnix == 0 {
+			restarting++
+		}
+	}
+	return restarting > 0 && svc.Ready+restarting >= svc.Desired && svc.Step == state.StepDone
 }
 
 func isUnhealthy(svc *reconcile.ServiceStatus) bool {
