@@ -22,7 +22,7 @@ type schedule struct {
 	TimeZone         string `yaml:"timezone" doc:"Time zone. Default UTC."`
 	Concurrency      string `yaml:"concurrency" enum:"forbid allow replace" doc:"What happens when the previous run is still active. Default forbid."`
 	StartingDeadline string `yaml:"startingDeadline" doc:"How late a run may start. Default: no limit."`
-	History          int    `yaml:"history" min:"1" max:"100" doc:"Finished runs to keep, with their logs. Default 3."`
+	History          int    `yaml:"history" min:"1" max:"100" doc:"Finished runs to keep, with their logs. The last failed run stays for seven days too. Default 3."`
 	Suspend          bool   `yaml:"suspend" doc:"Start no new runs."`
 }
 
