@@ -31,6 +31,7 @@ func DashboardRoutes(clusterName string) []Route {
 		GetOverview.Handle(overviewOf),
 		ListJobs.Handle(jobsOf),
 		ListSites.Handle(sitesOf),
+		ListIncidents.Handle(func(_ context.Context, r Reader, q IncidentQuery) (IncidentList, error) { return r.Incidents(q) }),
 		ListRunnableJobs.Handle(runnableJobsOf),
 		GetServiceConfig.Handle(serviceConfigOf),
 		GetExplanation.Handle(explanationOf),

@@ -431,6 +431,7 @@ type LogQuery struct {
 	Task     string    `json:"task,omitempty"`    // id; wins over Service
 	Follow   bool      `json:"follow,omitempty"`
 	Since    time.Time `json:"since,omitzero"`
+	Until    time.Time `json:"until,omitzero"` // it turns off Follow
 	Tail     int       `json:"tail"` // lines of each task; -1 = all
 	Previous bool      `json:"previous,omitempty"`
 	// Failure selects what Task wrote before it last failed, and before it was told to stop.
