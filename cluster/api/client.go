@@ -248,7 +248,7 @@ func (c *Client) Logs(ctx context.Context, q LogQuery, each func(LogLine) error)
 		case rec.Error != nil:
 			rec.Error.Kind = rec.Kind
 			return rec.Error
-		case rec.LogLine != nil:
+		case rec.LogLine != nil && (q.Until.IsZero() || !rec.Time.After(q.Until)): // an older daemon ignores it
 			if err := each(*rec.LogLine); err != nil {
 				return err
 			}

@@ -1,10 +1,13 @@
 package api
 
 import (
+	"cmp"
+	"context"
+	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/journal"
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -18,31 +21,71 @@ type IncidentQuery struct {
 	Since string `json:"since"` // RFC 3339; it omits what had ended by then
 }
 
-type (
-	// IncidentList is the response of [ListIncidents].
-	IncidentList = journal.IncidentList
-	// Fault is an incident, or one of its effects.
-	Fault = journal.Fault
-)
+// IncidentList is the response of [ListIncidents].
+type IncidentList struct {
+	Incidents []Incident            `json:"incidents"` // oldest first
+	Sites     []journal.WatchedSite `json:"sites"`
+}
 
-// Incidents returns the record of one or all visible stacks.
-func (r Reader) Incidents(q IncidentQuery) (list IncidentList, err error) {
-	if err := r.caller.authorize("listing incidents", RoleViewer, stackScope); err != nil {
+// Incident is a fault with those that only followed from it.
+type Incident struct {
+	journal.Fault
+	Effects []Incident `json:"effects,omitempty"`
+}
+
+func incidentsOf(_ context.Context, r Reader, q IncidentQuery) (IncidentList, error) {
+	v, list := r.backend.View(), IncidentList{Incidents: []Incident{}, Sites: []journal.WatchedSite{}}
+	since, err := time.Parse(time.RFC3339, q.Since)
+	if err != nil && q.Since != "" {
+		return list, Invalidf("invalid since=%.40q: use a time such as 2006-01-02T15:04:05Z", q.Since)
+	}
+	if _, err := r.Stacks(q.Stack); err != nil {
 		return list, err
 	}
-	s := journal.Selection{Stack: q.Stack, Now: r.now(), Sees: func(stack, source string) bool {
-		return r.caller.seesEvent(&state.Event{Stack: stack, Source: source})
-	}}
-	if s.Since, err = time.Parse(time.RFC3339, q.Since); err != nil && q.Since != "" {
-		return list, Invalidf("invalid since=%q: use a time such as 2006-01-02T15:04:05Z", clip.Marked(q.Since, 40))
+	sees := func(stack, source string) bool { return r.caller.seesEvent(&state.Event{Stack: stack, Source: source}) }
+	includes := func(stack, source string) bool { return (q.Stack == "" || stack == q.Stack) && sees(stack, source) }
+	isOmitted := func(in Incident) bool {
+		isRelevant := includes(in.Stack, in.Source) || in.Reason == journal.ReasonStandstill
+		return !isRelevant || in.EndedBefore(since) || in.EndedBefore(r.now().Add(-journal.Retention))
 	}
-	v := r.backend.View()
-	hasRecord := false // that of a removed stack stays readable
-	for _, e := range journal.Entries.Below(v, q.Stack+"/") {
-		hasRecord = hasRecord || s.Sees(q.Stack, e.Value.Source)
+	isForeign := func(e journal.Entry) bool { return e.Stack != "" && !sees(e.Stack, e.Source) }
+	for _, in := range groupByCause(slices.DeleteFunc(journal.Read(v, ""), isForeign), r.now()) {
+		in.Effects = slices.DeleteFunc(slices.Clone(in.Effects), isOmitted)
+		if isOmitted(in) && len(in.Effects) == 0 {
+			continue
+		}
+		if !sees(in.Stack, in.Source) {
+			in.Description = journal.Description{Kind: ConcernCluster, Subject: "cluster", Reason: in.Reason, Severity: in.Severity}
+			in.Title = verdict.HiddenProblem(in.Reason).Message
+		}
+		list.Incidents = append(list.Incidents, in)
 	}
-	if _, err := r.Stacks(q.Stack); err != nil && !hasRecord {
-		return list, err
+	for _, e := range journal.Coverage.All(v) {
+		if includes(e.Value.Stack, e.Value.Source) {
+			list.Sites = append(list.Sites, e.Value)
+		}
 	}
-	return s.List(v), nil
+	return list, nil
+}
+
+// groupByCause puts each effect beneath its cause. One that began much earlier or ended much later stands alone.
+func groupByCause(entries []journal.Entry, now time.Time) (all []Incident) {
+	const lag = 5 * time.Minute
+	causesFirst := func(a, b journal.Entry) int { return cmp.Compare(a.CausedBy, b.CausedBy) }
+	for _, e := range slices.SortedStableFunc(slices.Values(entries), causesFirst) {
+		if e.Ended.IsZero() {
+			e.Seconds += int(max(0, now.Sub(e.Latest)).Seconds())
+		}
+		cause := slices.IndexFunc(all, func(in Incident) bool {
+			isAround := in.Began.Before(e.Began.Add(lag)) && !in.EndedBefore(cmp.Or(e.Ended, now).Add(-lag))
+			return in.Subject == e.CausedBy && in.Severity.AtLeast(SeverityError) && isAround
+		})
+		if cause >= 0 {
+			all[cause].Effects = append(all[cause].Effects, Incident{Fault: e.Fault})
+		} else {
+			all = append(all, Incident{Fault: e.Fault})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b Incident) int { return a.Began.Compare(b.Began) })
+	return all
 }

@@ -31,7 +31,7 @@ func DashboardRoutes(clusterName string) []Route {
 		GetOverview.Handle(overviewOf),
 		ListJobs.Handle(jobsOf),
 		ListSites.Handle(sitesOf),
-		ListIncidents.Handle(func(_ context.Context, r Reader, q IncidentQuery) (IncidentList, error) { return r.Incidents(q) }),
+		ListIncidents.Handle(incidentsOf),
 		ListRunnableJobs.Handle(runnableJobsOf),
 		GetServiceConfig.Handle(serviceConfigOf),
 		GetExplanation.Handle(explanationOf),

@@ -432,7 +432,7 @@ type LogQuery struct {
 	Follow   bool      `json:"follow,omitempty"`
 	Since    time.Time `json:"since,omitzero"`
 	Until    time.Time `json:"until,omitzero"` // it turns off Follow
-	Tail     int       `json:"tail"` // lines of each task; -1 = all
+	Tail     int       `json:"tail"`           // lines of each task; -1 = all
 	Previous bool      `json:"previous,omitempty"`
 	// Failure selects what Task wrote before it last failed, and before it was told to stop.
 	Failure bool `json:"failure,omitempty"`

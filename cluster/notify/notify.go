@@ -59,7 +59,7 @@ type notifier struct {
 	details Details
 }
 
-// New returns the notification feature. It is idle until a destination exists.
+// New returns the notification feature. Without a destination, it only keeps the record of incidents.
 func New(host feature.Host, clusterName string) feature.Feature {
 	return NewWithDetails(host, clusterName, Details{})
 }
@@ -74,6 +74,7 @@ func NewWithDetails(host feature.Host, clusterName string, details Details) feat
 		Controllers: []control.Controller{
 			control.OnLeader("notifications", n.run),
 			control.OnLeader("heartbeats", n.beat),
+			control.OnLeader("incidents", n.record),
 		},
 		Operations: []feature.Operation{
 			feature.On(api.NotifyAdd, n.add),
@@ -88,17 +89,19 @@ func NewWithDetails(host feature.Host, clusterName string, details Details) feat
 
 func (n notifier) run(ctx context.Context, leader control.Leader) error {
 	d := dispatcher{State: leader, send: n.send, details: n.details, live: n.host.Live}
-	d.observe = func(v *state.View) *observation {
-		e := api.GatherEvidence(v, n.host.Backend)
-		if gossip, ok := n.host.Backend.(interface{ Unheard() []string }); ok {
-			unheard := gossip.Unheard()
-			for i := range e.Nodes {
-				e.Nodes[i].Silent = slices.Contains(unheard, e.Nodes[i].ID)
-			}
-		}
-		return observe(v, e, leader.Now().Log)
-	}
+	d.observe = func(v *state.View) *observation { return observe(v, n.gather(v), leader.Now().Log) }
 	return d.run(ctx)
+}
+
+func (n notifier) gather(v *state.View) api.Evidence {
+	e := api.GatherEvidence(v, n.host.Backend)
+	if gossip, ok := n.host.Backend.(interface{ Unheard() []string }); ok {
+		unheard := gossip.Unheard()
+		for i := range e.Nodes {
+			e.Nodes[i].Silent = slices.Contains(unheard, e.Nodes[i].ID)
+		}
+	}
+	return e
 }
 
 func (n notifier) beat(ctx context.Context, leader control.Leader) error {

@@ -25,6 +25,7 @@ type observation struct {
 	now         reconcile.Now
 	alerts      []*alert // causes before effects
 	crashes     []*alert
+	standstills []occurrence // also the short ones, which have no sequence
 	byKey       map[incidentKey]*alert
 	byCause     map[string][]*alert     // a cause and its effects, by the subject of its concern
 	occurrences map[string][]occurrence // by subject, such as "deploy/shop"; oldest first
@@ -38,6 +39,9 @@ type occurrence struct {
 	at       time.Time // log time
 	sequence uint64    // increases within a subject
 	identity string    // if set, the occurrence is not reported twice in a row
+	// concern and length describe a rollback or a standstill for the record.
+	concern *api.Concern
+	length  time.Duration
 }
 
 func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
@@ -103,6 +107,7 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 	var previous, deployed api.Deployment
 	for i, o := range slices.Backward(api.DeploymentsOf(s)) {
 		var n notification
+		var failure *api.Concern
 		p := o.Progress
 		title := s.Name + ": " + describeOutcome(o, i == 0 && isPinnedByUser(&s))
 		completesRollback := previous.Progress.End == api.EndRolledBack && previous.To == o.Revision &&
@@ -114,7 +119,9 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 				p.Versions = result.Versions
 			}
 			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, title, o.Reason)
-			n.Message = detailsOf(p.Explained())
+			failure = new(p.Explained())
+			failure.Kind = api.ConcernRollback
+			n.Message = detailsOf(*failure)
 			n.Task = o.Reason.Task(s.Name)
 		case p.End == api.EndDeployed && !completesRollback:
 			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, o.Reason)
@@ -135,7 +142,7 @@ func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurren
 			if n.Kind == kindDeployed && !o.Started.IsZero() {
 				identity = fmt.Sprint(o.Started.UnixNano())
 			}
-			list = append(list, occurrence{n, o.Ended, uint64(o.Ended.UnixNano()), identity})
+			list = append(list, occurrence{n, o.Ended, uint64(o.Ended.UnixNano()), identity, failure, o.Ended.Sub(o.Started)})
 		}
 	}
 	return list

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/journal"
 	"github.com/gitopsd/gitopsd/cluster/tasklog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -53,6 +54,16 @@ func failedTasks(s state.Stack) []string {
 		}
 	}
 	return out
+}
+
+// incidentTasks returns the tasks that the newest incidents of a stack name.
+func incidentTasks(view *state.View, stack string) (tasks []string) {
+	for _, e := range journal.Read(view, stack+"/") {
+		if e.Task != "" && len(tasks) < state.KeepFailures {
+			tasks = append(tasks, e.Task)
+		}
+	}
+	return tasks
 }
 
 // measureLog returns the size of a directory's files, and when anything in it last changed. That is the current time if
@@ -128,7 +139,7 @@ func (w *Worker) removeOldLogs(view *state.View) {
 			}
 			continue
 		}
-		failed := failedTasks(of.Value)
+		failed := append(failedTasks(of.Value), incidentTasks(view, stack.Name())...)
 		gone := map[string][]int{} // slot -> generations
 		for _, t := range tasks {
 			i, id := strings.LastIndexByte(t.Name(), '.'), stack.Name()+"/"+t.Name()

@@ -168,15 +168,15 @@ func addressFlags(s *api.AddressSettings) *pflag.FlagSet {
 	return f
 }
 
-// withAddressStatus returns a command body that first reads the settings.
-func (c *cli) withAddressStatus(run func(context.Context, api.AddressStatus) error) func(*cobra.Command, []string) error {
+// withSettings returns a command body that first reads the settings of a feature.
+func withSettings[T any](c *cli, show api.Endpoint[struct{}, T], run func(context.Context, T) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		if err := c.only(); err != nil {
 			return err
 		}
 		ctx, cancel := c.limit(cmd.Context(), readLimit)
 		defer cancel()
-		status, err := api.AddressShow.Call(ctx, c.daemon(), struct{}{})
+		status, err := show.Call(ctx, c.daemon(), struct{}{})
 		if err != nil {
 			return err
 		}
@@ -195,7 +195,7 @@ Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl address set --dns-zones example.org --dns-target floating\n" +
 			"  gitopsctl address set --health-port 8081 --drain-delay 20s",
 		Args: cobra.NoArgs,
-		RunE: c.withAddressStatus(func(ctx context.Context, status api.AddressStatus) error {
+		RunE: withSettings(c, api.AddressShow, func(ctx context.Context, status api.AddressStatus) error {
 			update := api.AddressSettingsUpdate{Settings: status.Settings, Version: status.Version}
 			if err := copyChangedSettings(flags, addressFlags(&update.Settings)); err != nil {
 				return err
@@ -213,7 +213,7 @@ func (c *cli) addressShowCmd() *cobra.Command {
 		Long:    "Show the settings of DNS records and the health endpoint.\n\nExit codes: 0 success, 2 error.",
 		Example: "  gitopsctl address show",
 		Args:    cobra.NoArgs,
-		RunE: c.withAddressStatus(func(_ context.Context, status api.AddressStatus) error {
+		RunE: withSettings(c, api.AddressShow, func(_ context.Context, status api.AddressStatus) error {
 			t := &table{columns: []string{"SETTING", "VALUE"}}
 			addressFlags(&status.Settings).VisitAll(func(f *pflag.Flag) { t.add(f.Name, text(f.Name), text(settingText(f))) })
 			return c.print(t, status.Settings)

@@ -19,6 +19,7 @@ import (
 
 type eventsOptions struct {
 	query api.EventQuery
+	since string
 }
 
 func (c *cli) eventsCmd() *cobra.Command {
@@ -39,13 +40,14 @@ Exit codes: 0 success, 2 error.`,
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.query.Stack = strings.Join(args, "")
-			if o.query.After != "" && !cmd.Flags().Changed("tail") {
+			if o.query.After+o.since != "" && !cmd.Flags().Changed("tail") {
 				o.query.Tail = -1
 			}
 			return c.events(cmd.Context(), o)
 		},
 	}
 	cmd.Flags().StringVar(&o.query.After, "after", "", "resume after this `cursor`: INDEX:KEY or INDEX from -o json")
+	cmd.Flags().StringVar(&o.since, "since", "", "show all events since this `time`: 12h, 2026-01-02 or 2026-01-02T15:04:05Z")
 	cmd.Flags().BoolVarP(&o.query.Watch, "watch", "w", false, "keep running and print new entries")
 	cmd.Flags().IntVarP(&o.query.Tail, "tail", "n", 50, "show this `number` of recent events; -1 shows all")
 	return cmd
@@ -55,6 +57,11 @@ func (c *cli) events(ctx context.Context, o eventsOptions) error {
 	if c.output != "" && c.output != "json" {
 		return errors.New("unsupported output format for events: omit -o, or use -o json")
 	}
+	since, err := parseTime("since", o.since, c.now())
+	if err != nil {
+		return err
+	}
+	o.query.Since = cmp.Or(since, o.query.Since)
 	if o.query.Watch {
 		ctx, cancel := c.limit(ctx, 0)
 		defer cancel()
@@ -117,10 +124,6 @@ func (c *cli) writeEvent(e api.EventInfo, words []lastWords) error {
 	default:
 		what = "cluster"
 	}
-	at := e.Time.UTC().Format(time.RFC3339)
-	if c.outTTY {
-		at = e.Time.Local().Format("Jan _2 15:04:05")
-	}
 	who := ""
 	switch {
 	case e.Actor != "" && e.From != "":
@@ -128,13 +131,21 @@ func (c *cli) writeEvent(e api.EventInfo, words []lastWords) error {
 	case e.Actor != "":
 		who = " (" + e.Actor + ")"
 	}
-	line := fmt.Sprintf("%s  %-9s %s", at, e.Kind, what)
+	line := fmt.Sprintf("%s  %-9s %s", c.clockTime(e.Time), e.Kind, what)
 	if e.Revision.Commit != "" {
 		line += " " + revision(e.Revision)
 	}
 	_, err := fmt.Fprintln(c.out, strings.TrimRight(cleanLine(line+who)+": "+reason(e.Reason), ": "))
 	c.writeLastWords(words)
 	return err
+}
+
+// clockTime writes a time: in the local zone on a terminal, in full elsewhere.
+func (c *cli) clockTime(t time.Time) string {
+	if c.outTTY {
+		return t.Local().Format("Jan _2 15:04:05")
+	}
+	return t.UTC().Format(time.RFC3339)
 }
 
 func (c *cli) auditCmd() *cobra.Command {

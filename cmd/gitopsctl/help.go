@@ -24,8 +24,8 @@ func (c *cli) commandGroups() []commandGroup {
 	return []commandGroup{
 		group("Daily commands", c.statusCmd(), c.logsCmd(), c.execCmd(), c.planCmd(), c.syncCmd(), c.diffCmd(),
 			c.retryCmd(), c.rollbackCmd(), c.uiCmd()),
-		group("Investigate", c.explainCmd(), c.psCmd(), c.topCmd(), c.eventsCmd(), c.historyCmd(), c.inspectCmd(),
-			c.siteCheckCmd(), c.getCmd(), c.auditCmd()),
+		group("Investigate", c.explainCmd(), c.psCmd(), c.topCmd(), c.incidentsCmd(), c.eventsCmd(), c.historyCmd(),
+			c.inspectCmd(), c.siteCheckCmd(), c.getCmd(), c.auditCmd()),
 		group("Local files", c.validateCmd(), c.renderCmd(), c.policyCmd(), c.scaleCmd(), c.setCmd()),
 		group("Migrate", c.initCmd(), c.adoptCmd()),
 		group("Follow Git", c.sourceCmd(), c.approveCmd(), c.suspendCmd(), c.resumeCmd(), c.unpinCmd()),

@@ -92,22 +92,6 @@ func settingText(f *pflag.Flag) string {
 	return f.Value.String()
 }
 
-// withIngress returns a command body that first reads the ingress configuration.
-func (c *cli) withIngress(run func(context.Context, api.IngressInfo) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, _ []string) error {
-		if err := c.only(); err != nil {
-			return err
-		}
-		ctx, cancel := c.limit(cmd.Context(), readLimit)
-		defer cancel()
-		info, err := api.IngressShow.Call(ctx, c.daemon(), struct{}{})
-		if err != nil {
-			return err
-		}
-		return run(cmd.Context(), info)
-	}
-}
-
 func (c *cli) ingressShowCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:     "show",
@@ -115,7 +99,7 @@ func (c *cli) ingressShowCmd() *cobra.Command {
 		Long:    "Show the ingress settings. The DNS credential is never shown.\n\nExit codes: 0 success, 2 error.",
 		Example: "  gitopsctl ingress show",
 		Args:    cobra.NoArgs,
-		RunE: c.withIngress(func(_ context.Context, info api.IngressInfo) error {
+		RunE: withSettings(c, api.IngressShow, func(_ context.Context, info api.IngressInfo) error {
 			shown, t := info.Settings, &table{columns: []string{"SETTING", "VALUE"}}
 			shown.ACMEDirectory = cmp.Or(shown.ACMEDirectory, "Let's Encrypt")
 			if shown.ACMERoots != "" {
@@ -140,7 +124,7 @@ Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl ingress set --trusted-proxies 192.0.2.0/24\n" +
 			"  printf %s \"$TOKEN\" | gitopsctl ingress set --dns-provider cloudflare",
 		Args: cobra.NoArgs,
-		RunE: c.withIngress(func(ctx context.Context, info api.IngressInfo) error {
+		RunE: withSettings(c, api.IngressShow, func(ctx context.Context, info api.IngressInfo) error {
 			update := api.IngressUpdate{Settings: info.Settings, Version: info.Version}
 			if err := copyChangedSettings(flags, ingressFlags(&update.Settings)); err != nil {
 				return err
@@ -187,7 +171,7 @@ func (c *cli) ingressCACmd() *cobra.Command {
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl ingress ca > gitopsd-ca.crt",
 		Args:    cobra.NoArgs,
-		RunE: c.withIngress(func(_ context.Context, info api.IngressInfo) error {
+		RunE: withSettings(c, api.IngressShow, func(_ context.Context, info api.IngressInfo) error {
 			if info.CA == "" {
 				return errors.New("the internal CA does not exist yet: deploy a route with tls: internal")
 			}

@@ -23,6 +23,7 @@ type logsOptions struct {
 	container  string
 	follow     bool
 	since      string
+	until      string
 	tail       int
 	previous   bool
 	timestamps bool
@@ -40,7 +41,7 @@ line starts with the task name. A Kubernetes pod can be named as STACK/POD; if i
 containers, each line names its container.
 
 The log of a service continues across backups, stops and restarts, and begins anew with an update.
-With --since, it also includes the tasks that were replaced.
+With --since or --until, it also includes the tasks that were replaced.
 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl logs shop/web --follow\n" +
@@ -65,6 +66,8 @@ func (o *logsOptions) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.BoolVarP(&o.follow, "follow", "f", false, "keep running and print new entries")
 	f.StringVar(&o.since, "since", "", "show lines since this `time`: 10m, 2026-01-02 or 2026-01-02T15:04:05Z")
+	f.StringVar(&o.until, "until", "", "show lines until this `time`, in the forms of --since")
+	cmd.MarkFlagsMutuallyExclusive("follow", "until")
 	f.IntVarP(&o.tail, "tail", "n", -1, "show this `number` of recent lines per replica; -1 shows all")
 	f.BoolVarP(&o.timestamps, "timestamps", "t", false, "show timestamps")
 }
@@ -74,8 +77,10 @@ func (c *cli) logQuery(o logsOptions) (api.LogQuery, error) {
 	if c.output != "" && c.output != "json" {
 		return api.LogQuery{}, errors.New("unsupported output format for logs: omit -o, or use -o json")
 	}
-	since, err := parseSince(o.since, c.now())
-	return api.LogQuery{Follow: o.follow && !o.previous, Since: since, Tail: max(-1, o.tail), Previous: o.previous}, err
+	since, sinceErr := parseTime("since", o.since, c.now())
+	until, untilErr := parseTime("until", o.until, c.now())
+	q := api.LogQuery{Follow: o.follow && !o.previous, Since: since, Until: until, Tail: max(-1, o.tail), Previous: o.previous}
+	return q, cmp.Or(sinceErr, untilErr)
 }
 
 func (c *cli) logs(ctx context.Context, o logsOptions) error {
@@ -108,7 +113,7 @@ func (c *cli) logs(ctx context.Context, o logsOptions) error {
 		err = c.unlessSilent(ctx, q, p.line)
 	}
 	err = cmp.Or(err, p.finish())
-	if err == nil && !p.hasPrinted && !q.Follow && q.Since.IsZero() && q.Tail != 0 {
+	if err == nil && !p.hasPrinted && !q.Follow && o.since+o.until == "" && q.Tail != 0 {
 		c.explainEmptyLog(st, q)
 	}
 	if o.follow && errors.Is(err, context.DeadlineExceeded) {
@@ -147,8 +152,8 @@ func (c *cli) unlessSilent(ctx context.Context, q api.LogQuery, line func(api.Lo
 	return err
 }
 
-// parseSince reads how long ago, a day, or a moment.
-func parseSince(s string, now time.Time) (time.Time, error) {
+// parseTime reads the value of a flag: how long ago, a day, or a moment.
+func parseTime(flag, s string, now time.Time) (time.Time, error) {
 	if s == "" {
 		return time.Time{}, nil
 	}
@@ -160,8 +165,8 @@ func parseSince(s string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("invalid --since %s: use a duration (10m), "+
-		"a date (2026-01-02) or a time (2026-01-02T15:04:05Z)", s)
+	return time.Time{}, fmt.Errorf("invalid --%s %s: use a duration (10m), "+
+		"a date (2026-01-02) or a time (2026-01-02T15:04:05Z)", flag, s)
 }
 
 // logPrinter writes lines as the programs wrote them: a terminal obeys what is in them, as it would if they ran here.

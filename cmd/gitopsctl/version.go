@@ -1,11 +1,13 @@
 package main
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cmd/internal/buildinfo"
 )
 
 // version is set by the linker.
@@ -20,24 +22,19 @@ func (c *cli) versionCmd() *cobra.Command {
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl version",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, _ []string) error {
 			daemon, err := c.daemon().Version(ctx)
 			if c.structured() {
 				out := struct {
 					Client string       `json:"client"`
 					Daemon *api.Version `json:"daemon,omitempty"`
-				}{Client: cmd.Root().Version}
+				}{Client: buildinfo.Version(version)}
 				if err == nil {
 					out.Daemon = &daemon
 				}
 				return c.printData(out)
 			}
-			fmt.Fprintf(c.out, "gitopsctl %s\n", cmd.Root().Version)
+			fmt.Fprintf(c.out, "gitopsctl %s\n", buildinfo.Version(version))
 			if err != nil {
 				c.note("%s", err)
 				return nil
@@ -45,6 +42,6 @@ Exit codes: 0 success, 2 error.`,
 			fmt.Fprintf(c.out, "gitopsd   %s on %s, log format %d, at entry %d\n",
 				cleanLine(daemon.Version), cleanLine(daemon.Node), daemon.Format, daemon.Index)
 			return nil
-		},
+		}),
 	}
 }

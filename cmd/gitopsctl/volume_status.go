@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -23,12 +24,7 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl volume status",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only("wide", "name"); err != nil {
-				return err
-			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
+		RunE: c.reading(func(ctx context.Context, args []string) error {
 			all, err := api.ListDataStatus.Call(ctx, c.daemon(), api.StackQuery{Stack: strings.Join(args, "")})
 			if err != nil {
 				return err
@@ -39,7 +35,7 @@ Exit codes: 0 success, 2 error.`,
 					text(c.when(d.LastBackup)), dataState(d), text(string(d.Kind)))
 			}
 			return c.print(&t, list(all))
-		},
+		}, "wide", "name"),
 	}
 }
 

@@ -66,7 +66,7 @@ func (rd *Reader) versionTest(v *state.View, q api.LogQuery, service, slot strin
 		isStopped = false
 	}
 	return func(d logDir) bool {
-		if !q.Since.IsZero() {
+		if !q.Since.IsZero() || !q.Until.IsZero() {
 			return true
 		}
 		var spec manifest.Service
@@ -108,7 +108,7 @@ var errEnough = errors.New("the first line is enough")
 
 // scan sets begins, and counts the lines if the log has a tail.
 func (d *logDir) scan(ctx context.Context, q api.LogQuery) (lines int) {
-	err := tasklog.Read(ctx, d.path, tasklog.Query{Since: q.Since, Tail: d.tail}, func(e tasklog.Entry) error {
+	err := tasklog.Read(ctx, d.path, tasklog.Query{Since: q.Since, Until: q.Until, Tail: d.tail}, func(e tasklog.Entry) error {
 		d.begins = cmp.Or(d.begins, e.Time)
 		if d.tail == 0 {
 			return errEnough
@@ -126,7 +126,7 @@ func (d *logDir) scan(ctx context.Context, q api.LogQuery) (lines int) {
 
 // formerPeers returns the other nodes that may have logs of replaced tasks, besides those that a query asks anyway.
 func (rd *Reader) formerPeers(ctx context.Context, v *state.View, q api.LogQuery, asked []string) (peers []string) {
-	if !includesEarlier(q) || q.Since.IsZero() || !rd.cfg.Peers.CanForward(ctx) {
+	if !includesEarlier(q) || q.Since.IsZero() && q.Until.IsZero() || !rd.cfg.Peers.CanForward(ctx) {
 		return nil
 	}
 	for id, node := range v.Nodes.All() {

@@ -162,3 +162,14 @@ func TestLogWithoutItsSpecNeedsSince(t *testing.T) {
 		n.expect(api.LogQuery{Tail: -1, Since: midnight}, "1 2 3 4 5 6 7 8")
 	})
 }
+
+func TestLogEndsAtUntil(t *testing.T) {
+	withHistory(t, func(n *node, current manifest.Service) {
+		n.deploy(current, 10)
+		until := midnight.Add(4 * time.Minute)
+		n.expect(api.LogQuery{Tail: -1, Until: until}, "1 2 3 4")
+		n.expect(api.LogQuery{Tail: 3, Until: until, Follow: true}, "2 3 4")
+		n.expect(api.LogQuery{Tail: -1, Since: midnight.Add(2 * time.Minute), Until: until}, "2 3 4")
+		n.expect(api.LogQuery{Task: "shop/web.1.8", Tail: 1, Until: until}, "4")
+	})
+}

@@ -13,7 +13,7 @@ import (
 // This file selects and masks the lines that explain a failure.
 
 func (rd *Reader) localQuery(d logDir, q api.LogQuery) tasklog.Query {
-	local := tasklog.Query{Since: q.Since, Tail: cmp.Or(d.tail, q.Tail), Attempts: d.attempts}
+	local := tasklog.Query{Since: q.Since, Until: q.Until, Tail: cmp.Or(d.tail, q.Tail), Attempts: d.attempts}
 	if !q.Failure {
 		return local
 	}

@@ -48,7 +48,7 @@ func New(s control.State, cfg Config) *Reader { return &Reader{State: s, cfg: cf
 func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLine) error) error {
 	v := rd.View()
 	_, exists := v.Tasks.Get(q.Task)
-	q.Follow = q.Follow && !q.Failure && !q.Masked
+	q.Follow = q.Follow && !q.Failure && !q.Masked && q.Until.IsZero()
 	if q.Task == "" {
 		if err := checkTarget(v, q); err != nil {
 			return err
