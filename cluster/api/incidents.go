@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/journal"
@@ -45,7 +46,7 @@ func incidentsOf(_ context.Context, r Reader, q IncidentQuery) (IncidentList, er
 	sees := func(stack, source string) bool { return r.caller.seesEvent(&state.Event{Stack: stack, Source: source}) }
 	includes := func(stack, source string) bool { return (q.Stack == "" || stack == q.Stack) && sees(stack, source) }
 	isOmitted := func(in Incident) bool {
-		isRelevant := includes(in.Stack, in.Source) || in.Reason == journal.ReasonStandstill
+		isRelevant := includes(in.Stack, in.Source) || in.Reason == state.ReasonStandstill
 		return !isRelevant || in.EndedBefore(since) || in.EndedBefore(r.now().Add(-journal.Retention))
 	}
 	isForeign := func(e journal.Entry) bool { return e.Stack != "" && !sees(e.Stack, e.Source) }
@@ -71,14 +72,20 @@ func incidentsOf(_ context.Context, r Reader, q IncidentQuery) (IncidentList, er
 // groupByCause puts each effect beneath its cause. One that began much earlier or ended much later stands alone.
 func groupByCause(entries []journal.Entry, now time.Time) (all []Incident) {
 	const lag = 5 * time.Minute
-	causesFirst := func(a, b journal.Entry) int { return cmp.Compare(a.CausedBy, b.CausedBy) }
+	depth := func(e journal.Entry) int {
+		return len(strings.FieldsFunc(e.CausedBy, func(c rune) bool { return c == '/' }))
+	}
+	causesFirst := func(a, b journal.Entry) int { return depth(a) - depth(b) } // a node or the cluster precedes a service
 	for _, e := range slices.SortedStableFunc(slices.Values(entries), causesFirst) {
 		if e.Ended.IsZero() {
 			e.Seconds += int(max(0, now.Sub(e.Latest)).Seconds())
 		}
+		isCause := func(in Incident) bool {
+			return in.Subject == e.CausedBy && (in.Severity.AtLeast(SeverityError) || in.Reason == state.ReasonStandstill)
+		}
 		cause := slices.IndexFunc(all, func(in Incident) bool {
 			isAround := in.Began.Before(e.Began.Add(lag)) && !in.EndedBefore(cmp.Or(e.Ended, now).Add(-lag))
-			return in.Subject == e.CausedBy && in.Severity.AtLeast(SeverityError) && isAround
+			return isAround && (isCause(in) || slices.ContainsFunc(in.Effects, isCause))
 		})
 		if cause >= 0 {
 			all[cause].Effects = append(all[cause].Effects, Incident{Fault: e.Fault})

@@ -28,6 +28,7 @@ func TestIncidentsAreGroupedAndScoped(t *testing.T) {
 	add("node rack7", "", "", 10, 20)
 	add("shop/web", "red", "node rack7", 11, 21)
 	add("bank/db", "blue", "node rack7", 12, 21)
+	add("shop/api", "red", "shop/web", 14, 21)
 	add("shop/slow", "red", "node rack7", 13, 50)
 	add("bank/db", "blue", "", 60, 70)
 	add("shop/web", "red", "bank/db", 61, 70)
@@ -49,10 +50,10 @@ func TestIncidentsAreGroupedAndScoped(t *testing.T) {
 		want   string
 		sites  int
 	}{
-		"all":       {owner, IncidentQuery{}, "shop/former, node rack7 +bank/db +shop/web, shop/slow, bank/db +shop/web, node rack8", 2},
+		"all":       {owner, IncidentQuery{}, "shop/former, node rack7 +bank/db +shop/web +shop/api, shop/slow, bank/db +shop/web, node rack8", 2},
 		"one stack": {owner, IncidentQuery{Stack: "bank"}, "node rack7 +bank/db, bank/db", 1},
 		"since":     {owner, IncidentQuery{Since: at(65).Format(time.RFC3339)}, "bank/db +shop/web, node rack8", 2},
-		"team":      {team, IncidentQuery{}, "cluster +shop/web, shop/slow, shop/web", 1},
+		"team":      {team, IncidentQuery{}, "cluster +shop/web +shop/api, shop/slow, shop/web", 1},
 	} {
 		list, err := ListIncidents.Call(t.Context(), c.client, c.query)
 		var got []string

@@ -25,8 +25,9 @@ const (
 	outageInterval = 15 * time.Second // an outage can end without a log entry
 	reopenWindow   = 10 * time.Minute
 	maxOfStack     = 50
-	maxOfCluster   = 200 // incidents without a stack
-	maxSpans       = 200 // of a site
+	maxOfCluster   = 200           // incidents without a stack
+	maxSpans       = 200           // of a site
+	standstills    = "standstill/" // the subject of their notifications
 
 	unaddressed, filtered, tooShort, inhibited = "no destination", "filtered", "too short", "explained by another"
 	dropped, queued, delivered                 = "dropped", "queued", "sent"
@@ -62,7 +63,7 @@ func Record(stored, v *state.View, e api.Evidence, logTime time.Time) ([]state.I
 	e.Now = e.Now.UTC()
 	r := recording{observation: observe(v, e, logTime), stored: stored, view: v, present: map[string]bool{}}
 	r.entries = journal.Read(stored, "")
-	r.occurrences[standstillSubject] = r.standstills
+	r.occurrences[standstills] = r.standstills
 	for subject, all := range r.occurrences {
 		for i := range all {
 			r.addOccurrence(subject, &all[i])
@@ -81,7 +82,7 @@ func Record(stored, v *state.View, e api.Evidence, logTime time.Time) ([]state.I
 
 // isError reports whether the notification of an entry is an error, and not a warning.
 func isError(e *journal.Entry) bool {
-	return e.Severity != api.SeverityWarning && e.Reason != journal.ReasonStandstill
+	return e.Severity != api.SeverityWarning && e.Reason != state.ReasonStandstill
 }
 
 // entryOf describes a concern. Its notification decides whether it is an error or a warning.
@@ -142,16 +143,21 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 		e = &r.entries[at]
 	}
 	began := cmp.Or(a.Since.UTC(), r.now.Wall)
-	isCovered := began.Before(e.Ended.Add(time.Second)) // a streak of failures has one start
-	if isCovered || began.After(r.now.Wall) {
+	isCovered := began.Before(e.Ended.Add(time.Second))                  // a streak of failures has one start
+	if isCovered || began.After(r.now.Wall) || began.Equal(a.Reported) { // a lost task's last report may be days old
 		began = r.now.Wall
 	}
+	isStoppedOrStarting := func(key string) bool { // a site still fails for a while after the stop has ended
+		svc, _ := r.view.Services.Get(key)
+		return svc.Value.Hold == state.HoldStopped || r.now.Log.Sub(svc.At) < 2*alerting.MaxGap
+	}
+	isOld := a.Site != "" && r.now.Wall.Sub(began) > alerting.MaxGap
 	wasOpen := e.ID != "" && e.Ended.IsZero()
 	switch {
 	case wasOpen:
 	case isCrash && isCovered, a.Inherited, !isError(&next) && !hasFired(r.deliveryOf(&next, r.now.Log)):
 		return
-	case r.now.Log.Before(a.IntendedUntil):
+	case r.now.Log.Before(a.IntendedUntil), isOld && slices.ContainsFunc(reconcile.NeededServices(r.view)(a.Subject), isStoppedOrStarting):
 		r.interval = outageInterval
 		return
 	case began.Sub(e.Ended) < reopenWindow:
@@ -169,7 +175,10 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 	if isClearer && e.Severity == next.Severity || !e.Severity.AtLeast(next.Severity) {
 		e.Description = next.Description
 	}
-	e.CausedBy = cmp.Or(e.CausedBy, a.CausedBy, cmp.Or(a.Suspects...), rebootedNode(r.view, r.now.Log, alerting.MaxGrace))
+	e.CausedBy = cmp.Or(e.CausedBy, a.CausedBy, cmp.Or(a.Suspects...))
+	if slices.ContainsFunc(a.Graces, func(g alerting.Grace) bool { return g.For == alerting.MaxGrace }) {
+		e.CausedBy = cmp.Or(e.CausedBy, "cluster") // its node has booted, perhaps at the end of a standstill
+	}
 	r.present[e.ID] = r.present[e.ID] || !isCrash
 }
 
@@ -233,10 +242,10 @@ func (r *recording) deliveryOf(e *journal.Entry, at time.Time) string {
 			result = filtered
 		case wasQueued && (len(t.Value.Pending) > 0 || e.Sequence > t.Value.Sequence):
 			result = queued
-		case wasQueued && last.Value.LastSent.After(e.Began):
-			result = delivered
-		case wasQueued:
+		case wasQueued && last.Value.Error != "" && last.Value.LastSent.Before(e.Began):
 			result = dropped
+		case wasQueued:
+			result = delivered
 		case in.IsEffect:
 			result = inhibited
 		}

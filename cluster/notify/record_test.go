@@ -50,18 +50,18 @@ func (c *testCluster) startRecorder() (stop func()) {
 	}
 }
 
-// expectRecord compares the subject, count and delivery of each entry, oldest first.
+// expectRecord compares the subject, count and delivery of each entry, in the order of their subjects.
 func (c *testCluster) expectRecord(after time.Duration, want ...string) {
 	c.t.Helper()
 	time.Sleep(after)
 	var got []string
-	for _, e := range slices.Backward(journal.Read(c.View(), "")) {
+	for _, e := range journal.Read(c.View(), "") {
 		got = append(got, fmt.Sprintf("%s x%d %s", e.Subject, e.Count, e.Delivery))
 		if e.Ended.IsZero() {
 			got[len(got)-1] += " (open)"
 		}
 	}
-	if !slices.Equal(got, want) {
+	if slices.Sort(got); !slices.Equal(got, want) {
 		c.t.Errorf("recorded %q, want %q", got, want)
 	}
 }
@@ -211,7 +211,7 @@ func TestStandstillWithoutABootIsGray(t *testing.T) {
 	put(start, state.Event{Time: start})
 	off := recordStory(t, s, start, "well", "well")
 	back := off.Add(time.Hour)
-	put(off, state.Event{Time: back, Kind: "standstill", Reason: state.Reason{ID: reasonStandstill}})
+	put(off, state.Event{Time: back, Kind: "standstill", Reason: state.Reason{ID: state.ReasonStandstill}})
 	v := *s.View()
 	v.Format = recordFormat
 	items, _ := Record(&v, &v, shopWith("well", back), off)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -43,16 +44,11 @@ Exit codes: 0 allowed, 1 denied, 2 error.`,
 		Example: "  gitopsctl network explain shop/web shop/db:5432\n" +
 			"  gitopsctl network explain shop/web 192.0.2.7:53/udp",
 		Args: cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.reading(func(ctx context.Context, args []string) error {
 			to, port, ok := strings.Cut(args[1], ":")
 			if !ok {
 				return fmt.Errorf("%q has no port; use TO:PORT, such as shop/db:5432", args[1])
 			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
-			defer cancel()
 			query := api.ConnectionQuery{From: args[0], To: to, Port: port}
 			verdict, err := api.ExplainConnection.Call(ctx, c.daemon(), query)
 			if err == nil {
@@ -62,7 +58,7 @@ Exit codes: 0 allowed, 1 denied, 2 error.`,
 				return exit(exitDifferent)
 			}
 			return err
-		},
+		}),
 	}
 }
 
