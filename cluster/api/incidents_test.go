@@ -73,7 +73,7 @@ func TestIncidentsAreGroupedAndScoped(t *testing.T) {
 			}
 		}
 	}
-	for query, want := range map[IncidentQuery]Kind{{Stack: "bank"}: Forbidden, {Since: "yesterday"}: Invalid} {
+	for query, want := range map[IncidentQuery]Kind{{Stack: "bank"}: Denied, {Since: "yesterday"}: Invalid} {
 		if _, err := ListIncidents.Call(t.Context(), team, query); KindOf(err) != want {
 			t.Errorf("%+v: got %v", query, err)
 		}

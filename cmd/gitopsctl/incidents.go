@@ -44,7 +44,7 @@ Exit codes: 0 success, 2 error.`,
 			for _, in := range list.Incidents {
 				c.writeIncident(ctx, c.clockTime(in.Began), &in, withLogs)
 				for _, effect := range in.Effects {
-					c.writeIncident(ctx, "  effect:", &effect, withLogs)
+					c.writeIncident(ctx, "  effect:  "+c.clockTime(effect.Began), &effect, withLogs)
 				}
 			}
 			return nil
