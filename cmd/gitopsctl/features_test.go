@@ -24,7 +24,7 @@ func (d *daemon) cannedRoutes() (routes []api.Route) {
 		"GET /v1/builds", "GET /v1/builds/log", "GET /v1/ingress", "GET /v1/notifications", "GET /v1/values",
 		"POST /v1/ui/link", "GET /v1/images", "GET /v1/disk", "GET /v1/addresses", "GET /v1/hook",
 		"GET /v1/standbys", "GET /v1/usage/sources",
-		"GET /v1/stores", "GET /v1/identity", "GET /v1/commits",
+		"GET /v1/stores", "GET /v1/identity", "GET /v1/commits", "GET /v1/incidents",
 	} {
 		routes = append(routes, api.Route{Pattern: pattern, Role: api.RoleViewer, Scoped: true, Handler: serve})
 	}
