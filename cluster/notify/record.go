@@ -147,17 +147,12 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 	if isCovered || began.After(r.now.Wall) || began.Equal(a.Reported) { // a lost task's last report may be days old
 		began = r.now.Wall
 	}
-	isStoppedOrStarting := func(key string) bool { // a site still fails for a while after the stop has ended
-		svc, _ := r.view.Services.Get(key)
-		return svc.Value.Hold == state.HoldStopped || r.now.Log.Sub(svc.At) < 2*alerting.MaxGap
-	}
-	isOld := a.Site != "" && r.now.Wall.Sub(began) > alerting.MaxGap
 	wasOpen := e.ID != "" && e.Ended.IsZero()
 	switch {
 	case wasOpen:
 	case isCrash && isCovered, a.Inherited, !isError(&next) && !hasFired(r.deliveryOf(&next, r.now.Log)):
 		return
-	case r.now.Log.Before(a.IntendedUntil), isOld && slices.ContainsFunc(reconcile.NeededServices(r.view)(a.Subject), isStoppedOrStarting):
+	case r.isIntended(a, began):
 		r.interval = outageInterval
 		return
 	case began.Sub(e.Ended) < reopenWindow:
@@ -180,6 +175,15 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 		e.CausedBy = cmp.Or(e.CausedBy, "cluster") // its node has booted, perhaps at the end of a standstill
 	}
 	r.present[e.ID] = r.present[e.ID] || !isCrash
+}
+
+// isIntended reports whether a stop explains an alert. A site still fails for a while after the stop has ended.
+func (r *recording) isIntended(a *alert, began time.Time) bool {
+	isOld := a.Site != "" && r.now.Wall.Sub(began) > alerting.MaxGap
+	return r.now.Log.Before(a.IntendedUntil) || isOld && slices.ContainsFunc(reconcile.NeededServices(r.view)(a.Subject), func(key string) bool {
+		svc, _ := r.view.Services.Get(key)
+		return svc.Value.Hold == state.HoldStopped || r.now.Log.Sub(svc.At) < 2*alerting.MaxGap
+	})
 }
 
 // advance updates the delivery of an entry, ends it once its concern has gone, and stores what has changed.
