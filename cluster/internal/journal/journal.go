@@ -14,8 +14,7 @@ const (
 	Entries  state.Records[Entry]       = "incident"      // by ID, which is STACK/HASH; the stack may be empty
 	Coverage state.Records[WatchedSite] = "incident-site" // by STACK/SERVICE/URL
 
-	Retention        = 30 * 24 * time.Hour  // after the end of an incident
-	ReasonStandstill = "cluster.standstill" // critical if the only node was off
+	Retention = 30 * 24 * time.Hour // after the end of an incident
 )
 
 func init() { state.Declare(Entries, Coverage) }
