@@ -163,7 +163,7 @@ func New(src Source) (Client, error) {
 	if spec.Kind == "github" {
 		t.pacer = pacerFor(root)
 	}
-	hub := &github{transport: t, repo: "/repos/" + repository}
+	hub := &github{transport: t, repo: "/repos/" + repository, branch: src.Branch}
 	switch isApp := spec.AppID != "" || spec.AppKey != ""; {
 	case isApp && spec.Kind != "github":
 		return nil, errors.New("--github-app-id needs --forge github")

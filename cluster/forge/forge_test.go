@@ -254,7 +254,7 @@ func TestOnlyMissingRulesetsAreIgnored(t *testing.T) {
 				w.WriteHeader(status)
 			}
 			isMerged.Store(r.Method == http.MethodPut)
-			fmt.Fprint(w, `{"mergeable_state": "unknown"}`)
+			fmt.Fprint(w, `{"mergeable_state": "clean"}`)
 		}).(Merger).Merge(t.Context(), 1, "head")
 		if isMerged.Load() != want || (err == nil) != want {
 			t.Errorf("status %d: merged %t, error %v", status, isMerged.Load(), err)

@@ -14,7 +14,8 @@ import (
 
 type github struct {
 	*transport
-	repo string // /repos/OWNER/NAME
+	repo   string // /repos/OWNER/NAME
+	branch string // of the source; empty for the default branch
 }
 
 type githubPull struct {

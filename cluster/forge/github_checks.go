@@ -7,16 +7,21 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 )
 
 // This file enforces a branch's required checks, because GitHub lets an administrator's token bypass them by default.
 
+// checksGrace is how long the checks of a pull request may take to appear if no rule can name them.
+const checksGrace = 2 * time.Minute
+
 // githubMerge is a pull request that is about to be merged.
 type githubMerge struct {
 	githubPull
-	MergeState string `json:"mergeable_state"`
+	MergeState string    `json:"mergeable_state"`
+	Created    time.Time `json:"created_at"`
 }
 
 // isMergeable reports whether GitHub sees no unmet rule. In the state "unstable", an optional check has not passed.
@@ -34,6 +39,16 @@ type requiredCheck struct {
 type requirements struct {
 	checks  []requiredCheck
 	unnamed string // the type of a rule that requires checks without naming them
+	isAll   bool   // every check counts, because the repository can require none, like a private one on GitHub Free
+}
+
+// branchRule is a rule of a ruleset.
+type branchRule struct {
+	Type       string
+	Parameters struct {
+		Checks  []requiredCheck `json:"required_status_checks"`
+		Methods []string        `json:"allowed_merge_methods"`
+	}
 }
 
 // checkResult is ordered, so that the greatest of a check's results counts.
@@ -55,16 +70,16 @@ func isDenied(err error) bool { return HasStatus(err, http.StatusForbidden, http
 
 // verifyChecks returns an error unless the required checks have passed. Reviews are left to GitHub. Its merge state does
 // not tell them from checks, so that decides only where the checks cannot be read.
-func (g *github) verifyChecks(ctx context.Context, number int) error {
-	var m githubMerge
-	if err := g.get(ctx, g.path("/pulls/%d", number), &m); err != nil {
-		return err
-	}
+func (g *github) verifyChecks(ctx context.Context, m githubMerge) error {
 	required, err := g.readRequirements(ctx, m.Base.Ref)
-	if err == nil && len(required.checks) == 0 && required.unnamed == "" {
+	if err == nil && len(required.checks) == 0 && required.unnamed == "" && !required.isAll {
 		return nil
 	}
-	if err == nil && m.MergeState != "dirty" { // no workflow runs during a conflict
+	switch {
+	case err != nil || m.MergeState == "dirty": // no workflow runs during a conflict
+	case required.isAll:
+		err = g.verifyAllResults(ctx, m)
+	default:
 		err = g.verifyResults(ctx, m, required.checks)
 	}
 	switch {
@@ -112,13 +127,9 @@ func (g *github) readRequirements(ctx context.Context, name string) (out require
 			}
 		}
 	}
-	rules, err := list[struct {
-		Type       string
-		Parameters struct {
-			Checks []requiredCheck `json:"required_status_checks"`
-		}
-	}](ctx, g.transport, g.repo+"/rules/branches/"+url.PathEscape(name), "")
-	if isDenied(err) { // every token may read them, so this server or plan has no rulesets
+	rules, err := g.readRules(ctx, name)
+	if isDenied(err) { // every token may read them, so the plan (403) or the server (404) has no rulesets
+		out.isAll = HasStatus(err, http.StatusForbidden) && len(out.checks) == 0
 		return out, nil
 	}
 	for _, rule := range rules {
@@ -128,6 +139,38 @@ func (g *github) readRequirements(ctx context.Context, name string) (out require
 		}
 	}
 	return out, err
+}
+
+func (g *github) readRules(ctx context.Context, branch string) ([]branchRule, error) {
+	return list[branchRule](ctx, g.transport, g.repo+"/rules/branches/"+url.PathEscape(branch), "")
+}
+
+// verifyAllResults is verifyResults for every check of the head. The merge state covers those that it cannot read.
+func (g *github) verifyAllResults(ctx context.Context, m githubMerge) error {
+	var all struct {
+		Checks []requiredCheck                     `json:"statuses"`
+		Runs   []struct{ Name, Conclusion string } `json:"check_runs"`
+	}
+	for _, kind := range []string{"status", "check-runs"} {
+		err := g.get(ctx, g.path("/commits/%s/%s?per_page=%d", url.PathEscape(m.Head.SHA), kind, pageSize), &all)
+		if err != nil && !isDenied(err) {
+			return err
+		}
+	}
+	for _, run := range all.Runs {
+		if run.Conclusion != Success {
+			all.Checks = append(all.Checks, requiredCheck{Name: run.Name})
+		}
+	}
+	switch err := g.verifyResults(ctx, m, all.Checks); {
+	case err != nil && !isDenied(err):
+		return err
+	case m.MergeState == "unstable":
+		return notReady("a check is pending or has failed; run it again, or close the pull request")
+	case time.Since(m.Created) < checksGrace:
+		return notReady("its checks may not have appeared yet")
+	}
+	return nil
 }
 
 // verifyResults returns the error for a failed check, or else for a pending one, or else for one that cannot be read.
@@ -141,9 +184,9 @@ func (g *github) verifyResults(ctx context.Context, m githubMerge, checks []requ
 		case err != nil:
 			return err
 		case result == checkFailed:
-			return fmt.Errorf("the required check %.100q has failed; run it again, or close the pull request", check.Name)
+			return fmt.Errorf("the check %.100q has failed; run it again, or close the pull request", check.Name)
 		case result != checkPassed:
-			pending = notReady("the required check %.100q is pending", check.Name)
+			pending = notReady("the check %.100q is pending", check.Name)
 		}
 	}
 	return cmp.Or(pending, denied)

@@ -1,8 +1,11 @@
 package forge
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -16,28 +19,44 @@ type Merger interface {
 	Merge(ctx context.Context, number int, head string) error
 }
 
-func (g *github) mergeMethod(ctx context.Context) (string, error) {
-	var allowed struct {
-		Squash *bool `json:"allow_squash_merge"`
-		Merge  bool  `json:"allow_merge_commit"`
-	}
-	switch err := g.get(ctx, g.repo, &allowed); {
-	case err != nil:
+// mergeMethod returns a method that both the repository and the rules of a branch allow. "" is the default branch.
+func (g *github) mergeMethod(ctx context.Context, branch string) (string, error) {
+	repository := struct {
+		Branch string `json:"default_branch"`
+		Squash bool   `json:"allow_squash_merge"`
+		Merge  bool   `json:"allow_merge_commit"`
+		Rebase bool   `json:"allow_rebase_merge"`
+	}{Squash: true, Merge: true, Rebase: true} // not every token sees these settings
+	if err := g.get(ctx, g.repo, &repository); err != nil {
 		return "", err
-	case allowed.Squash == nil || *allowed.Squash:
-		return "squash", nil
-	case allowed.Merge:
-		return "merge", nil
 	}
-	return "rebase", nil
+	rules, err := g.readRules(ctx, cmp.Or(branch, repository.Branch))
+	if err != nil && !isDenied(err) {
+		return "", err
+	}
+	isAllowed := map[string]bool{"squash": repository.Squash, "merge": repository.Merge, "rebase": repository.Rebase}
+	for _, method := range []string{"squash", "merge", "rebase"} {
+		forbids := func(r branchRule) bool {
+			isUnlisted := len(r.Parameters.Methods) > 0 && !slices.Contains(r.Parameters.Methods, method)
+			return isUnlisted || r.Type == "required_linear_history" && method == "merge"
+		}
+		if isAllowed[method] && !slices.ContainsFunc(rules, forbids) {
+			return method, nil
+		}
+	}
+	return "", errors.New("the branch's rules allow no merge method that the repository's settings enable; change either")
 }
 
 func (g *github) Merge(ctx context.Context, number int, head string) error {
-	method, err := g.mergeMethod(ctx)
+	var m githubMerge
+	if err := g.get(ctx, g.path("/pulls/%d", number), &m); err != nil {
+		return err
+	}
+	method, err := g.mergeMethod(ctx, m.Base.Ref)
 	if err != nil {
 		return err
 	}
-	if err := g.verifyChecks(ctx, number); err != nil {
+	if err := g.verifyChecks(ctx, m); err != nil {
 		return err
 	}
 	return g.write(ctx, http.MethodPut, g.path("/pulls/%d/merge", number), fields{"sha": head, "merge_method": method})
@@ -74,6 +93,9 @@ func (g *gitlab) Merge(ctx context.Context, number int, head string) error {
 	isRefused := HasStatus(err, http.StatusMethodNotAllowed, http.StatusNotAcceptable, http.StatusUnprocessableEntity)
 	if isRefused && g.get(ctx, g.path(number), &m) == nil && m.Status == "need_rebase" {
 		return ErrBehind
+	}
+	if HasStatus(err, http.StatusUnauthorized) && g.get(ctx, "/user", nil) == nil { // so the token is valid
+		return &Error{http.StatusForbidden, "the token's user may not merge into this branch; give it the Maintainer role"}
 	}
 	return err
 }

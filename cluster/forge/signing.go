@@ -23,7 +23,7 @@ type MergeSigner interface {
 const webFlowKey = "B5690EEEBB952194"
 
 func (g *github) MergeSigning(ctx context.Context) (MergeSigning, error) {
-	method, err := g.mergeMethod(ctx)
+	method, err := g.mergeMethod(ctx, g.branch)
 	out := MergeSigning{Advice: "allow merge commits or squashing, and use --verify gpg with GitHub's web-flow.gpg among the signers"}
 	switch {
 	case method == "rebase": // GitHub signs no rebased commit
