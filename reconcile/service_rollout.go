@@ -280,6 +280,10 @@ func (s *serviceDraft) checkPorts() {
 	})
 	s.svc.Down = r.Down
 	s.svc.DownSince = r.DownSince
+	if s.svc.Target != s.stored.Value.Target {
+		s.svc.LastDownSeconds = 0
+	}
+	s.svc.LastDownSeconds = cmp.Or(r.DownSeconds, s.svc.LastDownSeconds)
 	s.svc.Baseline = r.Baseline
 	s.found = r.Answer
 	s.plan.WakeAt(s.name, r.Wake)

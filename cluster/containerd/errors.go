@@ -21,7 +21,7 @@ type kindError struct {
 }
 
 func (e *kindError) Error() string        { return e.text }
-func (e *kindError) Is(target error) bool { return target == e.kind }
+func (e *kindError) Is(target error) bool { return errors.Is(e.kind, target) }
 
 func permanent(format string, args ...any) error {
 	return &kindError{text: fmt.Sprintf(format, args...), kind: runtime.ErrPermanent}

@@ -594,6 +594,8 @@ func (f *imageFile) facts() runtime.ImageConfig {
 		Shell:      f.Config.Shell,
 		Volumes:    slices.Sorted(maps.Keys(f.Config.Volumes)),
 		Ports:      slices.Sorted(maps.Keys(f.Config.ExposedPorts)),
+		Version:    f.Config.Labels[ocispec.AnnotationVersion],
+		Source:     f.Config.Labels[ocispec.AnnotationSource],
 	}
 	for i, p := range c.Ports {
 		if !strings.Contains(p, "/") {

@@ -216,7 +216,8 @@ func (r *Runtime) registryError(ctx context.Context, err error, tried string, n 
 	}
 	switch {
 	case errors.As(err, &hold) && hold.status == http.StatusTooManyRequests:
-		return unavailable("%v. For a higher limit, run `gitopsctl registry login %s` or use --registry-mirror", hold, host)
+		return withKind(errors.Join(runtime.ErrUnavailable, runtime.ErrRateLimited),
+			"%s: %v. For a higher limit, run `gitopsctl registry login %s` or use --registry-mirror", tried, hold, host)
 	case hold != nil:
 		return unavailable("%v", hold)
 	case errors.As(err, &stalled):

@@ -152,6 +152,9 @@ func TestRegistryRetryAfterIsHonored(t *testing.T) {
 			for range 5 {
 				_, err := r.Resolve(t.Context(), host+"/web:1", "")
 				wantUnavailable(t, err, "gitopsctl registry login "+host)
+				if !errors.Is(err, runtime.ErrRateLimited) {
+					t.Errorf("got %v, want ErrRateLimited", err)
+				}
 			}
 			if got := requests.Load(); got != want {
 				t.Errorf("Retry-After %s: %d requests, want %d", header, got, want)

@@ -190,6 +190,8 @@ func stepsByStack(plan api.Preview) map[string][]reconcile.Step {
 	out := map[string][]reconcile.Step{}
 	for _, s := range plan.Steps {
 		s.Places, s.Fields, s.Warnings = nil, nil, nil
+		s.Images = nil
+		s.LastDown = 0
 		if !s.Changes() {
 			s.Reason = s.Reason.Restate("")
 		}
@@ -205,7 +207,7 @@ var revisionFlag = regexp.MustCompile(" --revision [0-9a-f]+`")
 
 // publicPlan limits a plan to the stacks that a pull request affects, so that a stack that is broken in the base does
 // not fail every check. It also omits what is the same in the base: data that is left behind, unset variables, unused
-// files, and the default restrictions of services that exist.
+// files, the default restrictions of services that exist, and for an image update all findings and notices.
 func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 	isOther := func(stack string) bool { return stack != "" && !slices.Contains(stacks, stack) }
 	isOtherProblem := func(p manifest.Problem) bool { return isOther(p.Stack) }
@@ -238,6 +240,14 @@ func publicPlan(base, plan api.Preview, stacks []string) api.Preview {
 	})
 	plan.MaskSecrets()
 	plan.Summary = api.Summarize(plan.Steps)
+	if report.IsImageUpdate(plan) {
+		isRepeated := func(p manifest.Problem) bool {
+			isNotice := p.Severity == manifest.Notice && p.Rule != manifest.RuleStoreUnread // that is an unknown
+			return isNotice && slices.Contains(base.Problems, p) || slices.Contains(base.Findings, p)
+		}
+		plan.Problems = slices.DeleteFunc(plan.Problems, isRepeated)
+		plan.Findings = slices.DeleteFunc(plan.Findings, isRepeated)
+	}
 	for i, step := range plan.Steps {
 		// These may repeat why an earlier revision failed.
 		isStanding := step.Action == reconcile.ActWait || step.Reason.Is(catalog.ClassStanding)

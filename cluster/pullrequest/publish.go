@@ -23,6 +23,8 @@ const (
 	// Escaped text cannot contain a section marker.
 	sectionStart = "<!-- gitopsd section "
 	sectionEnd   = " -->"
+	// footerSection sorts after the sections of every source.
+	footerSection = "~cluster"
 )
 
 var checkSigns = map[string]string{forge.Pending: "⏳", forge.Success: "✅", forge.Failure: "❌"}
@@ -88,7 +90,8 @@ func (r *reviewer) publishComment(ctx context.Context, p *pull, outcome string) 
 	if p.plan != "" { // a new leader cannot compute the plan of a merged pull request again
 		sections[r.source+"/plan"] = report.Truncate(p.plan, maxPlan/sharers)
 	}
-	if body := marker + "\nCluster " + report.Code(name) + formatSections(sections); body != own.Body {
+	sections[footerSection] = "<sub>Cluster " + report.Code(name) + "</sub>"
+	if body := marker + formatSections(sections); body != own.Body {
 		err = r.client.PutComment(ctx, p.Number, own.ID, body)
 		if own.ID != 0 && forge.HasStatus(err, http.StatusNotFound) { // deleted meanwhile
 			err = r.client.PutComment(ctx, p.Number, 0, body)

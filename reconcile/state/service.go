@@ -114,6 +114,8 @@ type Service struct {
 	FailedStable string `json:"failedStable,omitempty" since:"14"`
 	// Review is set from an update that skips its steps for new values, until their analysis has passed.
 	Review *Review `json:"review,omitempty" since:"14"`
+	// LastDownSeconds is how long the latest rollout of Target has left it without a ready task, or zero if unknown.
+	LastDownSeconds int `json:"lastDownSeconds,omitempty" since:"14"`
 }
 
 // ValuesFormat is the first log format with [Service.Review], [Service.FailedStable] and values that run canary steps.
@@ -168,7 +170,7 @@ func (s *Service) Equal(o *Service) bool {
 		slices.Equal(s.Withheld, o.Withheld) && s.AwaitsCaller == o.AwaitsCaller && s.Probation.equal(o.Probation) &&
 		s.WaivedCheck == o.WaivedCheck && slices.Equal(s.AcceptedPorts, o.AcceptedPorts) && s.MayMigrate == o.MayMigrate &&
 		s.SkipsSteps == o.SkipsSteps && s.FormerStable == o.FormerStable && s.Placed == o.Placed &&
-		s.FailedStable == o.FailedStable && equalPointees(s.Review, o.Review)
+		s.FailedStable == o.FailedStable && equalPointees(s.Review, o.Review) && s.LastDownSeconds == o.LastDownSeconds
 }
 
 // IsAsleep reports whether the service is scaled to zero until its next request. A new target wakes it, so that the

@@ -85,6 +85,7 @@ func (w writer) service(s *Service) writer {
 	w = w.textIfSet("formerStable", s.FormerStable)
 	w = w.numberIfSet("placed", s.Placed)
 	w = w.textIfSet("failedStable", s.FailedStable).valueIfSet("review", s.Review != nil, s.Review)
+	w = w.numberIfSet("lastDownSeconds", s.LastDownSeconds)
 	return append(w, '}')
 }
 

@@ -80,32 +80,40 @@ func markdownSections(w io.Writer, p api.Preview) {
 	} else if verdictStyle(p) == Warn {
 		sign = "⚠️"
 	}
-	fmt.Fprintf(w, "%s\n### %s Plan of %s\n\n", marker, sign, of)
+	fmt.Fprintln(w, marker)
+	// routine gets what is alike for every image update. It is folded if nothing else changes.
+	var folded strings.Builder
+	routine, isFolded := w, IsImageUpdate(p)
+	if isFolded {
+		routine = &folded
+	}
+	fmt.Fprintf(routine, "### %s Plan of %s\n\n", sign, of)
 	for _, risk := range risks(p) {
 		fmt.Fprintf(w, "⚠️ **%s**\n\n", md(risk.text))
 		if risk.next != "" {
 			fmt.Fprintf(w, "Next: %s\n\n", md(risk.next))
 		}
 	}
+	markdownImages(w, p.Steps)
 	fmt.Fprintf(w, "**%s** %s\n", verdictOf(p), counts(p))
 	if len(p.Steps) > 0 {
-		fmt.Fprint(w, "\n| | Action | What | Why |\n|---|---|---|---|\n")
+		fmt.Fprint(routine, "\n| | Action | What | Why |\n|---|---|---|---|\n")
 		for _, s := range p.Steps[:min(len(p.Steps), maxSteps)] {
 			m := marks[s.Action]
 			why := md(api.ShortCommits(s.Reason.Message))
 			for _, line := range placesOf(s) {
 				why += "<br>" + md(line)
 			}
-			if note := describePause(s); note != "" {
+			if note := describePause(s); note != "" && len(s.Images) == 0 {
 				why += "<br>" + md(note)
 			}
 			for _, warning := range otherWarnings(s) {
 				why += "<br>**Warning:** " + md(warning.Message)
 			}
-			fmt.Fprintf(w, "| %s | %s | %s | %s |\n", code(m.sign), md(string(s.Action)), code(where(s)), why)
+			fmt.Fprintf(routine, "| %s | %s | %s | %s |\n", code(m.sign), md(string(s.Action)), code(where(s)), why)
 		}
 		if n := len(p.Steps) - maxSteps; n > 0 {
-			fmt.Fprintf(w, "\nAnd %d more steps.\n", n)
+			fmt.Fprintf(routine, "\nAnd %d more steps.\n", n)
 		}
 	}
 	if len(p.Charts) > 0 {
@@ -123,9 +131,12 @@ func markdownSections(w io.Writer, p api.Preview) {
 		}
 	}
 	for _, note := range notesOf(p) {
-		fmt.Fprintf(w, "\n%s\n", md(note))
+		fmt.Fprintf(routine, "\n%s\n", md(note))
 	}
-	markdownFields(w, p) // after the findings, so that a long comment loses these first
+	markdownFields(routine, p) // after the findings, so that a long comment loses these first
+	if isFolded {
+		fmt.Fprintf(w, "\n<details><summary>Full plan</summary>\n\n%s\n</details>\n", &folded)
+	}
 	if len(p.Hardening) > 0 && len(p.Steps) <= maxSteps {
 		fmt.Fprintf(w, "\n<details><summary>%s applied by default</summary>\n\n"+
 			"| Service | Setting | Value | Override with |\n|---|---|---|---|\n",

@@ -21,7 +21,7 @@ const (
 const deletionPrefix = "Deletes volume "
 
 // headlinedWarnings are the warnings of steps that are risks as they stand.
-var headlinedWarnings = []string{"plan.loosened", "node.overcommitted"}
+var headlinedWarnings = []string{"plan.loosened", "node.overcommitted", api.ReasonImageChanged}
 
 // risk is something in a plan that needs a decision before it is merged.
 type risk struct{ text, next string }
@@ -159,10 +159,11 @@ func describePause(s reconcile.Step) string {
 	if i < 0 {
 		return ""
 	}
-	if next := s.Warnings[i].Next; next != "" {
-		return pauseNote + "; " + next
+	_, details, _ := strings.Cut(s.Warnings[i].Message, pauseNote)
+	if s.LastDown > 0 {
+		return fmt.Sprintf("%s, last time for %s%s", pauseNote, s.LastDown, details)
 	}
-	return pauseNote
+	return pauseNote + details
 }
 
 // isPause reports whether a warning of the step is about such a pause, and involves no other service.

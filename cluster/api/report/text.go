@@ -113,6 +113,9 @@ func (t Text) Plan(p api.Preview) {
 			fmt.Fprint(t.Out, ": "+Reason(s.Reason))
 		}
 		fmt.Fprintln(t.Out)
+		for _, image := range s.Images {
+			fmt.Fprintln(t.Out, "    "+imageText(image))
+		}
 		for _, line := range placesOf(s) {
 			fmt.Fprintln(t.Out, "    "+CleanLine(line))
 		}

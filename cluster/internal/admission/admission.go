@@ -74,11 +74,14 @@ type Reviewer struct {
 	localSince atomic.Int64
 	latest     sync.Map // by source, the *revision that this node has admitted last in its term
 	users      sync.Map // the default user of each image that was read in this term, as in [state.Stack.ImageUsers]
+	described  describedImages
 }
 
 // NewReviewer returns the reviewer of a node.
 func NewReviewer(s control.State, cfg Config) *Reviewer {
 	rv := &Reviewer{State: s, cfg: cfg}
+	rv.described.configs = map[string]worker.ImageConfig{}
+	rv.described.hubAsked = map[string]time.Time{}
 	rv.local.Store(cfg.Policy)
 	_, hasPolicySource := PolicySource(s.View())
 	if !hasPolicySource && !slices.ContainsFunc(cfg.Initial, func(s Source) bool { return s.Policy }) {

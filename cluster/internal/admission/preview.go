@@ -138,6 +138,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 	rv.addFileDiffs(v, plan.Steps, in.loaded, b)
 	addCopyWarnings(v, plan.Steps, input.Mounts)
 	rv.addImageWarnings(ctx, v, in, plan.Steps)
+	rv.addImageChanges(ctx, v, b, plan.Steps)
 	out := api.PreviewOf(v, b, plan.Steps)
 	out.Unchecked = reconcile.UncheckedServices(input, plan)
 	if rv.cfg.UndoNotes != nil {

@@ -16,4 +16,6 @@ var (
 	ErrSurvivedKill = errors.New("a process survived SIGKILL")
 	// ErrUnavailable means that the runtime or a registry does not respond. A retry may succeed.
 	ErrUnavailable = errors.New("not responding")
+	// ErrRateLimited accompanies the ErrUnavailable of a registry that has responded with status 429.
+	ErrRateLimited = errors.New("rate limited")
 )

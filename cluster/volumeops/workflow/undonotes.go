@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -112,7 +113,7 @@ func (f *undoForecast) describe(b *bump) string {
 		return fmt.Sprintf("If %s fails, the data of %s is not restored.", b.key(), state.ListSome(databases))
 	}
 	if old := downgradeTo(f.v, b.stack, b.spec); old != nil {
-		note := b.key() + " returns to an older image, on data that a newer one has used."
+		note := b.key() + api.NoteOlderImage + ", on data that a newer one has used."
 		if command := rollbackCommandFor(f.v, old); command != "" {
 			note += " To roll the data back too, first run `" + command + "`."
 		}

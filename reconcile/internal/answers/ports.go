@@ -45,6 +45,8 @@ type PortResult struct {
 	DownSince time.Time
 	Baseline  *state.Baseline
 	Wake      time.Time // when to check again, or zero
+
+	DownSeconds int // how long the service was down, if it has just become ready
 }
 
 // CheckPorts finds out whether clients can reach a service, other than during a normal start.
@@ -68,6 +70,11 @@ func CheckPorts(s Service) PortResult {
 		}
 	case svc.Stable != "" && svc.Replicas(s.Target) > 0:
 		s.checkUpdate(&out, &c)
+	}
+	isReady := func(t rollout.Task) bool { return t.Desired == state.DesiredRun && t.Report.Ready() }
+	hasReadyTask := func(slot rollout.Slot) bool { return slices.ContainsFunc(slot.Tasks, isReady) }
+	if !s.DownSince.IsZero() && out.DownSince.IsZero() && slices.ContainsFunc(s.Slots, hasReadyTask) {
+		out.DownSeconds = max(1, int(s.Now.Sub(s.DownSince).Seconds()))
 	}
 	out.Wake = c.wake
 	return out

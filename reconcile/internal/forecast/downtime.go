@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -61,6 +62,24 @@ func adviseInPlace(v *state.View, step plan.Step, next *manifest.Service) string
 		}
 	}
 	return ""
+}
+
+// describeClients lists the services of a step's source that lose their database while the step restarts it.
+func describeClients(v *state.View, step plan.Step) string {
+	database := state.ServiceKey(step.Stack, step.Service)
+	if !migration.IsDatabase(v, database, v.ServiceSpec(lookup.Service(v, database).Target)) {
+		return ""
+	}
+	var clients []string
+	foreign := migration.ForeignClients(v, database)
+	for key, e := range v.Services.All() {
+		stack, spec := lookup.StackName(key), v.ServiceSpec(e.Value.Target)
+		isOwnClient := stack == step.Stack && slices.Contains(migration.DatabasesOf(v, stack, spec), database)
+		if (isOwnClient || slices.Contains(foreign, key)) && !spec.Job() && lookup.Stack(v, stack).Source == step.Source {
+			clients = append(clients, key)
+		}
+	}
+	return describeList("; it is the database of ", clients, "more client")
 }
 
 // side is a changed service with the task that serves in its place, which is nil if there is none.

@@ -101,6 +101,11 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 			s.Action, s.Reason = plan.ActReplace, plan.Reasonf(plan.ReasonDisplaced,
 				"moves and restarts %s; any others are updated in place", state.Count(moved, "task"))
 		}
+		if s.Reason == plan.InPlaceReason && leavesNodes(before, after, key) {
+			s.Reason.Message = "its tasks must move, and restart once another node fits"
+		} else if s.Reason == plan.InPlaceReason && slices.ContainsFunc(s.Fields, enablesRebalancing) {
+			s.Reason.Message = "in place; tasks may then move and restart, to spread more evenly"
+		}
 	}
 	d.warnOfOvercommit(steps, before, after)
 	var withoutChange []plan.Step
@@ -121,6 +126,10 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 		}
 	}
 	return steps
+}
+
+func enablesRebalancing(f manifest.Change) bool {
+	return f.Path == "placement.rebalance" && f.New == "true"
 }
 
 // awaitsData reports whether an update of a stack waits for data to be moved or provided.

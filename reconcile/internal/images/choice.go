@@ -29,7 +29,7 @@ func Choose(v *state.View, stack *manifest.Stack) (choices []Choice) {
 		for k := range spec.Containers {
 			c := &spec.Containers[k]
 			choice := Choice{Container: c, Current: CurrentDigest(v, stack.Name, spec.Name, c)}
-			if choice.Digest = ownDigest(v, stack.Name, spec, hash, c); choice.Digest == "" {
+			if choice.Digest = OwnDigest(v, stack.Name, spec, hash, c); choice.Digest == "" {
 				choice.PinKey = PinKey(stack.Name, hash, c.Name)
 			}
 			choices = append(choices, choice)
@@ -56,8 +56,8 @@ func Choose(v *state.View, stack *manifest.Stack) (choices []Choice) {
 	return needed
 }
 
-// ownDigest returns the digest that a container has once its spec is the target, or "" if its tag would be resolved.
-func ownDigest(v *state.View, stack string, spec *manifest.Service, hash string, c *manifest.Container) string {
+// OwnDigest returns the digest that a container has once its spec is the target, or "" if its tag would be resolved.
+func OwnDigest(v *state.View, stack string, spec *manifest.Service, hash string, c *manifest.Container) string {
 	s := lookup.Stack(v, stack)
 	svc := lookup.Service(v, state.ServiceKey(stack, spec.Name))
 	old := v.ServiceSpec(svc.Target)

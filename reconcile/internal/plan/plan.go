@@ -76,6 +76,15 @@ type Step struct {
 	Places []Placement `json:"places,omitempty"`
 	// Warnings lists the risks of this step. Only dry runs have them.
 	Warnings []state.Reason `json:"warnings,omitempty"`
+
+	Images   []ImageChange     `json:"images,omitempty"`  // that it replaces; dry runs only
+	LastDown manifest.Duration `json:"lastDown,omitzero"` // of the service's last update, until a health check passed
+}
+
+// ImageChange compares the next image of a container with the one that it runs. Its fields quote the images.
+type ImageChange struct {
+	Text   string `json:"text"`             // names the tags, versions and digest, each between backticks
+	Source string `json:"source,omitempty"` // host and path of the repository that the next image names as its source
 }
 
 // Placement is a task of a service with its node.

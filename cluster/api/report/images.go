@@ -1,0 +1,62 @@
+package report
+
+import (
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// publicRepository matches the only sources of images that become links. Only GitLab has nested groups.
+var publicRepository = regexp.MustCompile(
+	`^(?:(github\.com|codeberg\.org)[:/](\w[\w.-]*/\w[\w.-]*)(?:/.*)?|gitlab\.com[:/]((?:\w[\w.-]*/)+\w[\w.-]*)(?:/-/.*)?)$`)
+
+// describeSource formats the releases of an image's source with a template, or quotes a source that may not be linked.
+func describeSource(source, link string, quote func(string) string) string {
+	switch match := publicRepository.FindStringSubmatch(source); {
+	case source == "":
+		return ""
+	case match == nil:
+		return " (source " + quote(source) + ")"
+	case match[1] != "":
+		return fmt.Sprintf(link, "https://"+match[1]+"/"+match[2]+"/releases")
+	default:
+		return fmt.Sprintf(link, "https://gitlab.com/"+match[3]+"/-/releases")
+	}
+}
+
+func imageText(image reconcile.ImageChange) string {
+	return CleanLine(strings.ReplaceAll(image.Text, "`", "")) + describeSource(image.Source, " (%s)", CleanLine)
+}
+
+// markdownImages writes a paragraph for each step with new images.
+func markdownImages(w io.Writer, steps []reconcile.Step) {
+	for _, s := range steps {
+		var lines []string
+		for _, image := range s.Images {
+			lines = append(lines, md(image.Text)+describeSource(image.Source, " ([releases](%s))", code))
+		}
+		if len(lines) > 0 {
+			text := strings.Join(append(lines, md(describePause(s))), "<br>")
+			fmt.Fprintf(w, "**Update %s:** %s\n\n", md(subject(s)), strings.TrimSuffix(text, "<br>"))
+		}
+	}
+}
+
+// IsImageUpdate reports whether a plan changes nothing but images, and has nothing to add to them and its risks.
+func IsImageUpdate(p api.Preview) bool {
+	isOtherField := func(f manifest.Change) bool { return !strings.HasSuffix(f.Path, "].image") }
+	isUnusual := func(s reconcile.Step) bool {
+		isUpdate := s.Action == reconcile.ActReplace || s.Action == reconcile.ActUpdate || s.Action == reconcile.ActWait
+		return !isUpdate || s.Reason.Is(state.ClassHold) || slices.ContainsFunc(s.Fields, isOtherField) || len(otherWarnings(s)) > 0
+	}
+	hasImages := slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return len(s.Images) > 0 })
+	isDowngrade := strings.Contains(strings.Join(p.Checkpoints, "\n"), api.NoteOlderImage)
+	return hasImages && !slices.ContainsFunc(p.Steps, isUnusual) && !isDowngrade && !p.Denied()
+}
