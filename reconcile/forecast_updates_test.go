@@ -15,7 +15,7 @@ func TestRestartOfADatabaseNamesItsClients(t *testing.T) {
 	w := newPlanWorld(t)
 	w.deployRevision("apps", "shop\n db postgres:17.1"+rest)
 	w.deployRevision("apps#1", "other\n app app:1 external-net=back env.DB_HOST=db")
-	if got := w.forecast("shop\n db postgres:17.2" + rest); !strings.Contains(got, "; it is the database of shop/web, wiki/app ") {
+	if got := w.forecast("shop\n db postgres:17.2" + rest); !strings.Contains(got, "; it is the database of shop/web, wiki/app]") {
 		t.Errorf("got %s", got)
 	}
 }

@@ -103,7 +103,7 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 		}
 		if s.Reason == plan.InPlaceReason && leavesNodes(before, after, key) {
 			s.Reason.Message = "its tasks must move, and restart once another node fits"
-		} else if s.Reason == plan.InPlaceReason && slices.ContainsFunc(s.Fields, enablesRebalancing) {
+		} else if s.Reason == plan.InPlaceReason && enablesRebalancing(before, after, s) {
 			s.Reason.Message = "in place; tasks may then move and restart, to spread more evenly"
 		}
 	}
@@ -128,8 +128,9 @@ func addPlacements(steps []plan.Step, before, after *state.View, now plan.Now, s
 	return steps
 }
 
-func enablesRebalancing(f manifest.Change) bool {
-	return f.Path == "placement.rebalance" && f.New == "true"
+func enablesRebalancing(before, after *state.View, s *plan.Step) bool {
+	old := before.ServiceSpec(lookup.Service(before, state.ServiceKey(s.Stack, s.Service)).Target)
+	return !old.Placement.Rebalance && after.ServiceSpec(lookup.Applied(after, s.Stack).Services[s.Service]).Placement.Rebalance
 }
 
 // awaitsData reports whether an update of a stack waits for data to be moved or provided.
