@@ -161,8 +161,8 @@ func (n *Node) AuthorizeNode(node, pattern string) error {
 	return membership.AuthorizeRoute(n.View(), node, pattern)
 }
 
-// TryVariables counts the errors that the newest revision of a source has with a set of variables in place of the stored
+// TryVariables returns the problems that the newest revision of a source has with a set of variables in place of the stored
 // one. It works on the leader.
-func (n *Node) TryVariables(ctx context.Context, set manifest.VariableSet) (int, error) {
+func (n *Node) TryVariables(ctx context.Context, set manifest.VariableSet) ([]manifest.Problem, error) {
 	return n.reviewer.TryVariables(ctx, set)
 }

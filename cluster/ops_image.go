@@ -80,9 +80,14 @@ func (n *Node) refreshImages(ctx context.Context, op api.Operation) (api.Result,
 	if err != nil {
 		return api.Result{}, err
 	}
+	req := reconcile.RefreshRequest{Stack: op.Stack, Images: refs, IsCanary: op.Canary}
+	bases := reconcile.BaseImageRefs(v, op.Stack, op.Service)
+	if req.Bases, err = n.reviewer.ResolveImages(ctx, admission.AppliedSpec(v, st.Value), bases); err != nil {
+		return api.Result{}, err
+	}
 	return n.operateInLoop(ctx, op, func(l *leader, ctx context.Context, op api.Operation) (api.Result, error) {
 		v := l.View()
-		r, err := reconcile.PlanRefresh(v, reconcile.RefreshRequest{Stack: op.Stack, Images: refs, IsCanary: op.Canary}, l.Now().Log)
+		r, err := reconcile.PlanRefresh(v, req, l.Now().Log)
 		if err != nil {
 			return api.Result{}, api.Conflictf("%v", err)
 		}

@@ -77,7 +77,7 @@ func (w *world) describeImage(r *state.Report, t state.Task) {
 	v := w.view()
 	spec := &v.Specs.Ref(t.Spec).Value.Service
 	last, _ := v.Reports.Get(t.ID)
-	r.Images[t.Service] = cmp.Or(last.Value.Images[t.Service], t.Images[t.Service], w.resolve(spec.Main().Image))
+	r.Images[t.Service] = cmp.Or(last.Value.Images[t.Service], t.Images[t.Service], w.builtDigest(t), w.resolve(spec.Main().Image))
 	if v.Format >= 5 {
 		r.Volumes = scenario.ImageVolumes(spec)
 	}

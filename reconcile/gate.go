@@ -107,14 +107,15 @@ func (s *stackRun) waitReason(rel *state.Release) *state.Reason {
 func (s *stackRun) buildReason() *state.Reason {
 	var waiting []string
 	for _, c := range builds.BuiltContainers(s.v, builds.SpecsOfRelease(s.v, s.next.Wanted.Release)...) {
-		e, _ := Builds.Get(s.v, builds.Name(s.name, c))
-		switch b := &e.Value; {
-		case b.Phase == BuildFailed:
+		switch b := builds.Of(s.v, s.name, c); {
+		case b.Phase == BuildFailed || b.Error != "":
 			return new(plan.Reasonf(ReasonBuildFailed, "the build of %s failed: %s", c.Name, b.Error).
-				Advise("see `gitopsctl build logs %s/%s`", s.name, b.Container))
+				Advise("see `gitopsctl build logs %s/%s`; push a fix, or run `gitopsctl retry %[1]s`", s.name, b.Container))
 		case b.Phase == BuildPending && len(b.Builders(s.v)) == 0:
 			return new(plan.Reasonf(ReasonNoBuilder, "%s must be built, but no server has BuildKit", c.Name).
 				Advise("install buildkitd and buildctl in the PATH of gitopsd on a server"))
+		case b.Awaits != "":
+			waiting = append(waiting, c.Name+" (waiting for its "+b.Awaits+")")
 		case b.Phase != BuildSucceeded:
 			waiting = append(waiting, c.Name)
 		}
@@ -128,9 +129,8 @@ func (s *stackRun) buildReason() *state.Reason {
 // recordBuildPlatforms restricts the wanted services to the platforms that they were built for.
 func (s *stackRun) recordBuildPlatforms() {
 	for hash, c := range builds.BuiltContainers(s.v, builds.SpecsOfRelease(s.v, s.next.Wanted.Release)...) {
-		build, _ := Builds.Get(s.v, builds.Name(s.name, c))
 		spec, _ := s.v.Specs.Get(hash)
-		if only := []string{build.Value.Platform}; c.Platform == "" && !slices.Equal(spec.Value.Platforms, only) {
+		if only := []string{builds.Of(s.v, s.name, c).Platform}; c.Platform == "" && !slices.Equal(spec.Value.Platforms, only) {
 			spec.Value.Platforms = only
 			s.plan.Items = append(s.plan.Items, state.Item{state.Set(hash, spec.Value)})
 		}

@@ -884,7 +884,7 @@ func (w *world) nodes() bool {
 			r.Phase, r.Attempt, r.Images, r.Retry, r.Reason = state.PhasePulling, 0, nil, true, state.Reason{ID: "image.registry", Message: "its registry does not answer"}
 		case strings.HasPrefix(image, "fail"):
 			r.Phase, r.ExitCode, r.Failures, r.Reason = state.PhaseFailed, 1, 1, state.Reason{ID: "task.exited", Message: "exited with code 1"}
-		case strings.HasPrefix(image, "crash"), e.Value.Key() == w.crashes,
+		case strings.HasPrefix(image, "crash"), e.Value.Key() == w.crashes, strings.HasSuffix(w.builtDigest(e.Value), "-crashes"),
 			e.Value.Images[e.Value.Service] == "sha256:crashes-"+e.Value.Service, w.hasBadCredentials(&e.Value), w.hasBadSecret(&e.Value):
 			r.Phase, r.Failures, r.Retry, r.Reason = state.PhaseWaiting, 1, true, state.Reason{ID: "task.exited", Message: "exited with code 1"}
 			r.Failures = w.countCrashes(&e.Value)

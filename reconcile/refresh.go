@@ -20,6 +20,11 @@ func JobsBefore(v *state.View, stack string, refs []ImageRef, now time.Time) map
 	return images.JobsBefore(v, stack, refs, now)
 }
 
+// BaseImageRefs lists the tags that the images of a service, or of the whole stack if service is empty, were built on.
+func BaseImageRefs(v *state.View, stack, service string) []ImageRef {
+	return images.BaseRefs(v, stack, service)
+}
+
 // advanceRefreshes starts those jobs, or the services that have waited for them. It reports whether it did, which leaves
 // the services to the next plan.
 func (s *stackRun) advanceRefreshes() bool {

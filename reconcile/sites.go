@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
 	"github.com/gitopsd/gitopsd/reconcile/internal/probation"
@@ -248,7 +249,8 @@ func (s *stackRun) databasesOfWorkingImage(svc *state.Service, old, spec *manife
 	failsItself := func(site state.Site) bool {
 		return site.Service == spec.Name && site.Proxy == "" && site.Grade == state.SiteFailing
 	}
-	if old.Main().Reference() == spec.Main().Reference() || deployment.HasFailed(svc) || slices.ContainsFunc(sites.Of(s.v, s.name), failsItself) {
+	isSameImage := images.IsSameImage(s.v, s.name, old.Main(), spec.Main())
+	if isSameImage || deployment.HasFailed(svc) || slices.ContainsFunc(sites.Of(s.v, s.name), failsItself) {
 		return ""
 	}
 	return strings.Join(migration.MigratableDatabases(s.v, s.name, spec), ", ")

@@ -45,6 +45,8 @@ type NodeImages struct {
 	Size int64 `json:"size"`
 	// Files is the space that pruning with History also frees, in copies of the files that earlier revisions mounted.
 	Files int64 `json:"files,omitempty"`
+	// BuildCaches is the size of the node's build caches. Pruning reports those that it clears.
+	BuildCaches int64 `json:"buildCaches,omitempty"`
 }
 
 // ImageInfo is an image on a node.
@@ -67,7 +69,7 @@ type NodeDisk struct {
 
 // DiskUse is the space that one kind of data takes, in bytes.
 type DiskUse struct {
-	Kind string `json:"kind"` // images, containers, volumes, logs, state, or host for a whole disk with host paths
+	Kind string `json:"kind"` // images, containers, volumes, logs, builds, state, or host for a disk with host paths
 	Path string `json:"path"`
 	Used int64  `json:"used"`
 	// Partial means that not everything could be measured, so Used is a lower bound.

@@ -35,7 +35,7 @@ func (b *builder) list(_ context.Context, reader api.Reader, q api.StackQuery) (
 				ID: path.Base(name), Stack: stack, Service: build.Container, Revision: build.Revision,
 				Platform: build.Platform, Phase: build.Phase, Since: e.At,
 				NodeName: cmp.Or(node.Value.Name, build.Node),
-				Digest:   build.Digest, Error: build.Error,
+				Digest:   build.Digest, Error: cmp.Or(build.Error, build.Awaits),
 			})
 		}
 	}

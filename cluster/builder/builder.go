@@ -12,6 +12,7 @@
 package builder
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +33,7 @@ import (
 )
 
 const (
-	// installCheckInterval is how often a server without BuildKit looks for it while a build waits.
+	// installCheckInterval is how often a server checks a build that waits for BuildKit or for its next attempt.
 	installCheckInterval = 2 * time.Second
 	// maxStarts keeps a build that crashes its server from doing so forever.
 	maxStarts = 3
@@ -55,12 +56,13 @@ type Config struct {
 
 type builder struct {
 	feature.Host
-	cfg Config
+	cfg  Config
+	seen map[uint64]time.Time // when the run loop first saw each version of a waiting record
 }
 
 // New returns the feature that builds images.
 func New(host feature.Host, cfg Config) feature.Feature {
-	b := &builder{host, cfg}
+	b := &builder{host, cfg, map[uint64]time.Time{}}
 	return feature.Feature{
 		Controllers: []control.Controller{control.OnLeader("build-queue", runQueue), control.OnNode("build", b.run)},
 		Operations:  []feature.Operation{feature.On(api.RetryBuilds, retry)},
@@ -117,21 +119,25 @@ func (b *builder) run(ctx context.Context, _ control.State) error {
 	}
 }
 
-// work claims or declines one build, the oldest first. It reports whether any build waits for
-// BuildKit to be installed here.
+// work claims or declines one build, the oldest first, and a repeated one last. It reports whether any build waits
+// for its next attempt, or for BuildKit to be installed here.
 func (b *builder) work(ctx context.Context, view *state.View) (waiting bool, err error) {
 	var next state.Entry[reconcile.Build]
 	var name string
+	seen := b.seen
+	b.seen = map[uint64]time.Time{}
 	for candidate, e := range reconcile.Builds.All(view) {
 		build := &e.Value
 		declined := slices.Contains(build.Declined, b.ID)
 		wasInterrupted := build.Phase == reconcile.BuildRunning && build.Node == b.ID
 		isOffered := build.Phase == reconcile.BuildPending && (declined || slices.Contains(build.Builders(view), b.ID))
+		b.seen[e.Version] = cmp.Or(seen[e.Version], time.Now())
+		attempts := cmp.Compare(build.Failures+build.Waits, next.Value.Failures+next.Value.Waits)
 		switch _, c := build.Input(view); {
 		case c == nil || (!wasInterrupted && !isOffered):
-		case declined && !isInstalled():
+		case declined && !isInstalled(), isOffered && isPausing(build, b.seen[e.Version]):
 			waiting = true
-		case name == "" || e.Version < next.Version:
+		case name == "" || cmp.Or(attempts, cmp.Compare(e.Version, next.Version)) < 0:
 			name, next = candidate, e
 		}
 	}
@@ -209,10 +215,12 @@ func (b *builder) buildAndRecord(ctx context.Context, view *state.View, name str
 	}
 	e.Value.Starts = 0
 	if failure != nil {
-		e.Value.Phase, e.Value.Error = reconcile.BuildFailed, summarize(j.mask(failure.Error()))
-		b.Logger.Warn("build failed", "stack", build.Stack, "service", build.Container, "err", e.Value.Error)
+		message := summarize(j.mask(failure.Error()))
+		recordFailure(&e.Value, failure, message)
+		b.Logger.Warn("build failed", "stack", build.Stack, "service", build.Container, "err", message)
 	} else {
-		e.Value.Phase, e.Value.Digest = reconcile.BuildSucceeded, digest
+		e.Value.Phase, e.Value.Digest, e.Value.Bases = reconcile.BuildSucceeded, digest, j.record.Bases
+		e.Value.ForgetFailures()
 	}
 	return b.put(ctx, name, e.Version, e.Value)
 }

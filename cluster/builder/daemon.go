@@ -95,7 +95,7 @@ func (j *job) socket() string { return filepath.Join(j.cfg.socketDir(), "buildki
 
 // withDaemon calls use while buildkitd runs. No process of the build is left when it returns.
 func (j *job) withDaemon(
-	ctx context.Context, b *manifest.Build, images *mirror, use func(context.Context) error,
+	ctx context.Context, b *manifest.Build, images *mirror, use func(context.Context, sandbox) error,
 ) error {
 	var box sandbox
 	if b.Network != "host" {
@@ -120,7 +120,7 @@ func (j *job) withDaemon(
 		return err == nil && conn.Close() == nil
 	})
 	if err == nil {
-		err = use(useCtx)
+		err = use(useCtx, box)
 		pruneCtx, cancel := context.WithTimeout(useCtx, pruneTimeout)
 		defer cancel()
 		_ = j.client(pruneCtx, "prune", "--keep-storage="+cacheLimitMB).Run() // the next build tries again
@@ -203,6 +203,9 @@ func (j *job) buildctl(ctx context.Context, dir string, args ...string) error {
 	message := strings.TrimPrefix(cmp.Or(j.log.failure, err.Error()), "failed to solve: ")
 	if strings.Contains(message, "denied by policy") {
 		message += " (a build may read only the images that its own FROM and --from name)"
+	}
+	if strings.Contains(message, `"/.git`) {
+		message += " (a build context has no .git; pass ${GITOPS_COMMIT} under build.args)"
 	}
 	return errors.New(message)
 }

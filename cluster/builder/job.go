@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/netip"
 	"os"
 	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/blob"
@@ -37,6 +39,7 @@ type job struct {
 	container *manifest.Container
 	log       *buildLog
 	hidden    manifest.Redactor
+	basesLock sync.Mutex        // guards record.Bases
 	results   map[string]layout // by manifest.Build.Service
 }
 
@@ -70,7 +73,7 @@ func (j *job) build(ctx context.Context) (digest string, err error) {
 		return "", errors.Join(full, os.RemoveAll(j.cacheDir()))
 	}
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		err = fmt.Errorf("timed out after %s (raise `x-gitops: buildTimeout` if it needs longer)", limit)
+		err = fmt.Errorf("%w after %s (raise `x-gitops: buildTimeout` if it needs longer)", errTimeout, limit)
 	}
 	return digest, err
 }
@@ -78,7 +81,7 @@ func (j *job) build(ctx context.Context) (digest string, err error) {
 func (j *job) cacheDir() string { return filepath.Join(j.stackDir(j.record.Stack), "cache") }
 
 func (j *job) runSteps(ctx context.Context) (string, error) {
-	j.results = map[string]layout{}
+	j.results, j.record.Bases = map[string]layout{}, map[string]string{}
 	for i := range j.container.Builds {
 		step, dir := &j.container.Builds[i], filepath.Join(j.cfg.workDir(), strconv.Itoa(i))
 		if err := j.runStep(ctx, step, dir); err != nil {
@@ -111,7 +114,13 @@ func (j *job) runStep(ctx context.Context, step *manifest.Build, dir string) err
 		return fmt.Errorf("prepare the build context: %w", err)
 	}
 	images := newMirror(step.BaseImages, j.cfg.Images, func(ref string) (string, error) {
-		return j.fetchBaseImage(ctx, ref, step.Pull)
+		digest, err := j.fetchBaseImage(ctx, ref, step.Pull)
+		if err == nil {
+			j.basesLock.Lock()
+			defer j.basesLock.Unlock()
+			j.record.Bases[ref] = digest
+		}
+		return digest, err
 	})
 	if err := os.WriteFile(filepath.Join(dir, "policy.json"), images.sourcePolicy(), 0o600); err != nil {
 		return err
@@ -119,8 +128,10 @@ func (j *job) runStep(ctx context.Context, step *manifest.Build, dir string) err
 	args := slices.Concat([]string{
 		"build", "--frontend=dockerfile.v0", "--progress=plain", "--opt=platform=" + j.record.Platform,
 		"--source-policy-file=policy.json", "--output=type=oci,tar=false,dest=image",
-	}, inputs, secrets, optionFlags(step))
-	return j.withDaemon(ctx, step, images, func(ctx context.Context) error { return j.buildctl(ctx, dir, args...) })
+	}, inputs, secrets)
+	return j.withDaemon(ctx, step, images, func(ctx context.Context, box sandbox) error {
+		return j.buildctl(ctx, dir, append(args, optionFlags(step, box)...)...)
+	})
 }
 
 // fetchBaseImage also fetches the image for this server's platform, on which cross-compilers run.
@@ -138,7 +149,9 @@ func (j *job) fetchBaseImage(ctx context.Context, ref string, mustPull bool) (st
 	return img.Digest, err
 }
 
-func optionFlags(b *manifest.Build) (flags []string) {
+func optionFlags(b *manifest.Build, box sandbox) (flags []string) {
+	gateway := cmp.Or(box.resolver, netip.AddrFrom4([4]byte{127, 0, 0, 1})) // the node is its sandboxes' resolver
+	hosts := strings.ReplaceAll(strings.Join(b.ExtraHosts, ","), "=host-gateway", "="+gateway.String())
 	for _, name := range state.Keys(b.Args) {
 		flags = append(flags, "--opt=build-arg:"+name+"="+b.Args[name])
 	}
@@ -156,7 +169,7 @@ func optionFlags(b *manifest.Build) (flags []string) {
 		{b.Target != "", "--opt=target=" + b.Target},
 		{b.NoCache, "--no-cache"},
 		{len(b.NoCacheStages) > 0, "--opt=no-cache=" + strings.Join(b.NoCacheStages, ",")},
-		{len(b.ExtraHosts) > 0, "--opt=add-hosts=" + strings.Join(b.ExtraHosts, ",")},
+		{hosts != "", "--opt=add-hosts=" + hosts},
 		{len(ulimits) > 0, "--opt=ulimit=" + strings.Join(ulimits, ",")},
 		{b.ShmSize > 0, fmt.Sprintf("--opt=shm-size=%d", int64(b.ShmSize))},
 		{b.Network != "", "--opt=force-network-mode=" + b.Network},

@@ -87,7 +87,7 @@ func (m *mirror) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if fetch := m.fetch[repository+" "+digest]; fetch != nil {
 		var err error
 		if digest, err = fetch(); err != nil {
-			m.abort(fmt.Errorf("base image: %w", err))
+			m.abort(fmt.Errorf("%w: %w", errBaseImage, err))
 			<-r.Context().Done() // after a response, BuildKit would contact the registry itself
 			return
 		}

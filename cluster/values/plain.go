@@ -1,21 +1,24 @@
 package values
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file keeps a plain variable plain if sealing it would fail a stack.
+// This file keeps a plain variable plain if sealing it would fail a stack, and warns about env files that a
+// build or mount lacks.
 
 // trialTimeout limits the renderings for one request.
 const trialTimeout = 20 * time.Second
 
 // variableTester is an optional interface of the host's planner.
 type variableTester interface {
-	TryVariables(context.Context, manifest.VariableSet) (errors int, err error)
+	TryVariables(context.Context, manifest.VariableSet) ([]manifest.Problem, error)
 }
 
 // keepNeededPlain decides about each plain variable that an edit would seal, and returns what to tell the user. Only
@@ -61,17 +64,36 @@ func (e *edit) setPlain(name string, isPlain bool) {
 }
 
 func (s store) countErrors(ctx context.Context, e *edit) (int, error) {
+	problems, err := s.tryEdit(ctx, e)
+	return len(slices.DeleteFunc(problems, func(p manifest.Problem) bool { return p.Severity != manifest.Error })), err
+}
+
+// noteAbsentFiles returns the warnings about builds and mounts that do not get the variables of an edit.
+func (s store) noteAbsentFiles(ctx context.Context, e *edit) (note string) {
+	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
+	defer cancel()
+	problems, _ := s.tryEdit(ctx, e) // the next sync warns too
+	for _, p := range problems {
+		if p.Rule == manifest.RuleEnvAbsent && cmp.Or(e.scope.Stack, p.Stack) == p.Stack {
+			note += "; " + p.String()
+		}
+	}
+	return note
+}
+
+// tryEdit returns the problems that the source would have after an edit.
+func (s store) tryEdit(ctx context.Context, e *edit) ([]manifest.Problem, error) {
 	tester, ok := s.Planner.(variableTester)
 	if !ok {
-		return 0, nil
+		return nil, nil
 	}
 	set := manifest.VariableSet{VariableScope: e.scope}
 	for _, name := range state.Keys(e.variables) {
 		set.Variables = append(set.Variables, e.variables[name])
 	}
-	count, err := tester.TryVariables(ctx, set)
+	problems, err := tester.TryVariables(ctx, set)
 	if err != nil {
-		s.Logger.Warn("failed to find out which variables must stay plain", "source", e.scope.Source, "err", err)
+		s.Logger.Warn("failed to render a source with new variables", "source", e.scope.Source, "err", err)
 	}
-	return count, err
+	return slices.Clone(problems), err
 }

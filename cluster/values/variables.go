@@ -128,7 +128,7 @@ func (s store) set(ctx context.Context, r feature.Request, set manifest.Variable
 	for _, v := range set.Variables {
 		e.variables[v.Name], names = v.Normalized(), append(names, v.Name)
 	}
-	note := s.keepNeededPlain(ctx, e)
+	note := s.keepNeededPlain(ctx, e) + s.noteAbsentFiles(ctx, e)
 	return s.save(ctx, r, e, "set "+e.describe(names)+note)
 }
 

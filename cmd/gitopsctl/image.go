@@ -85,8 +85,8 @@ func (c *cli) imagePruneCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prune",
 		Short: "Remove the images that no service uses",
-		Long: `Remove the images that neither a current nor an earlier revision uses. Images in use always stay.
-The command needs no leader, so it works on a full disk.` + nodeExitCodes,
+		Long: `Remove the images that neither a current nor an earlier revision uses, and the build caches.
+Images in use always stay. The command needs no leader, so it works on a full disk.` + nodeExitCodes,
 		Example: "  gitopsctl image prune --history --dry-run",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -119,12 +119,13 @@ func (c *cli) pruneImages(ctx context.Context, req api.PruneRequest) error {
 		return err
 	}
 	var count int
-	var size, files int64
+	var size, files, caches int64
 	var errs []error
 	for _, n := range nodes {
 		count += len(n.Images)
 		size += n.Size
 		files += n.Files
+		caches += n.BuildCaches
 		errs = append(errs, nodeError(n.Node, n.Error))
 	}
 	err = errors.Join(errs...)
@@ -142,6 +143,9 @@ func (c *cli) pruneImages(ctx context.Context, req api.PruneRequest) error {
 	if files > 0 {
 		freed += ", and " + output.Size(files) + " of files that earlier revisions mounted"
 	}
+	if caches > 0 {
+		freed += ", and " + output.Size(caches) + " of build caches"
+	}
 	if !c.structured() {
 		fmt.Fprintf(c.out, "%s %s%s\n", verb, report.Plural(count, "image"), freed)
 	}
@@ -153,9 +157,9 @@ func (c *cli) diskCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "disk",
 		Short: "Show what takes disk space on each node",
-		Long: `Show the space that images, containers, volumes, logs and the cluster's state take on each node.
-RECLAIMABLE is what image prune --history frees. A size with ">" could not be measured completely
-in 15 seconds. Host paths and a source's own dataRoot are not counted.` + nodeExitCodes,
+		Long: `Show the space that images, containers, volumes, logs, build caches and the cluster's state take on
+each node. RECLAIMABLE is what image prune --history frees. A size with ">" could not be measured
+completely in 15 seconds. Host paths and a source's own dataRoot are not counted.` + nodeExitCodes,
 		Example: "  gitopsctl disk",
 		Args:    cobra.NoArgs,
 		RunE: c.reading(func(ctx context.Context, _ []string) error {

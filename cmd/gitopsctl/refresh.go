@@ -12,7 +12,8 @@ func (c *cli) refreshCmd() *cobra.Command {
 		"Resolve image tags again and roll out new digests",
 		`Resolve the image tags of a stack or service again, and roll out the services whose tag now points
 to another digest. Otherwise a service keeps its digest until image: changes in Git or its
-pull_policy requests a pull. With pull_policy: never, no registry is contacted.
+pull_policy requests a pull. With pull_policy: never, no registry is contacted. An image that the
+cluster has built is built again if the tag of a base image has moved.
 
 The new digests are a deployment of their own, which is rolled back if it fails, and which rollback
 can undo. A digest that was rolled back is left out until you run retry or unpin. The jobs that a

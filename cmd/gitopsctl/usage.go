@@ -38,7 +38,16 @@ Exit codes: 0 success, 2 error.`,
 					return fmt.Errorf("source %s has no stacks; `gitopsctl usage` lists those that do", source)
 				}
 			}
-			return c.printUsage(report)
+			if err := c.printUsage(report); err != nil || c.structured() || source != "" {
+				return err
+			}
+			nodes, _ := api.ListImages.Call(ctx, c.daemon(), api.DiskQuery{}) // a team's token may not see nodes
+			for _, n := range nodes {
+				if n.BuildCaches > 0 {
+					fmt.Fprintf(c.out, "Build caches on %s: %s\n", cleanLine(n.Node), output.Size(n.BuildCaches))
+				}
+			}
+			return nil
 		}),
 	}
 	cmd.Flags().StringVar(&source, "source", "", "only this `source`")

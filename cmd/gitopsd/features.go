@@ -83,6 +83,7 @@ func (d *daemon) features(node *cluster.Node) []feature.Feature {
 		}),
 		diskspace.New(host, diskspace.Config{
 			Store: d.runtime, History: o.imageHistory, DataDir: o.dataDir, DataRoot: dirs.DataRoot, LogDir: dirs.LogDir,
+			BuildDir: build.Dir,
 		}),
 		usage.New(host, o.dataDir),
 		values.NewForCluster(host, o.cluster),

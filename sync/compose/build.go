@@ -191,7 +191,7 @@ func (c *buildChain) readDockerfile(in types.ServiceConfig, file string, b *mani
 	}
 	archs := []string{"amd64", "arm64"}
 	if parts := strings.Split(c.platform, "/"); len(parts) > 1 {
-		archs = parts[1:2]
+		archs = []string{strings.Join(parts[1:], "/")}
 	}
 	parsed := dockerfile.Parse(text)
 	images, bad := parsed.BaseImages(b, archs)
@@ -243,13 +243,17 @@ func (c *converter) contextDir(service, key, context string) (string, bool) {
 // of the ignore files that exists applies.
 func (c *converter) hashContext(service, dir string, ignoreFiles ...string) string {
 	pos, _ := c.Locate("services", service, "build")
-	got, err := c.Tree.BuildContext(dir, ignoreFiles)
+	got, isIgnored, err := c.Tree.BuildContext(dir, ignoreFiles)
 	if err != nil {
 		c.Unreadable(dir, err, pos)
 		return ""
 	}
 	for _, p := range got.Omitted {
 		c.Add(manifest.Warn, p.Rule, pos, service, "the build context lacks %s: %s", p.File, p.Message)
+	}
+	for _, file := range slices.DeleteFunc(c.storedFilesIn(dir), isIgnored) {
+		c.Add(manifest.Warn, manifest.RuleEnvAbsent, pos, service, "the build context lacks the values stored for %s; pass "+
+			"plain ones under build.args and others under build.secrets, or list the file in .dockerignore", file)
 	}
 	if !c.Charge(diag.Weight{Bytes: len(got.Blobs)}, pos) {
 		return ""

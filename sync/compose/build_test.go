@@ -87,3 +87,60 @@ func TestContainerKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestStoredEnvFileIsReportedWhereComposeShowsIt(t *testing.T) {
+	const inContext, inMount = "the build context lacks the values stored for", "the mount at /app lacks the values stored for"
+	for name, c := range map[string]struct{ service, stored, ignore, want string }{
+		"context":              {"build: .", "", "", inContext + " .env; pass plain ones under build.args"},
+		"another file":         {"build: ., env_file: app/web.env", "app/web.env", "", inContext + " app/web.env"},
+		"additional context":   {"build: {context: app, additional_contexts: {all: .}}", "", "", inContext},
+		"ignored":              {"build: .", "", ".env*", "!env-file-absent"},
+		"directory ignored":    {"build: .", "app/web.env", "app", "!env-file-absent"},
+		"exception":            {"build: .", "app/web.env", "app\n!**/*.env", inContext},
+		"outside the context":  {"build: app", "", "", "!env-file-absent"},
+		"mounted directory":    {"image: a, volumes: ['./app:/app']", "app/web.env", "", inMount + " app/web.env"},
+		"mounted file":         {"image: a, volumes: ['./.env:/app']", "", "", inMount + " .env"},
+		"outside of the mount": {"image: a, volumes: ['./app:/app']", "", "", "!env-file-absent"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			files := map[string]string{
+				"compose.yaml": "services: {web: {" + c.service + "}}", ".dockerignore": c.ignore,
+				"Dockerfile": "FROM a:1", "app/Dockerfile": "FROM a:1",
+			}
+			b := expectSealed(t, withValues(t, files, storedSet("shop", c.stored, "URL=public", "KEY=canary")), c.want)
+			if manifest.HasErrors(b.Problems) {
+				t.Error(b.Problems)
+			}
+		})
+	}
+}
+
+func TestSealedValueEntersNoBuild(t *testing.T) {
+	for _, build := range []string{
+		"args: [KEY]", "args: {A: 'x$KEY'}", "labels: {a: $KEY}", "target: $KEY",
+		`dockerfile_inline: "FROM a:1\nENV A=$KEY"`, `dockerfile_inline: "FROM a:1\nRUN echo ${KEY} >/a"`,
+	} {
+		files := map[string]string{"compose.yaml": "services: {web: {build: {" + build + "}}}", "Dockerfile": "FROM a:1"}
+		if b := expectSealed(t, withValues(t, files, storedSet("shop", "", "KEY=canary"))); len(b.Stacks) > 0 {
+			t.Errorf("%s is built: %v", build, b.Problems)
+		}
+	}
+}
+
+func TestImageUpdatesNameBuiltServices(t *testing.T) {
+	for rules, want := range map[string]int{
+		"{all: true}": 1, "{stack: shop, service: web, semver: '*'}": 1, "{all: true, exclude: [shop/web]}": 0,
+	} {
+		b := load(t, Options{Root: writeTree(t, map[string]string{
+			"gitops.yaml": "imageUpdates: [" + rules + "]", "shop/Dockerfile": "FROM a:1",
+			"shop/compose.yaml": "services: {web: {build: .}, db: {image: 'db:1'}}",
+		})})
+		if got := problemText(b.Problems); strings.Count(got, "shop/web is built") != want {
+			t.Errorf("%s: %s", rules, got)
+		}
+		isBuilt := func(u manifest.ImageUpdate) bool { return u.Service == "web" }
+		if slices.ContainsFunc(b.Automation.ImageUpdates, isBuilt) {
+			t.Errorf("%s: a registry would be asked for the built image", rules)
+		}
+	}
+}

@@ -54,3 +54,11 @@ func (c *converter) envFile(in types.ServiceConfig, f types.EnvFile, env map[str
 		}
 	}
 }
+
+// storedFilesIn returns the env files at or below a repository path whose values the cluster stores. They are never
+// written out, because sealed values must not reach an image or a disk.
+func (c *converter) storedFilesIn(dir string) []string {
+	return slices.DeleteFunc(sortedKeys(c.StoredFiles), func(file string) bool {
+		return len(c.StoredFiles[file]) == 0 || !manifest.IsWithin(file, dir)
+	})
+}

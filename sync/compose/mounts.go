@@ -283,6 +283,12 @@ func (c *converter) bind(in types.ServiceConfig, v types.ServiceVolumeConfig, m 
 		seed = true
 	}
 	got, err := c.Tree.Content(name)
+	for _, file := range c.storedFilesIn(name) {
+		if err == nil || file == name { // a data directory may have its own copy
+			c.Add(manifest.Warn, manifest.RuleEnvAbsent, pos, in.Name, "the mount at %s lacks the values stored for %s; "+
+				"a program gets them only as variables, through env_file or environment", m.Target, file)
+		}
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return c.data(in, m, fromStack, seed, pos)
 	}

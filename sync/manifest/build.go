@@ -9,6 +9,9 @@ import (
 // BuildRegistry starts the names of built images. It never resolves, so they cannot be pulled.
 const BuildRegistry = "gitopsd.invalid"
 
+// RuleEnvAbsent is the rule of a build context or mount in which Compose would have shown a stored env file.
+const RuleEnvAbsent = "env-file-absent"
+
 // DefaultBuildTimeout limits a build that sets no timeout.
 const DefaultBuildTimeout = Duration(30 * time.Minute)
 
@@ -20,6 +23,9 @@ type Build struct {
 	Tag string `json:"tag,omitempty"`
 	// IsFallback is set if the image is built only because Tag could not be pulled.
 	IsFallback bool `json:"fallback,omitzero" since:"7"`
+	// Rebuild identifies the refresh that has the same inputs built on newer base images. It does not come from Git, and
+	// only the first build of a container has it.
+	Rebuild string `json:"rebuild,omitempty" since:"14"`
 
 	Context    string `json:"context"`    // digest of the listing, after .dockerignore
 	Dockerfile string `json:"dockerfile"` // digest
@@ -65,6 +71,17 @@ func (c *Container) IsBuilt() bool { return len(c.Builds) > 0 }
 
 // BuildKey identifies all inputs of the container's image.
 func (c *Container) BuildKey() string { return Hash([]any{c.Builds, c.Platform})[:32] }
+
+// IsRebuilt reports whether a refresh has chosen the build of the container.
+func (c *Container) IsRebuilt() bool { return c.IsBuilt() && c.Builds[0].Rebuild != "" }
+
+// SetRebuild sets [Build.Rebuild] of a built container. It replaces c.Builds instead of modifying its elements.
+func (c *Container) SetRebuild(id string) {
+	if c.IsBuilt() {
+		c.Builds = slices.Clone(c.Builds)
+		c.Builds[0].Rebuild = id
+	}
+}
 
 // BuildBlobs returns the digests of the container's Dockerfiles and context listings.
 func (c *Container) BuildBlobs() []string {

@@ -16,10 +16,10 @@ func (c *Container) Reference() string {
 	return c.Image
 }
 
-// IsRefreshed reports whether a refresh has chosen the digest of one of the service's containers.
+// IsRefreshed reports whether a refresh has chosen the digest or the build of one of the service's containers.
 func (s *Service) IsRefreshed() bool {
 	for i := range s.Containers {
-		if s.Containers[i].RefreshedDigest() != "" {
+		if s.Containers[i].RefreshedDigest() != "" || s.Containers[i].IsRebuilt() {
 			return true
 		}
 	}
@@ -36,6 +36,7 @@ func (s *Service) AsInGit() *Service {
 	for i := range plain.Containers {
 		plain.Containers[i].Digest = ""
 		plain.Containers[i].NextDigest = ""
+		plain.Containers[i].SetRebuild("")
 	}
 	return &plain
 }

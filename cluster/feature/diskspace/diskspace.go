@@ -24,6 +24,7 @@ type Config struct {
 	// History is the number of earlier revisions of each stack whose images stay while the disk has room.
 	History                   int
 	DataDir, DataRoot, LogDir string
+	BuildDir                  string // the builder's directory
 }
 
 type node struct {
@@ -64,6 +65,9 @@ func (n *node) servePrune(ctx context.Context, r api.Reader, req api.PruneReques
 	defer cancel()
 	prune := func(ctx context.Context) (api.NodeImages, error) {
 		pruned, err := n.prune(ctx, req)
+		if err == nil {
+			pruned.BuildCaches = n.pruneBuildCaches(ctx, req.DryRun)
+		}
 		if err != nil || !req.History {
 			return pruned, err
 		}

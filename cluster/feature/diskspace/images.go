@@ -3,7 +3,10 @@ package diskspace
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -11,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -105,7 +109,27 @@ func (n *node) images(ctx context.Context, withSizes bool) ([]image, error) {
 
 func (n *node) list(ctx context.Context) (api.NodeImages, error) {
 	all, err := n.images(ctx, true)
-	return summarize(all, func(image) bool { return true }), err
+	listed := summarize(all, func(image) bool { return true })
+	listed.BuildCaches = n.pruneBuildCaches(ctx, true)
+	return listed, err
+}
+
+// pruneBuildCaches clears the caches of the stacks that this node is not building, and returns their size. A dry run
+// measures all of them.
+func (n *node) pruneBuildCaches(ctx context.Context, isDryRun bool) (total int64) {
+	dirs, _ := filepath.Glob(filepath.Join(n.BuildDir, "stacks", "*", "cache*")) // also what an interruption has left
+	for _, dir := range dirs {
+		size, _ := treeSize(ctx, dir, nil) // a lower bound will do
+		isInUse := false
+		for _, e := range reconcile.Builds.Below(n.View(), filepath.Base(filepath.Dir(dir))+"/") {
+			isInUse = isInUse || e.Value.Phase == reconcile.BuildRunning && e.Value.Node == n.ID
+		}
+		trash := dir + "-" + rand.Text()[:4] // BuildKit must never find half of a cache
+		if isDryRun || !isInUse && os.Rename(dir, trash) == nil && os.RemoveAll(trash) == nil {
+			total += size
+		}
+	}
+	return total
 }
 
 func (n *node) prune(ctx context.Context, req api.PruneRequest) (api.NodeImages, error) {
@@ -162,7 +186,11 @@ func (n *node) run(ctx context.Context, _ control.State) error {
 	periodic.Work{Name: "image-cleanup", Interval: checkInterval, Delay: checkInterval}.Do(ctx, func(*state.View) {
 		// A full disk can keep the node from settling, so pressure does not wait for that.
 		isSettled, since := n.Worker.IsSettled(), time.Since(cleaned)
-		if (isSettled && since >= cleanupInterval) || (since >= pressureInterval && n.View().Index > 0 && pressure()) {
+		isLow := pressure() || isUnderPressure(n.BuildDir)
+		if (isSettled && since >= cleanupInterval) || (since >= pressureInterval && n.View().Index > 0 && isLow) {
+			if isUnderPressure(n.BuildDir) { // first, because a rollback needs no cache
+				n.pruneBuildCaches(ctx, false)
+			}
 			if err := n.clean(ctx, isSettled, pressure); err != nil && ctx.Err() == nil {
 				n.Logger.Warn("failed to remove unused images", "err", err)
 			}

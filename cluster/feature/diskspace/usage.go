@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -25,8 +26,11 @@ func (n *node) measure(ctx context.Context) (api.NodeDisk, error) {
 		{Kind: "images", Path: n.Store.ImageDir()}, {Kind: "containers", Path: n.Store.ImageDir()},
 		{Kind: "volumes", Path: n.DataRoot}, {Kind: "logs", Path: n.LogDir}, {Kind: "state", Path: n.DataDir},
 	}
+	if _, err := os.Stat(filepath.Join(n.BuildDir, "stacks")); err == nil {
+		uses = append(uses, api.DiskUse{Kind: "builds", Path: n.BuildDir})
+	}
 	uses = append(uses, n.volumeDisks()...)
-	counted := []string{n.DataRoot, n.LogDir, filepath.Join(n.DataDir, "containerd")}
+	counted := []string{n.DataRoot, n.LogDir, n.BuildDir, filepath.Join(n.DataDir, "containerd")}
 	var group sync.WaitGroup
 	for i := range uses {
 		group.Go(func() {
@@ -42,6 +46,9 @@ func (n *node) measure(ctx context.Context) (api.NodeDisk, error) {
 				use.Used = use.Size - use.Free
 			case "containers":
 				use.Used, err = n.Store.WritableSize(ctx)
+			case "builds":
+				use.Used = n.pruneBuildCaches(ctx, true)
+				use.Reclaimable, err = use.Used, ctx.Err()
 			case "state":
 				use.Reclaimable, _ = n.Blobs.Reclaimable() // an unreadable directory makes the size partial too
 				fallthrough

@@ -128,6 +128,12 @@ func (j *Job) canTakeOver(ctx context.Context, layer string, rec *layerRecord) (
 	last, isKnown := view.Tasks.Get(rec.Task.ID)
 	isWanted := isKnown && last.Value.Desired == state.DesiredRun
 	isReset := rec.Task.Restart < svc.Value.Fresh
+	for i := range rec.Spec.Containers { // another build may have given the same image
+		was := &rec.Spec.Containers[i]
+		if c := j.Task.Spec.Container(was.Name); c != nil && c.IsBuilt() {
+			was.Image, was.Builds = c.Image, c.Builds
+		}
+	}
 	isRestart := manifest.EffectOf(&rec.Spec, &j.Task.Spec) != manifest.Replace
 	hasNewContent := !isRestart && view.Format >= state.CopiesFormat && manifest.KeepsContainers(&rec.Spec, &j.Task.Spec)
 	switch {

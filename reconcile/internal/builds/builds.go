@@ -48,7 +48,13 @@ type Build struct {
 	Starts    int               `json:"starts,omitzero"`    // claims since it last finished
 	Declined  []string          `json:"declined,omitempty"` // servers without BuildKit
 	Digest    string            `json:"digest,omitempty"`
-	Error     string            `json:"error,omitempty"`
+	// Error is the last failure. An active build keeps it while it is repeated.
+	Error string `json:"error,omitempty"`
+
+	Failures int               `json:"failures,omitzero"` // attempts that have failed, apart from Waits
+	Waits    int               `json:"waits,omitzero"`    // attempts that have lacked a base image
+	Awaits   string            `json:"awaits,omitempty"`  // why the last one did
+	Bases    map[string]string `json:"bases,omitempty"`   // the digests of the base images that it was built on
 }
 
 // Builds holds the build records.
@@ -59,8 +65,22 @@ func init() { state.Declare(Builds) }
 // Name names the record of a container's image. Stacks never share one.
 func Name(stack string, c *manifest.Container) string { return stack + "/" + c.BuildKey() }
 
+// Of returns the record of a container's image, or the zero value.
+func Of(v *state.View, stack string, c *manifest.Container) Build {
+	if !c.IsBuilt() {
+		return Build{}
+	}
+	e, _ := Builds.Get(v, Name(stack, c))
+	return e.Value
+}
+
 // IsActive reports whether the build is waiting for a server or running on one.
 func (b *Build) IsActive() bool { return b.Phase == BuildPending || b.Phase == BuildRunning }
+
+// ForgetFailures clears the fields about failed attempts.
+func (b *Build) ForgetFailures() {
+	b.Error, b.Awaits, b.Failures, b.Waits = "", "", 0, 0
+}
 
 // Input returns the service and container that the build is for, or nils if the spec is gone.
 func (b *Build) Input(v *state.View) (*manifest.Service, *manifest.Container) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
@@ -369,6 +370,8 @@ func describeDigests(v *state.View, stack string, spec *manifest.Service) string
 		c := &spec.Containers[i]
 		if digest := images.CurrentDigest(v, stack, spec.Name, c); digest != "" && images.FollowsTag(c) {
 			fmt.Fprintf(&out, "; image %s may change from %s (pull_policy: always)", c.Image, deployment.ShortDigest(digest))
+		} else if c.IsBuilt() && builds.Of(v, stack, c).Digest == "" {
+			fmt.Fprintf(&out, "; if %s is built to the same image, that alone replaces nothing", c.Name)
 		}
 	}
 	return out.String()

@@ -21,7 +21,7 @@ func Carry(v *state.View, rendered *manifest.Stack) manifest.Stack {
 		return next
 	}
 	deployed := []string{s.Applied.Release}
-	if hasLeftWanted := len(s.History) > 0 && s.History[0].Release == s.Wanted.Release; hasLeftWanted {
+	if hasLeftWanted(s) {
 		deployed = []string{s.Wanted.Release, s.Applied.Release}
 	}
 	hasDigests := slices.ContainsFunc(next.Services, func(spec manifest.Service) bool { return spec.IsRefreshed() })
@@ -36,7 +36,12 @@ func Carry(v *state.View, rendered *manifest.Stack) manifest.Stack {
 			break
 		}
 	}
-	return next
+	return withAwaitedRebuilds(v, s, next)
+}
+
+// hasLeftWanted reports whether the previous deployment of a stack had the release that Git wants.
+func hasLeftWanted(s *state.Stack) bool {
+	return len(s.History) > 0 && s.History[0].Release == s.Wanted.Release
 }
 
 // IsRenderingOf reports whether a stack and a stored release differ at most in refreshed digests.
@@ -91,6 +96,8 @@ func (h *heir) inherit(spec *manifest.Service) {
 	for i := range containers {
 		c := &containers[i]
 		switch was := old.Container(c.Name); {
+		case c.IsBuilt():
+			h.inheritBuilds(spec.Name, was, c)
 		case !IsRefreshable(c), DropsDigest(was, c):
 		case !isSameTag(was, c):
 			h.restoreEarlier(spec, c)
@@ -171,6 +178,7 @@ func WithDigestsOf(v *state.View, rendered *manifest.Stack, release string) mani
 		spec.Containers = slices.Clone(spec.Containers)
 		for k := range spec.Containers {
 			c := &spec.Containers[k]
+			adoptBuilds(v.ServiceSpec(hash).Container(c.Name), c)
 			ran := PinOf(v, next.Name, hash, c.Name)
 			inherited := cmp.Or(c.RefreshedDigest(), CurrentDigest(v, next.Name, spec.Name, c), ran)
 			if ran != "" && ran != inherited && IsRefreshable(c) && isSameTag(v.ServiceSpec(hash).Container(c.Name), c) {

@@ -2,16 +2,18 @@ package images
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
-// This file compares specs by the digests that run, so that writing one down restarts nothing.
+// This file compares specs by the digests that run, so that writing one down or building it again restarts nothing.
 
 // EffectOf returns what changing from a stored spec to next means for the tasks of a service.
 func EffectOf(v *state.View, stack, from string, next *manifest.Service) manifest.Effect {
@@ -34,30 +36,34 @@ func EffectOf(v *state.View, stack, from string, next *manifest.Service) manifes
 	return max(manifest.InPlace, manifest.EffectOf(&restated, next))
 }
 
-// restate returns a stored spec with the references of next, wherever those name the tag and digest that it runs.
+// restate returns a stored spec with the references of next, wherever those name the tag and digest that it runs, or a
+// build that has given that digest.
 func restate(v *state.View, stack, hash string, next *manifest.Service) (spec manifest.Service, isRestated bool) {
 	spec = *v.ServiceSpec(hash)
 	for i := range spec.Containers {
 		was := &spec.Containers[i]
 		c := next.Container(was.Name)
-		if c == nil || was.Image == c.Image && was.Digest == c.Digest {
+		if c == nil || isSameTag(was, c) && was.Digest == c.Digest {
 			continue
 		}
 		tag, written, _ := strings.Cut(c.Image, "@")
-		digest := cmp.Or(written, c.Digest)
-		if digest == "" || tag != was.Image || !runsDigest(v, stack, hash, was.Name, digest) {
+		digest := cmp.Or(written, c.Digest, builds.Of(v, stack, c).Digest)
+		isSameSource := tag == was.Image || was.IsBuilt() && c.IsBuilt()
+		if digest == "" || !isSameSource || !runsDigest(v, stack, hash, was, digest) {
 			continue
 		}
 		spec.Containers = slices.Clone(spec.Containers)
 		spec.Containers[i].Image = c.Image
 		spec.Containers[i].Digest = c.Digest
+		spec.Containers[i].Builds = c.Builds
 		isRestated = true
 	}
 	return spec, isRestated
 }
 
-// runsDigest reports whether a container has a digest in each current task of a spec. Without tasks, its pin decides.
-func runsDigest(v *state.View, stack, hash, container, digest string) bool {
+// runsDigest reports whether a container has a digest in each current task of a spec. Without tasks, its build
+// or its pin decides.
+func runsDigest(v *state.View, stack, hash string, c *manifest.Container, digest string) bool {
 	key := state.ServiceKey(stack, v.ServiceSpec(hash).Name)
 	restarts := lookup.Service(v, key).Restart
 	isJob := v.ServiceSpec(hash).Job()
@@ -67,12 +73,12 @@ func runsDigest(v *state.View, stack, hash, container, digest string) bool {
 		if isEarlierRun := isJob && t.Restart < restarts; t.Spec != hash || t.Desired == state.DesiredStop || isEarlierRun {
 			continue
 		}
-		if digestOfTask(v, t, container) != digest {
+		if digestOfTask(v, t, c.Name) != digest {
 			return false
 		}
 		hasTask = true
 	}
-	return hasTask || PinOf(v, stack, hash, container) == digest
+	return hasTask || cmp.Or(builds.Of(v, stack, c).Digest, PinOf(v, stack, hash, c.Name)) == digest
 }
 
 func digestOfTask(v *state.View, t *state.Task, container string) string {
@@ -95,9 +101,18 @@ func onlyNamesDigests(v *state.View, stack string) bool {
 		if !isSameInGit(&restated, next) {
 			return false
 		}
-		namesDigest = namesDigest || isRestated && strings.Contains(next.Main().Image, "@")
+		isExact := func(c manifest.Container) bool { return c.IsBuilt() || strings.Contains(c.Image, "@") }
+		namesDigest = namesDigest || isRestated && slices.ContainsFunc(next.Containers, isExact)
 	}
 	return namesDigest && len(applied.Services) == len(stable.Services)
+}
+
+// IsSameImage reports whether two containers of a stack name the same image, or have builds that gave the same digest.
+func IsSameImage(v *state.View, stack string, a, b *manifest.Container) bool {
+	if digest := builds.Of(v, stack, a).Digest; digest != "" {
+		return digest == builds.Of(v, stack, b).Digest
+	}
+	return a.Reference() == b.Reference() && reflect.DeepEqual(a.Builds, b.Builds)
 }
 
 // ResolvesAgain reports whether the update from old to next resolves the tag of one of its containers again. A new

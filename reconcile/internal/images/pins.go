@@ -10,6 +10,7 @@
 package images
 
 import (
+	"reflect"
 	"strings"
 
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -47,9 +48,9 @@ func DropsDigest(old, next *manifest.Container) bool {
 	return old != nil && strings.Contains(old.Image, "@") && !strings.Contains(next.Image, "@")
 }
 
-// isSameTag reports whether a container keeps its image reference in Git. old may be nil.
+// isSameTag reports whether a container keeps its image reference in Git, and its builds. old may be nil.
 func isSameTag(old, next *manifest.Container) bool {
-	return old != nil && old.Image == next.Image && old.Platform == next.Platform
+	return old != nil && old.Image == next.Image && old.Platform == next.Platform && reflect.DeepEqual(old.Builds, next.Builds)
 }
 
 // CurrentDigest returns the digest that a service uses for the image of c, or "" if it has none.

@@ -29,6 +29,8 @@ type Ref struct {
 type Request struct {
 	Stack  string
 	Images []Ref
+	// Bases are those of [BaseRefs], with their current digests.
+	Bases []Ref
 	// IsCanary runs the canary or blue-green steps.
 	IsCanary bool
 	// IsRestart is set if the caller also restarts the services, and IsFresh if it does so without their files.
@@ -40,8 +42,11 @@ func (r Request) idleMessage() string {
 	if r.IsRestart {
 		return ""
 	}
-	return "all images are up to date"
+	return UpToDate
 }
+
+// UpToDate is the message of a refresh that has found nothing new.
+const UpToDate = "all images are up to date"
 
 // Result is what a refresh does. It has no changes if every image is up to date.
 type Result struct {

@@ -8,6 +8,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/discovery"
+	"github.com/gitopsd/gitopsd/reconcile/internal/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -139,7 +140,7 @@ func DatabasesOfUndoneImages(v *state.View, s *state.Stack) (keys []string) {
 	for _, name := range release.Value.Names() {
 		svc, _ := v.Services.Get(state.ServiceKey(s.Name, name))
 		undone, current := v.FindSpec(release.Value.Services[name]), v.FindSpec(svc.Value.Target)
-		if undone != nil && current != nil && undone.Main().Reference() != current.Main().Reference() {
+		if undone != nil && current != nil && !images.IsSameImage(v, s.Name, undone.Main(), current.Main()) {
 			keys = append(keys, MigratableDatabases(v, s.Name, undone)...)
 		}
 	}

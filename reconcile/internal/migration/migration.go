@@ -110,7 +110,7 @@ func hasNewImage(v *state.View, t state.Task, c *manifest.Container, old oldVers
 		if pinned := images.PinOf(v, old.stack, old.hash, was.Name); pinned != "" && digest != "" {
 			return pinned == digest
 		}
-		return was.Reference() == c.Reference()
+		return images.IsSameImage(v, old.stack, &was, c)
 	})
 }
 

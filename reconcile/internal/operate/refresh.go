@@ -10,14 +10,19 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
 // maxTriggerDigests limits the digests that one entry of the history names.
 const maxTriggerDigests = 20
 
-// Refresh deploys the new digests of a stack's tags as a release of its own.
+// rebuildsFormat is the first log format with [manifest.Build.Rebuild].
+const rebuildsFormat = 14
+
+// Refresh deploys the new digests of a stack's tags as a release of its own, and builds on those of base images.
 func Refresh(v *state.View, req images.Request, now time.Time) (images.Result, error) {
 	e, _ := v.Stacks.Get(req.Stack)
 	stack := e.Value
@@ -28,28 +33,63 @@ func Refresh(v *state.View, req images.Request, now time.Time) (images.Result, e
 		return images.Result{Message: req.Stack + " is not deployed"}, nil
 	}
 	next, moved, r := images.Move(v, req)
-	if len(moved) == 0 {
+	rebuilt, bases := images.Rebuild(v, req, next)
+	if len(moved)+len(bases) == 0 {
 		return r, nil
 	}
 	if obstacle := refreshObstacle(v, &stack); obstacle != "" {
 		return images.Result{}, fmt.Errorf("%s keeps its images, because %s", req.Stack, obstacle)
 	}
-	base := images.Base(v, &stack)
-	release, item := accept.StoreVariant(v, &next, base.Release)
-	trigger := imageTrigger(moved, req.IsCanary)
-	images.Remember(v, &stack)
+	if len(moved) > 0 {
+		r.Changes = deployDigests(v, &stack, &next, imageTrigger(moved, req.IsCanary), now)
+	}
+	if len(bases) > 0 {
+		item, note := queueRebuild(v, &stack, &rebuilt, imageTrigger(bases, true))
+		r.Changes = append(r.Changes, item...)
+		r.Message = strings.TrimPrefix(strings.TrimPrefix(r.Message, images.UpToDate)+"; "+note, "; ")
+	}
+	if len(moved) > 0 || stack.Wanted.Release != e.Value.Wanted.Release {
+		r.Changes = append(r.Changes, state.Put(req.Stack, e.Version, stack))
+	}
+	return r, nil
+}
+
+// deployDigests begins the deployment of a variant of the stack's base release.
+func deployDigests(v *state.View, stack *state.Stack, next *manifest.Stack, trigger state.Trigger, now time.Time) state.Item {
+	base := images.Base(v, stack)
+	release, item := accept.StoreVariant(v, next, base.Release)
+	images.Remember(v, stack)
 	if stack.Wanted.Release == base.Release {
 		stack.Wanted.Release = release
 		stack.Wanted.Trigger = trigger
 	}
-	if deployment.WentBack(stack) {
+	if deployment.WentBack(*stack) {
 		stack.Pinned = nil
-		item = append(item, deployment.RestartRelocated(v, &stack, accept.ReleaseOf(&next), now)...)
+		item = append(item, deployment.RestartRelocated(v, stack, accept.ReleaseOf(next), now)...)
 	}
-	deployment.Begin(&stack, state.Applied{Revision: base.Revision, Release: release}, trigger, now)
-	item = append(item, state.Put(req.Stack, e.Version, stack))
-	r.Changes = item
-	return r, nil
+	deployment.Begin(stack, state.Applied{Revision: base.Revision, Release: release}, trigger, now)
+	return item
+}
+
+// queueRebuild makes a stack want a release with new builds, and says so. Like any refresh, it needs no approval.
+func queueRebuild(v *state.View, s *state.Stack, rebuilt *manifest.Stack, trigger state.Trigger) (state.Item, string) {
+	wanted := lookup.ReleaseByHash(v, lookup.Stack(v, s.Name).Wanted.Release)
+	isFrozen := s.Suspended != nil || s.Pinned != nil && !deployment.WentBack(*s)
+	release, item := accept.StoreVariant(v, rebuilt, s.Applied.Release)
+	subject := "the build of " + s.Name + " on the current " + trigger.Names
+	switch {
+	case v.Format < rebuildsFormat:
+		return nil, subject + " needs a newer gitopsd; upgrade all nodes"
+	case isFrozen || s.Wanted.Decision != state.DecisionAccepted || !images.IsRenderingOf(v, rebuilt, wanted):
+		return nil, subject + " is left out, because the stack is not in sync with Git; see `gitopsctl status " + s.Name + "`"
+	case release == s.Wanted.Release:
+		return nil, subject + " has already begun; if it has failed, run `gitopsctl retry " + s.Name + "`"
+	}
+	s.Wanted.Release = release
+	s.Wanted.Trigger = trigger
+	s.Approved = release
+	s.Waits = nil
+	return item, "starting " + subject + "; a service is updated if its image changes"
 }
 
 // refreshObstacle returns why a stack cannot begin a deployment now, or "".

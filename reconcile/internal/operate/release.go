@@ -29,10 +29,7 @@ func checkInputs(v *state.View, spec *manifest.Stack) error {
 	for i := range spec.Services {
 		for k := range spec.Services[i].Containers {
 			c := &spec.Services[i].Containers[k]
-			if !c.IsBuilt() {
-				continue
-			}
-			if build, _ := builds.Builds.Get(v, builds.Name(spec.Name, c)); build.Value.Phase != builds.BuildSucceeded {
+			if c.IsBuilt() && builds.Of(v, spec.Name, c).Phase != builds.BuildSucceeded {
 				return fmt.Errorf("its image of %s is not built", c.Name)
 			}
 		}

@@ -203,9 +203,12 @@ func ApproveImageData(v *state.View, stack *state.Stack) (item state.Item) {
 // RetryBuilds returns the changes that queue a stack's failed builds again, or nil if there are none.
 func RetryBuilds(v *state.View, stack string) (changes []state.Change) {
 	for name, e := range builds.Builds.Below(v, stack+"/") {
-		if e.Value.Phase == builds.BuildFailed {
-			e.Value.Phase, e.Value.Error = builds.BuildPending, ""
-			changes = append(changes, builds.Builds.Put(name, e.Version, e.Value))
+		if b := e.Value; b.Phase == builds.BuildFailed || b.Failures+b.Waits > 0 {
+			if !b.IsActive() {
+				b.Phase = builds.BuildPending
+			}
+			b.ForgetFailures()
+			changes = append(changes, builds.Builds.Put(name, e.Version, b))
 		}
 	}
 	if e, _ := v.Stacks.Get(stack); len(changes) > 0 && builds.IsBlocked(&e.Value) {

@@ -3,7 +3,6 @@
 package retry
 
 import (
-	"reflect"
 	"slices"
 	"strings"
 
@@ -103,7 +102,7 @@ func keepsImages(v *state.View, stack, from, to string) bool {
 		}
 		digest := images.PinOf(v, stack, to, c.Name)
 		hasMoved := images.FollowsTag(&c) && digest != "" && digest != images.PinOf(v, stack, from, c.Name)
-		return old.Reference() != c.Reference() || hasMoved || !reflect.DeepEqual(old.Builds, c.Builds)
+		return hasMoved || !images.IsSameImage(v, stack, old, &c)
 	})
 }
 

@@ -50,7 +50,8 @@ func IsSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 		if updates := svc.Value.Target != want && !isRejected; updates && !isTaken && !stack.IsRollback() {
 			old := v.FindSpec(svc.Value.Target)
 			isRestarted := images.EffectOf(v, stack.Name, svc.Value.Target, next) == manifest.Replace
-			pending = pending || old == nil || runsNewCode(old, next) && (isRestarted || images.ChangesOnlyNextRun(old, next))
+			pending = pending || old == nil || runsNewCode(v, stack.Name, old, next) &&
+				(isRestarted || images.ChangesOnlyNextRun(old, next))
 		}
 		rollingBack = rollingBack || svc.Value.Step == state.StepRollback
 	}
@@ -59,11 +60,11 @@ func IsSnapshotAwaited(v *state.View, stack *state.Stack) bool {
 }
 
 // runsNewCode reports whether an update that replaces tasks may start another image, or runs a job again.
-func runsNewCode(old, next *manifest.Service) bool {
+func runsNewCode(v *state.View, stack string, old, next *manifest.Service) bool {
 	mayChange := deployment.IsOneTimeJob(next)
 	for i := range next.Containers {
 		c := &next.Containers[i]
-		if was := old.Container(c.Name); was == nil || was.Reference() != c.Reference() {
+		if was := old.Container(c.Name); was == nil || !images.IsSameImage(v, stack, was, c) {
 			return true
 		}
 		mayChange = mayChange || images.FollowsTag(c)

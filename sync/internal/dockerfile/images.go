@@ -10,7 +10,6 @@ import (
 
 	"github.com/distribution/reference"
 
-	"github.com/gitopsd/gitopsd/sync/internal/variables"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -32,14 +31,8 @@ type buildStage struct {
 func (d *File) stages(buildArgs map[string]string, arch string) (out []buildStage) {
 	args := map[string]string{}
 	for _, side := range []string{"BUILD", "TARGET"} {
-		args[side+"OS"], args[side+"ARCH"], args[side+"PLATFORM"] = "linux", arch, "linux/"+arch
-	}
-	expand := func(word string) string {
-		text, err := variables.New(args).Expand(unquote.Replace(word), manifest.Pos{})
-		if err != nil {
-			return word // reported as an invalid reference if it is needed
-		}
-		return text
+		args[side+"OS"], args[side+"PLATFORM"] = "linux", "linux/"+arch
+		args[side+"ARCH"], args[side+"VARIANT"], _ = strings.Cut(arch, "/")
 	}
 	for _, in := range d.instructions {
 		flags := slices.IndexFunc(in.words, func(w string) bool { return !strings.HasPrefix(w, "--") })
@@ -51,11 +44,11 @@ func (d *File) stages(buildArgs map[string]string, arch string) (out []buildStag
 				if value, given := buildArgs[name]; given {
 					args[name] = value
 				} else if hasFallback {
-					args[name] = shortenArg(expand(fallback))
+					args[name] = expand(fallback, args)
 				}
 			}
 		case in.name == "FROM":
-			stage := buildStage{inputs: []stageInput{{shortenArg(expand(in.words[flags])), in.line}}}
+			stage := buildStage{inputs: []stageInput{{expand(in.words[flags], args), in.line}}}
 			if len(in.words) == flags+3 {
 				stage.name = strings.ToLower(in.words[flags+2])
 			}
@@ -76,7 +69,7 @@ func shortenArg(value string) string { return strings.Clone(value[:min(len(value
 
 // BaseImages returns the images that the build's target needs on any of the architectures.
 func (d *File) BaseImages(b *manifest.Build, archs []string) ([]string, *Error) {
-	f := imageFinder{contexts: b.Contexts, images: map[string]bool{}}
+	f := imageFinder{contexts: b.Contexts, images: map[string]bool{}, isForeign: d.frontend != ""}
 	if d.frontend != "" {
 		f.add(stageInput{d.frontend, 1})
 	}
@@ -107,11 +100,12 @@ func (d *File) BaseImages(b *manifest.Build, archs []string) ([]string, *Error) 
 }
 
 type imageFinder struct {
-	contexts map[string]manifest.BuildContext
-	stages   []buildStage
-	byName   map[string]int
-	images   map[string]bool
-	err      *Error
+	contexts  map[string]manifest.BuildContext
+	stages    []buildStage
+	byName    map[string]int
+	images    map[string]bool
+	err       *Error
+	isForeign bool // another frontend reads the file
 }
 
 func (f *imageFinder) visit(at int) {
@@ -144,10 +138,11 @@ func (f *imageFinder) add(input stageInput) {
 		return
 	}
 	named, err := reference.ParseNormalizedNamed(input.name)
-	if err != nil {
-		f.err = cmp.Or(f.err, &Error{input.line, "invalid image reference; check that its variables are " +
-			"set under build.args and have the form $NAME, ${NAME:-default} or ${NAME:+value}"})
-	} else if !f.addContext(strings.TrimSuffix(reference.FamiliarString(named), ":latest")) {
+	switch {
+	case err != nil && (f.isForeign || strings.ContainsAny(input.name, `$\`)): // BuildKit has the verdict
+	case err != nil:
+		f.err = cmp.Or(f.err, &Error{input.line, "invalid image reference; check that its variables are set under build.args"})
+	case !f.addContext(strings.TrimSuffix(reference.FamiliarString(named), ":latest")):
 		f.images[reference.TagNameOnly(named).String()] = true
 	}
 }

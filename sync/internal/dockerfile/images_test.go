@@ -19,6 +19,17 @@ func TestBaseImages(t *testing.T) {
 		"FROM a:1\nRUN echo \"x <<y z\"\nFROM \\\n# comment\n b:1":                 "b:1",
 		"# syntax=docker/dockerfile:1.7\n# escape=`\nFROM `\n a:1":                 "a:1",
 		"# syntax=own/frontend:1\nFROM named\nCOPY --from=files / /":               "c:1 own/frontend:1",
+
+		"FROM a:1\nRUN python3 << 'EOF'\nfrom pathlib import Path\nEOF\n":        "a:1",
+		"FROM a:1\nCOPY <<A << \\B /\nB\nA\nFROM Users;\nB\nCOPY --from=b:1 / /": "a:1 b:1",
+		"FROM a:1\r\nRUN <<EOF\r\n  EOF\r\nfrom os import x\r\nEOF\r\n":          "a:1",
+		"FROM a:1\nRUN cat <<'THE END'\nfrom os import x\nTHE END":               "a:1",
+		"FROM a:1\nENV A <<B\nFROM b:1\nB":                                       "b:1",
+		"FROM a:1\nRUN echo $((1 << 2)) <<<x\nFROM b:1":                          "b:1",
+		"ARG V\nARG W=1.$V.3\nFROM a:${W%.*}$TARGETVARIANT":                      "a:1.2",
+		"FROM a:${V:0:1}\nCOPY --from=b:1 / /":                                   "b:1",
+		"# syntax=own/frontend:1\nFROM @Base":                                    "own/frontend:1",
+
 		"\nFROM a:$UNSET": "line 2",
 		"RUN true":        "line 0",
 		"\\\n\\\n":        "line 0",

@@ -13,8 +13,9 @@ var (
 	parserDirective = regexp.MustCompile(`^\s*#\s*([a-zA-Z]+)\s*=\s*(.+?)\s*$`)
 	// stableFrontend matches the syntax directives that BuildKit's built-in frontend satisfies.
 	stableFrontend = regexp.MustCompile(`^(docker\.io/)?docker/dockerfile(:(latest|1[.\d]*))?(@sha256:\w+)?$`)
-	heredocWord    = regexp.MustCompile(`^\d*<<-?["']?([^<"']+)["']?$`)
-	shellWord      = regexp.MustCompile(`(?:"(?:\\.|[^"\\])*"|'[^']*'|\S)+`)
+	heredocWord    = regexp.MustCompile(`^\d*<<(-?)\s*([^<]+)$`)
+	shellWord      = regexp.MustCompile(`(?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|<<\s*|\S)+`)
+	hasHeredocs    = regexp.MustCompile(`(?i)^(run|copy|add|onbuild)$`)
 	fromFlag       = regexp.MustCompile(`(?i)^--(?:mount=(?:.*,)?)?from=([^,]+)`)
 	unquote        = strings.NewReplacer(`"`, "", "'", "")
 )
@@ -65,15 +66,10 @@ func Parse(text string) File {
 
 func splitInstructions(lines []string, escape string) (out []instruction) {
 	var joined strings.Builder
-	var heredocs []string
-	first := 0
+	first, next := 0, 0 // next is the first line after the here-documents
+	mayEnd := true      // false after an unterminated here-document, on which BuildKit has the verdict
 	for i, line := range lines {
-		trimmed := strings.TrimSpace(line)
-		if len(heredocs) > 0 && trimmed == heredocs[0] {
-			heredocs = heredocs[1:]
-			continue
-		}
-		if len(heredocs) > 0 || trimmed == "" || trimmed[0] == '#' {
+		if trimmed := strings.TrimSpace(line); i < next || trimmed == "" || trimmed[0] == '#' {
 			continue
 		}
 		first = cmp.Or(first, i+1)
@@ -82,9 +78,11 @@ func splitInstructions(lines []string, escape string) (out []instruction) {
 			continue
 		}
 		words := shellWord.FindAllString(joined.String(), -1)
+		next = i + 1
 		for _, word := range words {
-			if m := heredocWord.FindStringSubmatch(word); m != nil {
-				heredocs = append(heredocs, m[1])
+			if m := heredocWord.FindStringSubmatch(word); m != nil && mayEnd && hasHeredocs.MatchString(words[0]) {
+				length := heredocLength(lines[next:], strings.ReplaceAll(unquote.Replace(m[2]), `\`, ""), m[1] == "-")
+				next, mayEnd = next+length, length > 0
 			}
 		}
 		out = append(out, instruction{first, strings.ToUpper(words[0]), words[1:]})
@@ -92,4 +90,12 @@ func splitInstructions(lines []string, escape string) (out []instruction) {
 		first = 0
 	}
 	return out
+}
+
+// heredocLength counts the lines of a here-document with its terminator, or returns 0 if it has none.
+func heredocLength(lines []string, terminator string, stripsTabs bool) int {
+	return 1 + slices.IndexFunc(lines, func(line string) bool {
+		line = strings.TrimRight(line, "\r")
+		return line == terminator || stripsTabs && strings.TrimLeft(line, "\t") == terminator
+	})
 }

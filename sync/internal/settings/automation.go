@@ -153,6 +153,9 @@ func (s *File) AddAutomation(b *manifest.Bundle, cluster string, read func(strin
 		}
 		if _, _, c := FindContainer(b, e.Stack, e.Service); c != nil {
 			rule.Image = c.Image
+			if a.noteBuilt(i, e.Stack, c) {
+				continue
+			}
 		} else {
 			warn("imageUpdates", i, e.Stack, "service "+e.Stack+"/"+e.Service)
 		}

@@ -46,12 +46,12 @@ func (e imageUpdateEntry) parseAll(rule *manifest.ImageUpdate) error {
 }
 
 func (e imageUpdateEntry) covers(stack string, c *manifest.Container) bool {
-	isPulled := !c.IsBuilt() && c.PullPolicy != "never"
+	hasSource := c.IsBuilt() || c.PullPolicy != "never"
 	name, _, _ := strings.Cut(c.Image, "@")
 	hasTag := strings.Contains(path.Base(name), ":")
 	isExempt := c.Labels["com.centurylinklabs.watchtower.enable"] == "false" ||
 		c.Labels["com.centurylinklabs.watchtower.no-pull"] == "true"
-	return isPulled && hasTag && !isExempt &&
+	return hasSource && hasTag && !isExempt &&
 		!slices.ContainsFunc(e.Exclude, func(pattern string) bool {
 			isStack, _ := path.Match(pattern, stack)
 			isService, _ := path.Match(pattern, stack+"/"+c.Name)
@@ -101,13 +101,26 @@ func (a *assignment) coverAllImages() {
 		for j := range stack.Services {
 			for _, c := range stack.Services[j].StartOrder() {
 				isCovered := !hasRule[[2]string{stack.Name, c.Name}] && e.covers(stack.Name, c)
-				if rule := e.ruleFor(template, stack.Name, c); isCovered && a.runsUpdate(index, rule) {
+				rule := e.ruleFor(template, stack.Name, c)
+				if isCovered && a.runsUpdate(index, rule) && !a.noteBuilt(index, stack.Name, c) {
 					b.Automation.ImageUpdates = append(b.Automation.ImageUpdates, rule)
 					a.noteUncomparedTag(index, rule)
 				}
 			}
 		}
 	}
+}
+
+// noteBuilt reports whether a container's image is built, and then says that the rule does not cover it.
+func (a *assignment) noteBuilt(index int, stack string, c *manifest.Container) bool {
+	if c.IsBuilt() {
+		a.warnings = append(a.warnings, manifest.Problem{
+			Severity: manifest.Notice, Rule: "update-built", File: a.Path, Line: a.Line("imageUpdates", index),
+			Message: fmt.Sprintf("%s/%s is built, so its base images are not updated; run `gitopsctl refresh %[1]s` "+
+				"for moved tags, and edit FROM for new versions", stack, c.Name),
+		})
+	}
+	return c.IsBuilt()
 }
 
 func (e imageUpdateEntry) ruleFor(rule manifest.ImageUpdate, stack string, c *manifest.Container) manifest.ImageUpdate {
