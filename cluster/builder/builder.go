@@ -26,6 +26,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/replication"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -72,20 +73,16 @@ func New(host feature.Host, cfg Config) feature.Feature {
 
 // runQueue keeps the build records in line with the stacks.
 func runQueue(ctx context.Context, leader control.Leader) error {
-	for planned := uint64(0); ; {
-		view := leader.View()
+	var planned uint64
+	return periodic.Follow(ctx, leader, func(view *state.View, _ uint64) error {
 		switch err := control.ProposeAll(ctx, leader, "leader", reconcile.PlanBuilds(view, planned)); {
 		case err == nil:
 			planned = view.Index
 		case !errors.Is(err, control.ErrConflict):
 			return err
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-leader.Changed(view.Index):
-		}
-	}
+		return nil
+	})
 }
 
 // run builds one image at a time.
@@ -94,29 +91,20 @@ func (b *builder) run(ctx context.Context, _ control.State) error {
 		return err
 	}
 	Cleanup(b.cfg)
-	var recheck <-chan time.Time
-	for seen := uint64(0); ; {
-		view := b.View()
-		if reconcile.Builds.Changed(view, seen) || control.TablesChanged(view, seen, "nodes") {
-			b.removeUnusedFiles(view)
-			waiting, err := b.work(ctx, view)
-			if err != nil && !errors.Is(err, control.ErrConflict) {
-				return err
-			}
-			recheck = nil
-			if waiting {
-				recheck = time.After(installCheckInterval)
-			}
+	queue := periodic.Work{Name: "build", Log: b.State, WakesOn: func(view *state.View, seen uint64) bool {
+		return reconcile.Builds.Changed(view, seen) || control.TablesChanged(view, seen, "nodes")
+	}}
+	return queue.Run(ctx, func(ctx context.Context, view *state.View) (recheck time.Duration, _ error) {
+		b.removeUnusedFiles(view)
+		waiting, err := b.work(ctx, view)
+		if errors.Is(err, control.ErrConflict) {
+			err = nil
 		}
-		seen = view.Index
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-recheck:
-			seen = 0
-		case <-b.Changed(view.Index):
+		if waiting {
+			recheck = installCheckInterval
 		}
-	}
+		return recheck, err
+	})
 }
 
 // work claims or declines one build, the oldest first, and a repeated one last. It reports whether any build waits
@@ -184,26 +172,15 @@ func (b *builder) claimed(view *state.View, name string) (state.Entry[reconcile.
 	return e, e.Value.Phase == reconcile.BuildRunning && e.Value.Node == b.ID
 }
 
-// awaitRelease returns when this node has lost its claim, or when ctx ends.
-func (b *builder) awaitRelease(ctx context.Context, name string) {
-	for ctx.Err() == nil {
-		view := b.View()
-		if _, ok := b.claimed(view, name); !ok {
-			return
-		}
-		select {
-		case <-ctx.Done():
-		case <-b.Changed(view.Index):
-		}
-	}
-}
-
 func (b *builder) buildAndRecord(ctx context.Context, view *state.View, name string, build reconcile.Build) error {
 	buildCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
 		defer cancel()
-		b.awaitRelease(buildCtx, name)
+		control.Until(buildCtx, b, func(view *state.View) bool {
+			_, isClaimed := b.claimed(view, name)
+			return !isClaimed
+		})
 	}()
 	j := &job{builder: b, name: name, record: build}
 	j.service, j.container = build.Input(view)

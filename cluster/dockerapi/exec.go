@@ -18,6 +18,8 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 const (
@@ -188,12 +190,7 @@ func (c *client) run(ctx context.Context, e *execSession, in io.Reader, out io.W
 	defer cancel()
 	go func() {
 		defer cancel()
-		for v := c.View(); requireControl(v, c.task) == nil && ctx.Err() == nil; v = c.View() {
-			select {
-			case <-ctx.Done():
-			case <-c.Changed(v.Index):
-			}
-		}
+		control.Until(ctx, c.State, func(v *state.View) bool { return requireControl(v, c.task) != nil })
 	}()
 	o, mu := e.options, &sync.Mutex{}
 	streamOf := func(stream byte, isAttached bool) io.Writer {

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/taskops"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -157,21 +158,13 @@ func changesOf(v *state.View, call api.DockerCall, id string) []state.Change {
 
 // runHoldCleanup deletes the holds of `docker stop` when their stack is removed.
 func runHoldCleanup(ctx context.Context, leader control.Leader) error {
-	for {
-		v := leader.View()
+	return periodic.Follow(ctx, leader, func(v *state.View, _ uint64) error {
 		var items []state.Item
 		for name, e := range state.Holds.All(v) {
 			if stack := stackOf(name); v.Stacks.Ref(stack) == nil && strings.HasPrefix(name, taskops.DockerHoldPrefix(stack)) {
 				items = append(items, state.Item{state.Holds.Delete(name, e.Version)})
 			}
 		}
-		if err := control.ProposeAll(ctx, leader, "leader", items); err != nil {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-leader.Changed(v.Index):
-		}
-	}
+		return control.ProposeAll(ctx, leader, "leader", items)
+	})
 }

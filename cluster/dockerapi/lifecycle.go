@@ -10,6 +10,7 @@ import (
 	"github.com/moby/sys/signal"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -75,12 +76,8 @@ func (c *client) call(ctx context.Context, target *instance, call api.DockerCall
 func (r *request) await(c *instance, what string, isDone func(*state.View) bool) error {
 	ctx, cancel := context.WithTimeout(r.Context(), c.task.spec.StopGrace.Std()+changeTimeout)
 	defer cancel()
-	for v := r.client.View(); !isDone(v); v = r.client.View() {
-		select {
-		case <-ctx.Done():
-			return api.Unknownf("%s has not %s yet; see `gitopsctl status`", c.name, what)
-		case <-r.client.Changed(v.Index):
-		}
+	if !control.Until(ctx, r.client.State, isDone) {
+		return api.Unknownf("%s has not %s yet; see `gitopsctl status`", c.name, what)
 	}
 	r.w.WriteHeader(http.StatusNoContent)
 	return nil

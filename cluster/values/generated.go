@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -268,20 +269,12 @@ func (s store) resetGenerated(ctx context.Context, r feature.Request, in api.Gen
 // runEditCollector deletes the edits that are part of a stack's memory. The memory of a stack that was never deployed
 // may be garbage-collected, so its edits stay.
 func (s store) runEditCollector(ctx context.Context, l control.Leader) error {
-	for seen := uint64(0); ; {
-		v := l.View()
+	return periodic.Follow(ctx, l, func(v *state.View, seen uint64) error {
 		if control.TablesChanged(v, seen, "secrets", "stacks") && len(secrets.QueuedEdits(v)) > 0 {
-			if err := l.Do(ctx, func() error { return s.collectEdits(ctx, l) }); err != nil {
-				return err
-			}
+			return l.Do(ctx, func() error { return s.collectEdits(ctx, l) })
 		}
-		seen = v.Index
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-l.Changed(seen):
-		}
-	}
+		return nil
+	})
 }
 
 func (s store) collectEdits(ctx context.Context, l control.Leader) error {

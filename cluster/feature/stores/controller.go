@@ -27,8 +27,7 @@ func (s *service) run(ctx context.Context, leader control.Leader) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stops := map[string]context.CancelFunc{}
-	for seen := uint64(0); ; {
-		v := leader.View()
+	return periodic.Follow(ctx, leader, func(v *state.View, seen uint64) error {
 		if definitions.Changed(v, seen) {
 			defined := maps.Collect(definitions.All(v))
 			for name, stop := range stops {
@@ -54,13 +53,8 @@ func (s *service) run(ctx context.Context, leader control.Leader) error {
 				}
 			}
 		}
-		seen = v.Index
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-leader.Changed(seen):
-		}
-	}
+		return nil
+	})
 }
 
 // keeper keeps the token, leases and values of one store current. All that it must not lose is in the log.

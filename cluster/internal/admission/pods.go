@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -111,20 +112,12 @@ func appendMissing[T any](list []T, more ...T) []T {
 
 // RunPodRules is the controller that keeps [endpoints.PodRules] current.
 func (rv *Reviewer) RunPodRules(ctx context.Context, leader control.Leader) error {
-	for seen := uint64(0); ; {
-		v := leader.View()
+	return periodic.Follow(ctx, leader, func(v *state.View, seen uint64) error {
 		if control.TablesChanged(v, seen, "stacks", "services", "tasks", "specs") || pods.Changed(v, seen) {
-			if err := control.ProposeAll(ctx, leader, "leader", podRuleChanges(v, rv.renderedAllow)); err != nil {
-				return err
-			}
+			return control.ProposeAll(ctx, leader, "leader", podRuleChanges(v, rv.renderedAllow))
 		}
-		seen = v.Index
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-leader.Changed(seen):
-		}
-	}
+		return nil
+	})
 }
 
 // renderedAllow returns the policy of a service in the newest revision, if this node has rendered it.

@@ -25,6 +25,22 @@ type Log interface {
 	Changed(after uint64) <-chan struct{}
 }
 
+// Follow calls pass with each new view of a log and the index of the last one, until it fails or ctx ends.
+func Follow(ctx context.Context, log Log, pass func(v *state.View, seen uint64) error) error {
+	for seen := uint64(0); ; {
+		v := log.View()
+		if err := pass(v, seen); err != nil {
+			return err
+		}
+		seen = v.Index
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-log.Changed(seen):
+		}
+	}
+}
+
 // Pass does the work once. Its view is nil without a log. It may return the interval until the next pass, or 0 for the
 // usual one. An error ends the work.
 type Pass func(ctx context.Context, v *state.View) (interval time.Duration, err error)
