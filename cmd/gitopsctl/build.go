@@ -98,8 +98,8 @@ func (c *cli) buildRetryCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "retry STACK",
 		Short: "Run the failed builds of a stack again",
-		Long: `Run the failed builds of a stack again, for example after a registry outage. A commit that changes
-the inputs of a build needs no retry.
+		Long: `Run the failed builds of a stack again now, also those that await their next attempt. A commit that
+changes the inputs of a build needs no retry.
 
 Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl build retry shop",
