@@ -369,6 +369,11 @@ func (r *Runtime) Import(ctx context.Context, from io.Reader) ([]string, error) 
 		if err := r.record(ctx, n, rec.Target.Digest); err != nil {
 			return refs, err
 		}
+		if _, hasDigest := n.(reference.Digested); !hasDigest { // the archive may have a short form of the name
+			if err := r.markImported(ctx, n); err != nil {
+				return refs, err
+			}
+		}
 		refs = append(refs, n.String())
 	}
 	if len(refs) == 0 {

@@ -20,7 +20,11 @@ func (r *Runtime) ImportDigest(ctx context.Context, ref, dgst, platform string) 
 	if _, isTagged := n.(reference.Tagged); err != nil || !isTagged {
 		return img, err
 	}
+	return img, r.markImported(ctx, n)
+}
+
+func (r *Runtime) markImported(ctx context.Context, n reference.Named) error {
 	mark := images.Image{Name: n.String(), Labels: map[string]string{importedLabel: "true"}}
-	_, err = r.client.ImageService().Update(r.in(ctx), mark, "labels."+importedLabel)
-	return img, wrap(err, "record image %s", n)
+	_, err := r.client.ImageService().Update(r.in(ctx), mark, "labels."+importedLabel)
+	return wrap(err, "record image %s", n)
 }
