@@ -32,6 +32,7 @@ func (l *leader) leaderControllers() []control.Controller {
 		control.OnLeader("liveness", runLivenessChecks),
 		control.OnLeader("state-collection", l.runGarbageCollection),
 		control.OnLeader("admission", l.admission.Run),
+		control.OnLeader("checks", l.admission.RunCheckPolls),
 		control.OnLeader("file-retention", l.admission.RunFileRetention),
 		control.OnLeader("pod-rules", l.restore.After(l.admission.RunPodRules)),
 		control.OnLeader("late-images", l.restore.After(l.admission.RetryLateImages(l.Operate))),

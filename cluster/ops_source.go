@@ -32,6 +32,9 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 		}
 		names = []string{op.Source}
 	}
+	if op.SkipChecks && len(names) > 1 {
+		return api.Result{}, api.Invalidf("--skip-checks releases one commit; name its source")
+	}
 	var res api.Result
 	var failed []error
 	pacer, isPaced := n.cfg.Sources.(admission.Pacer)
@@ -49,12 +52,21 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 			failed = append(failed, err)
 		} else if st, ok := n.View().Stacks.Get(op.Stack); op.Stack == "" || (ok && st.Value.Source == name) {
 			res.Source, res.Revision, res.Message = name, rev, fmt.Sprintf("%s is at %s", name, rev)
+			if e, _ := n.View().Sources.Get(name); e.Value.Checks.Reason.ID != "" && !op.SkipChecks {
+				res.Message += "; " + e.Value.Checks.Reason.Message
+			}
 		}
 	}
 	v = n.View()
 	res.Index = v.Index
 	st, known := v.Stacks.Get(op.Stack)
-	switch {
+	isCheckWait := func(err error) bool {
+		failure, ok := errors.AsType[*api.Error](err)
+		return ok && strings.HasPrefix(failure.Reason, "source.check-")
+	}
+	switch at := slices.IndexFunc(failed, isCheckWait); {
+	case op.Stack != "" && !known && at >= 0: // that commit may add it
+		return res, failed[at]
 	case op.Stack != "" && !known:
 		return res, api.NotFoundf("stack", op.Stack, control.Keys(v.Stacks))
 	case known && st.Value.Source == res.Source: // errors of other sources do not concern this stack
@@ -80,15 +92,22 @@ func (n *Node) syncOnce(ctx context.Context, name string, op api.Operation) (man
 	if !ok { // removed concurrently
 		return manifest.Revision{}, api.NotFoundf("source", name, control.Keys(v.Sources))
 	}
-	rev, err := e.Value.Accepted, error(nil)
-	if !op.Force || rev.Commit == "" {
-		rev, err = n.reviewer.ResolveTip(ctx, e.Value)
+	var l *leader
+	var wait state.CheckWait
+	rev := e.Value.Accepted
+	err := n.runInLeaderLoop(ctx, func(cur *leader) error { l = cur; return nil })
+	if err == nil && (!op.Force || rev.Commit == "") {
+		rev, wait, err = l.admission.ResolvePassed(ctx, e.Value, op.SkipChecks)
+	}
+	if err == nil && op.SkipChecks && e.Value.WaitFor != "" && rev != e.Value.Seen {
+		op.Source = name
+		err = n.runInLeaderLoop(ctx, func(l *leader) error {
+			_, err := l.commitRevision(ctx, op, rev, fmt.Sprintf("skipped the checks of %s of source %s", rev, name))
+			return err
+		})
 	}
 	if err == nil {
-		var l *leader
-		if err = n.runInLeaderLoop(ctx, func(cur *leader) error { l = cur; return nil }); err == nil {
-			err = l.admission.Admit(ctx, e.Value, rev)
-		}
+		err = l.admission.Admit(ctx, e.Value, rev)
 	}
 	if isUnavailable(err) || errors.Is(err, control.ErrConflict) {
 		return rev, err
@@ -107,6 +126,11 @@ func (n *Node) syncOnce(ctx context.Context, name string, op api.Operation) (man
 	}
 	if rev != e.Value.Seen { // the watcher must see this commit in case the branch moves back
 		n.cfg.Sources.Trigger(name)
+	}
+	if op.Reason == api.RetriedSync && wait.Reason.ID != "" { // the caller must not take rev for the tip
+		failure := api.Invalidf("source %s: %s", name, wait.Reason.Message)
+		failure.Reason = wait.Reason.ID
+		return rev, failure
 	}
 	if e, _ := n.View().Sources.Get(name); e.Value.Policy && e.Value.Trouble != nil {
 		// A policy source has no stack to show the error.
@@ -244,19 +268,22 @@ func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, err
 	return api.Result{Index: n.View().Index, Source: src.Name, Message: message}, nil
 }
 
-// describeMergeRisk returns the warning of a [mergeAdvisor] as a message suffix.
+// describeMergeRisk returns the warnings of a [mergeAdvisor] as a message suffix.
 func (n *Node) describeMergeRisk(ctx context.Context, src Source) string {
 	if advisor, ok := n.cfg.Sources.(mergeAdvisor); ok {
-		if warning := advisor.MergeWarning(ctx, src); warning != "" {
+		warnings := []string{advisor.MergeWarning(ctx, src), advisor.ChecksWarning(ctx, src).Message}
+		if warning := strings.Trim(strings.Join(warnings, "; "), "; "); warning != "" {
 			return "; warning: " + warning
 		}
 	}
 	return ""
 }
 
-// mergeAdvisor is a [Sources] that can tell whether a source would refuse the commits that its forge creates.
+// mergeAdvisor is a [Sources] that can tell whether a source would refuse the commits that its forge creates, or
+// wait for their checks in vain.
 type mergeAdvisor interface {
 	MergeWarning(context.Context, Source) string
+	ChecksWarning(context.Context, Source) state.Reason
 }
 
 // describeForgeLoss returns a warning, as a message suffix, if new settings of a source turn off checks or previews.
@@ -322,6 +349,9 @@ func (l *leader) commitSource(
 	res, err := l.commit(ctx, op, message, append(item, state.Put(src.Name, old.Version, next)))
 	if !errors.Is(err, control.ErrConflict) {
 		l.admission.Reload(next, src.Credentials)
+		if old.Value.Checks.Reason.ID != "" { // the watcher does not know which checks a source waits for
+			l.cfg.Sources.Trigger(src.Name)
+		}
 	}
 	return res, err
 }

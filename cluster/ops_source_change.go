@@ -74,7 +74,7 @@ func (n *Node) findOmitted(ctx context.Context, add api.SourceSpec) (held state.
 	e, _ := n.View().Sources.Get(add.Name)
 	omitted := sourceedit.Omitted(e.Value, add)
 	ref, effect := "", ""
-	if omitted.Branch != "" || omitted.Tag != "" {
+	if omitted.Branch+omitted.Tag+omitted.TagRange != "" {
 		ctx, cancel := context.WithTimeout(ctx, defaultBranchTimeout)
 		defer cancel()
 		effect = ", and follows the default branch"
@@ -105,6 +105,9 @@ func keepProgress(next, old state.Source) state.Source {
 	next.Yes = next.Yes || old.Yes
 	next.PolicyHash = old.PolicyHash
 	next.PruneVolumes = old.PruneVolumes
+	if next.WaitFor == old.WaitFor {
+		next.Checks = old.Checks
+	}
 	if next.Omitted != old.Omitted { // what was seen with other settings cannot be approved
 		next.Seen = old.Accepted
 		next.Waiting = nil

@@ -90,3 +90,22 @@ func TestKubernetesStackOfTheLastReleaseIsKept(t *testing.T) {
 		t.Errorf("A is %s without a commit", got)
 	}
 }
+
+// ${GITOPS_COMMIT:-dev} was dev up to reading 4.
+func TestUpgradeKeepsAStackThatUsesTheCommit(t *testing.T) {
+	for commit, want := range map[string]string{"c1": "dev", "c2": "c2"} {
+		w := newSourceWorld(t, state.Format)
+		w.deploysAsRendered("c1", "env.A=dev", nil)
+		source := w.view().Sources.Ref("fleet").Value
+		source.Reading = 4
+		w.put(state.Set("fleet", source))
+		in, err := scenario.Intake("fleet", commit, "shop\n  web web:1 env.A="+commit)
+		if err != nil {
+			t.Fatal(err)
+		}
+		in.Bundle.Found[0].UsesCommit = true
+		if got := reconcile.KeepDeployed(w.view(), in.Bundle, true).Stacks[0].Services[0].Main().Env["A"]; got != want {
+			t.Errorf("commit %s: A is %s, want %s", commit, got, want)
+		}
+	}
+}

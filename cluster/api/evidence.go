@@ -42,7 +42,9 @@ func GatherEvidence(v *state.View, backend Backend) Evidence {
 func Concerns(e Evidence) []Concern {
 	in := verdict.Evidence{Now: e.Now, Stacks: e.Stacks, Conditions: e.Conditions, Notices: e.Notices, Network: e.Network}
 	for _, s := range e.Sources {
-		in.Sources = append(in.Sources, verdict.Source{Name: s.Name, Waiting: s.Waiting, Trouble: s.Trouble, Problems: s.Problems})
+		in.Sources = append(in.Sources, verdict.Source{
+			Name: s.Name, Waiting: s.Waiting, Trouble: s.Trouble, Problems: s.Problems, Checks: s.Checks,
+		})
 	}
 	for _, n := range e.Nodes {
 		n.Unheard = n.Unheard || n.Silent

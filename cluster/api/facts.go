@@ -174,7 +174,7 @@ func sourcesOf(v *state.View) []SourceStatus {
 			s.Waiting = holds[name]
 		}
 		st := SourceStatus{Name: name, URL: manifest.MaskText(s.URL), Branch: s.Branch, Tag: s.Tag, Path: s.Path,
-			Interval: s.Interval, Verify: s.Verify, Auth: s.Auth != "",
+			Interval: s.Interval, Verify: s.Verify, Auth: s.Auth != "", TagRange: s.TagRange, WaitFor: s.WaitFor, Checks: s.Checks,
 			Seen: s.Seen, Accepted: s.Accepted, Waiting: s.Waiting, Trouble: s.Trouble, Problems: s.Problems, Stacks: stacks[name], Policy: s.Policy, PolicyHash: s.PolicyHash}
 		switch {
 		case s.Removing:
@@ -183,6 +183,8 @@ func sourcesOf(v *state.View) []SourceStatus {
 			st.State = SourceFailing
 		case len(s.Waiting) > 0:
 			st.State = SourceWaiting
+		case s.Checks.Reason.ID != "":
+			st.State = SourceChecking
 		case s.Seen.Commit == "":
 			st.State = SourceNew
 		default:

@@ -116,6 +116,9 @@ func (op Operation) authorize(c Caller) error {
 	if op.Kind == OpSync && op.Source != "" && c.ownsSource(op.Source) {
 		c.Stacks = nil
 	}
+	if op.SkipChecks { // it releases all stacks of the source
+		return cmp.Or(c.authorize("sync --skip-checks", RoleOperator, clusterScope), op.Kind.authorize(c, op.Stack))
+	}
 	return op.Kind.authorize(c, op.Stack)
 }
 

@@ -10,7 +10,7 @@ import (
 const RelayedWebhook = "relayed webhook"
 
 // RetriedSync is the reason of an [OpSync] whose caller tries again after [ReasonSourceUnreachable]. The source then
-// does not count as failing before its polls say so.
+// does not count as failing before its polls say so. Such a sync also fails while the tip has not passed its checks.
 const RetriedSync = "retried by the caller"
 
 // ReasonSourceUnreachable is the reason of such a sync's error, if a Git server that has worked does not answer.

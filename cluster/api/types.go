@@ -86,6 +86,8 @@ type Operation struct {
 	Fresh      bool          `json:"fresh,omitempty"`  // restart without the files that the containers wrote
 	Canary     bool          `json:"canary,omitempty"` // refresh, or set a value, with the canary or blue-green steps
 	Node       string        `json:"node,omitempty"`   // id or name
+	// SkipChecks lets a sync deploy the newest commit of its source without the checks that it waits for.
+	SkipChecks bool `json:"skipChecks,omitempty"`
 	// Labels are set, Unlabel are names of those that are taken away. All other labels of the node stay.
 	Labels  map[string]string `json:"labels,omitempty"`
 	Unlabel []string          `json:"unlabel,omitempty"`
@@ -217,6 +219,10 @@ type SourceSpec struct {
 	Policy bool `json:"policy,omitempty"`
 	// PlainHTTP allows http:// for the repository and the forge's API, which exposes the credentials to the network.
 	PlainHTTP bool `json:"plainHTTP,omitempty"`
+	// TagRange follows the highest tag in a range of semantic versions.
+	TagRange string `json:"tagRange,omitempty"`
+	// WaitFor names the checks on the forge that a commit must pass, one on each line.
+	WaitFor string `json:"waitFor,omitempty"`
 }
 
 // Check says what can't be followed whatever is at the URL. What is at the URL is for [Client.TestSource].
@@ -539,12 +545,17 @@ type SourceStatus struct {
 	// Policy says that it holds the policy; PolicyHash is that of the policy in force, as verdicts name it.
 	Policy     bool   `json:"policy,omitempty"`
 	PolicyHash string `json:"policyHash,omitempty"`
+
+	TagRange string          `json:"tagRange,omitempty"`
+	WaitFor  string          `json:"waitFor,omitempty"` // one check on each line
+	Checks   state.CheckWait `json:"checks,omitzero"`   // why its newest commit has not passed them
 }
 
 // The states of a source.
 const (
 	SourceFollowing = "Following" // its newest commit is what the stacks follow
 	SourceWaiting   = "Waiting"   // its newest commit waits for a person
+	SourceChecking  = "Checking"  // its newest commit has not passed its checks
 	SourceFailing   = "Failing"   // it could not be fetched
 	SourceNew       = "New"       // nothing was fetched yet
 	SourceRemoving  = "Removing"

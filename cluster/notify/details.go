@@ -91,7 +91,9 @@ func sourceOf(v *state.View, n notification) (state.Source, bool) {
 	}
 	stack, hasStack := v.Stacks.Get(n.Stack)
 	for _, e := range v.Sources.All() {
-		if s := &e.Value; !hasStack && s.Seen.Commit == n.Commit || s.Policy && s.Accepted.Commit == n.Commit {
+		s := &e.Value
+		isNewest := s.Seen.Commit == n.Commit || s.Checks.Revision.Commit == n.Commit
+		if !hasStack && isNewest || s.Policy && s.Accepted.Commit == n.Commit {
 			return *s, true
 		}
 	}

@@ -28,7 +28,7 @@ func (c *controller) submit(ctx context.Context, j *job, src state.Source, chang
 	if slices.Contains(j.Proposed, id) {
 		return nil
 	}
-	if src.Tag != "" {
+	if src.Tag+src.TagRange != "" {
 		return errors.New("the source follows a tag; follow a branch, or use mode notify")
 	}
 	change.Source, change.Parent, change.Branch = src.Name, src.Accepted.Commit, src.Accepted.Ref

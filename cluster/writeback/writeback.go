@@ -180,7 +180,8 @@ func (c *controller) pass(ctx context.Context, v *state.View) (hasRules bool, er
 	for source, e := range v.Sources.All() {
 		commit, rules := c.repos.Rules(source)
 		hasRules = hasRules || len(rules.ImageUpdates)+len(rules.Promotions) > 0
-		if commit == "" || commit != e.Value.Accepted.Commit || v.Format < state.RecordsFormat {
+		isTip := commit == e.Value.Accepted.Commit && e.Value.Checks.Reason.ID == ""
+		if commit == "" || !isTip || v.Format < state.RecordsFormat {
 			continue
 		}
 		current[source] = true

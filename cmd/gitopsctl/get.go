@@ -216,10 +216,10 @@ func (c *cli) sourceTable(sources []api.SourceStatus, polls map[string]time.Time
 		wide: []string{"URL", "PATH", "INTERVAL", "VERIFY", "POLICY", "REASON"}}
 	for _, s := range sources {
 		follows := s.Branch
-		if s.Tag != "" {
-			follows = "tag " + s.Tag
+		if tag := s.Tag + s.TagRange; tag != "" {
+			follows = "tag " + tag
 		}
-		why := ""
+		why := s.Checks.Reason.ID
 		if s.Trouble != nil {
 			why = s.Trouble.ID
 		} else if len(s.Waiting) > 0 {

@@ -68,6 +68,9 @@ func (o *renderOptions) options(ctx context.Context) (opts render.Options, notic
 		Cluster: o.cluster, AllStacks: o.cluster == "" && o.values == nil, Vars: vars, Profiles: o.profiles,
 		Values: cmp.Or(o.values, &manifest.Values{}), SkipDecryption: true, URLs: remoteURLs(ctx, root),
 	}
+	// Outside a repository, any commit shows whether the files are valid.
+	opts.Revision.Commit = cmp.Or(gitOutput(ctx, root, "rev-parse", "-q", "--verify", "HEAD"), strings.Repeat("0", 40))
+	opts.Tag = gitOutput(ctx, root, "describe", "--tags", "--abbrev=0")
 	if dir, err := os.UserCacheDir(); err == nil {
 		opts.Fetcher = downloads.Cache{Dir: filepath.Join(dir, "gitopsd", "downloads"), CertDirs: o.certDirs}
 	}
@@ -114,6 +117,7 @@ func (o *renderOptions) load(ctx context.Context) (*manifest.Bundle, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", o.path, err)
 	}
+	b.Revision = manifest.Revision{} // the files may differ from those of HEAD
 	b.Problems = append(b.Problems, notices...)
 	if o.values == nil { // a daemon knows the ports of its ingress
 		b.Problems = append(b.Problems, ingressPortWarnings(b.Stacks)...)

@@ -25,6 +25,7 @@ type sourceOptions struct {
 	knownHosts string
 	ca         string
 	signers    string
+	waitFor    []string
 	test       bool
 	forge      forgeOptions
 }
@@ -34,6 +35,8 @@ const maxCredential = 1 << 20
 func (o *sourceOptions) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.spec.Branch, "branch", "", "follow this `branch` (default: the remote's default branch)")
 	f.StringVar(&o.spec.Tag, "tag", "", "follow this `tag`")
+	f.StringVar(&o.spec.TagRange, "tag-range", "", "follow the highest tag in this `range` of versions, such as '>=1.2 <2'")
+	f.StringArrayVar(&o.waitFor, "wait-for", nil, "deploy a commit once this `check` has passed on the forge (repeatable)")
 	f.StringVar(&o.spec.Path, "path", "", "`directory` that contains the stacks")
 	f.DurationVar(&o.interval, "interval", 0, "poll `interval` (default 30s, and more often during work)")
 	f.StringVar(&o.spec.Verify, "verify", "", "required commit or tag signature: none, ssh or gpg")
@@ -52,6 +55,7 @@ func (o *sourceOptions) flags(f *pflag.FlagSet) {
 // fill reads the files that the flags name.
 func (o *sourceOptions) fill(ctx context.Context, in io.Reader) error {
 	o.spec.Interval = manifest.Duration(o.interval)
+	o.spec.WaitFor = strings.Join(o.waitFor, "\n")
 	if o.token == "-" && o.passphrase == "-" {
 		return errors.New("--token-file and --passphrase-file cannot both read standard input; use a file for one")
 	}
@@ -100,8 +104,8 @@ A server without TLS needs --plain-http.
 The first revision waits for "gitopsctl approve" unless you pass --yes.
 
 For a new token or another single setting, use "gitopsctl source set". A replaced source that loses
-its branch, tag, path or signature check waits for approval, unless you pass --yes. Without --forge
-and --previews, its previews are deleted with their volumes.
+its branch, tag, path, checks or signature check waits for approval, unless you pass --yes. Without
+--forge and --previews, its previews are deleted with their volumes.
 
 With --forge, each pull request gets a comment with its plan and a commit status.
 

@@ -18,8 +18,8 @@ import (
 )
 
 type syncOptions struct {
-	target string
-	wait   bool
+	target           string
+	wait, skipChecks bool
 	// At most one of these is set. Without them, the target is a stack, a source or both.
 	isStack, isSource bool
 }
@@ -50,7 +50,7 @@ several stacks, the highest exit code applies. If the commit changes a stack, th
 and waiting canaries of other stacks are shown but do not count. A rollout of an earlier commit that
 is still under way counts, unless you name another stack. A superseded commit gets the outcome of
 its successor. An unreachable Git server is tried again until the timeout. A source that cannot be
-fetched stops no other.
+fetched stops no other. It waits for a source's checks; a failed or skipped one means exit code 4.
 
 A name that is both a stack and a source means that stack, and the stacks that the source's newest
 commit changes or blocks. --stack and --source select only one of them.
@@ -79,6 +79,7 @@ changes to a suspended or pinned stack, or Deployed with a service or route that
 		},
 	}
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait for the outcome")
+	cmd.Flags().BoolVar(&o.skipChecks, "skip-checks", false, "deploy the newest commit without the checks of --wait-for")
 	cmd.Flags().StringVar(&stack, "stack", "", "sync the stack with this `name`, even if a source has it too")
 	cmd.Flags().StringVar(&source, "source", "", "sync the source with this `name`, even if a stack has it too")
 	cmd.MarkFlagsMutuallyExclusive("stack", "source")
@@ -97,7 +98,7 @@ func (c *cli) sync(ctx context.Context, o syncOptions) error {
 	defer cancel()
 	err := c.syncAll(limited, o)
 	if o.wait && limited.Err() != nil && ctx.Err() == nil {
-		if errors.Is(err, errSyncUnanswered) || errors.Is(err, errSourceUnreachable) {
+		if errors.Is(err, errSyncUnanswered) || errors.Is(err, errSourceTimeout) {
 			return exitCode{exitTimeout, err}
 		}
 		c.unfinished(ctx, o)
@@ -153,7 +154,10 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 		return errors.New("there is no source yet; add one with `gitopsctl source add NAME URL`")
 	}
 	parts := selectParts(st, o)
-	c.fetchAll(ctx, parts, o.wait)
+	if o.skipChecks && len(parts) > 1 {
+		return errors.New("--skip-checks releases one commit; name its source with --source")
+	}
+	c.fetchAll(ctx, parts, o)
 	var fetched []syncPart
 	var failures []error
 	results := []api.Result{}
@@ -191,7 +195,7 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 // syncOwnSources fetches the sources of a token with a scope, and returns the status once it has the target.
 func (c *cli) syncOwnSources(ctx context.Context, st api.Status, o syncOptions) (api.Status, error) {
 	parts := selectParts(st, syncOptions{})
-	c.fetchAll(ctx, parts, o.wait && len(parts) == 1) // an unreachable source may not be the target's
+	c.fetchAll(ctx, parts, syncOptions{wait: o.wait && len(parts) == 1}) // an unreachable source may not be the target's
 	var index uint64
 	var failure error
 	for _, p := range parts {

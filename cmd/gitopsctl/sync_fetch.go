@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cmd/internal/await"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // The pause before another fetch doubles between these.
@@ -17,20 +18,28 @@ const (
 	maxFetchPause = 8 * time.Second
 )
 
-var errSourceUnreachable = errors.New("timed out while the Git server was unreachable")
+var errSourceTimeout = errors.New("timed out")
+
+// sourceWaits has the reasons for which a fetch is repeated, with the end of their sentence after a timeout.
+var sourceWaits = map[string]string{
+	api.ReasonSourceUnreachable: "while the Git server was unreachable",
+	state.ReasonCheckPending:    "before the checks had passed",
+	state.ReasonCheckUnknown:    "while the checks could not be read",
+	state.ReasonCheckMissing:    "before the checks had passed",
+}
 
 // fetchLead is how long a fetch may delay the next one.
 const fetchLead = 2 * time.Second
 
 // fetchAll fills in the result or the error of each part. It fetches them in turn, but does not wait for a slow one.
-func (c *cli) fetchAll(ctx context.Context, parts []syncPart, mayRetry bool) {
+func (c *cli) fetchAll(ctx context.Context, parts []syncPart, o syncOptions) {
 	var group sync.WaitGroup
 	defer group.Wait()
 	for i := range parts {
 		done := make(chan struct{})
 		group.Go(func() {
 			defer close(done)
-			parts[i].result, parts[i].err = c.fetchPart(ctx, parts[i], mayRetry)
+			parts[i].result, parts[i].err = c.fetchPart(ctx, parts[i], o)
 		})
 		select {
 		case <-done:
@@ -39,42 +48,45 @@ func (c *cli) fetchAll(ctx context.Context, parts []syncPart, mayRetry bool) {
 	}
 }
 
-func (c *cli) fetchPart(ctx context.Context, p syncPart, mayRetry bool) (res api.Result, err error) {
+func (c *cli) fetchPart(ctx context.Context, p syncPart, o syncOptions) (res api.Result, err error) {
 	err = c.patient(ctx, func() (err error) {
 		if p.stack != "" {
-			res, err = c.fetch(ctx, "", p.stack, mayRetry)
+			res, err = c.fetch(ctx, "", p.stack, o)
 		}
 		wasJustRemoved := api.KindOf(err) == api.NotFound && p.source != ""
 		if p.stack == "" || wasJustRemoved {
-			res, err = c.fetch(ctx, p.source, "", mayRetry)
+			res, err = c.fetch(ctx, p.source, "", o)
 		}
 		return err
 	})
-	if err != nil && mayRetry && errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(err, errSourceUnreachable) {
+	if err != nil && o.wait && errors.Is(ctx.Err(), context.DeadlineExceeded) && !errors.Is(err, errSourceTimeout) {
 		err = errSyncUnanswered
 	}
 	return res, err
 }
 
-// fetch syncs a source, or that of a stack. With mayRetry it waits for a Git server that does not answer, because the
-// commit may be restarting that server.
-func (c *cli) fetch(ctx context.Context, source, stack string, mayRetry bool) (api.Result, error) {
-	op := api.Operation{Kind: api.OpSync, Actor: c.actor(), Source: source, Stack: stack}
-	if mayRetry {
+// fetch syncs a source, or that of a stack. With o.wait it waits for checks, and for a Git server that does not answer,
+// because the commit may be restarting that server.
+func (c *cli) fetch(ctx context.Context, source, stack string, o syncOptions) (api.Result, error) {
+	op := api.Operation{Kind: api.OpSync, Actor: c.actor(), Source: source, Stack: stack, SkipChecks: o.skipChecks}
+	if o.wait {
 		op.Reason = api.RetriedSync
 	}
 	for pause := minFetchPause; ; pause = min(2*pause, maxFetchPause) {
 		op.ID = api.NewRequestID()
 		res, err := c.daemon().Operate(ctx, op)
-		var failure *api.Error
-		if !errors.As(err, &failure) || failure.Reason != api.ReasonSourceUnreachable {
+		failure, ok := errors.AsType[*api.Error](err)
+		if ok && (failure.Reason == state.ReasonCheckFailed || failure.Reason == state.ReasonCheckSkipped) {
+			return res, exitCode{exitStuck, err}
+		}
+		if !ok || sourceWaits[failure.Reason] == "" {
 			return res, err
 		}
 		if pause == minFetchPause {
 			c.noteWrapped(failure.Message + "; trying again until the timeout")
 		}
 		if !await.Sleep(ctx, pause) {
-			return res, fmt.Errorf("%w: %w", errSourceUnreachable, err)
+			return res, fmt.Errorf("%w %s: %w", errSourceTimeout, sourceWaits[failure.Reason], err)
 		}
 	}
 }

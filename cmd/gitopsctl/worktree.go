@@ -41,11 +41,15 @@ func ignoredFiles(ctx context.Context, root string) ([]string, error) {
 	return strings.FieldsFunc(string(out), func(r rune) bool { return r == 0 }), nil
 }
 
+// gitOutput queries the repository of a work tree. It returns "" without Git, a repository or a result.
+func gitOutput(ctx context.Context, root string, args ...string) string {
+	out, _ := exec.CommandContext(ctx, "git", append([]string{"--git-dir", filepath.Join(root, ".git")}, args...)...).Output()
+	return strings.TrimSpace(string(out))
+}
+
 // remoteURLs lists the remotes of a work tree.
 func remoteURLs(ctx context.Context, root string) (urls []string) {
-	file := filepath.Join(root, ".git")
-	out, _ := exec.CommandContext(ctx, "git", "--git-dir", file, "config", "--local", "--get-regexp", `^remote\..*\.url$`).Output()
-	for line := range strings.Lines(string(out)) { // there are none without Git or a remote
+	for line := range strings.Lines(gitOutput(ctx, root, "config", "--local", "--get-regexp", `^remote\..*\.url$`)) {
 		_, url, _ := strings.Cut(strings.TrimSpace(line), " ")
 		urls = append(urls, url)
 	}

@@ -143,6 +143,12 @@ func (w *world) line(word, rest string, into *[]state.Item) error {
 		outage.Reason = api.ReasonSourceUnreachable
 		w.failing[rest] = outage
 		return nil
+	case "checks":
+		source, reason, _ := strings.Cut(rest, " ")
+		wait := api.Invalidf("source %s: %s", source, reason)
+		wait.Reason = reason
+		w.failing[source] = wait
+		return nil
 	case "hang":
 		w.hangs = true
 		return nil

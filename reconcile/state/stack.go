@@ -41,7 +41,29 @@ type Source struct {
 	LostNames []LostName `json:"lostNames,omitempty" since:"9"`
 	// Omitted has the settings whose loss nobody has approved yet.
 	Omitted OmittedSettings `json:"omitted,omitzero" since:"13"`
+	// TagRange selects the highest tag in a range of semantic versions, instead of Branch or Tag.
+	TagRange string `json:"tagRange,omitempty" since:"14"`
+	// WaitFor names the checks that a commit must pass before it is seen, one on each line.
+	WaitFor string    `json:"waitFor,omitempty" since:"14"`
+	Checks  CheckWait `json:"checks,omitzero" since:"14"`
 }
+
+// CheckWait says why the tip of a source has not passed its checks. It is zero if nothing waits.
+type CheckWait struct {
+	Revision  manifest.Revision `json:"revision"`
+	Reason    Reason            `json:"reason"`
+	Since     time.Time         `json:"since"`             // wall time at which the reason got its ID
+	IsProblem bool              `json:"problem,omitempty"` // a check has failed or is overdue
+}
+
+// The reasons of a [CheckWait].
+const (
+	ReasonCheckPending = "source.check-pending"
+	ReasonCheckMissing = "source.check-missing"
+	ReasonCheckUnknown = "source.check-unknown"
+	ReasonCheckFailed  = "source.check-failed"
+	ReasonCheckSkipped = "source.check-skipped"
+)
 
 // Decision is the result of reviewing a stack in a revision.
 type Decision string

@@ -102,7 +102,9 @@ func (c *stackReader) findProject(env, all map[string]string) string {
 // files and from the cluster.
 func (c *stackReader) readVariables(s *scanner) (env, all map[string]string) {
 	overrides := c.in.Variables(s.Stored)
+	maps.DeleteFunc(overrides, c.in.Values.IsOfCommit) // env files override those
 	env = map[string]string{}
+	maps.Copy(env, c.in.Values.Commit)
 	for _, source := range c.envSources() {
 		s.Needs.AddProjectFile(source.File, s.ReadEnv(source, env, variables.New(overrides).Lookup))
 	}

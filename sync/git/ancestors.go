@@ -32,3 +32,24 @@ func (s *Store) FindAncestors(ctx context.Context, spec Spec, tip, prefix string
 	slices.Sort(found)
 	return found, err
 }
+
+// Between returns the commits between base and tip, newest first, by their first parents. There are none if the recent
+// history of tip does not lead to base that way.
+func (s *Store) Between(ctx context.Context, spec Spec, base, tip string) (found []string, err error) {
+	err = s.withRepository(ctx, "fetch", spec, func(ctx context.Context, r *repository) error {
+		_, err := r.ensure(ctx, Tip{Commit: tip, Object: tip})
+		var line []string
+		for id := tip; len(line) < s.limits.History; line = append(line, id) {
+			c, unread := readCommit(r.objects, plumbing.NewHash(id))
+			if unread != nil || len(c.parents) == 0 {
+				break
+			}
+			if id = c.parents[0].String(); id == base {
+				found = line
+				break
+			}
+		}
+		return err
+	})
+	return found, err
+}

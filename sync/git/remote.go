@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/Masterminds/semver/v3"
 	"github.com/go-git/go-git/v5/plumbing"
 )
 
@@ -69,6 +70,9 @@ func (a *advertisement) tip(spec Spec) (Tip, error) {
 	if len(a.refs) == 0 {
 		return Tip{}, fail(EmptyRepository, "the repository has no commits", "push a commit")
 	}
+	if spec.TagRange != "" {
+		return a.highestTag(spec)
+	}
 	name := spec.refName()
 	if name == "" {
 		name = a.defaultBranch()
@@ -85,6 +89,31 @@ func (a *advertisement) tip(spec Spec) (Tip, error) {
 		return Tip{}, a.refNotFound(strings.TrimPrefix(spec.Tag, tagRefs.prefix), tagRefs, branchRefs)
 	}
 	return Tip{}, a.refNotFound(spec.Branch, branchRefs, tagRefs)
+}
+
+// highestTag returns the tip of a valid tag range. A tag without a dot, such as v1 or a date, is no version.
+func (a *advertisement) highestTag(spec Spec) (tip Tip, _ error) {
+	within, _ := semver.NewConstraint(spec.TagRange)
+	var highest *semver.Version
+	for ref, id := range a.refs {
+		name, isTag := strings.CutPrefix(ref, tagRefs.prefix)
+		commit := cmp.Or(a.peeled[ref], id)
+		if !isTag || !strings.Contains(name, ".") || commit != cmp.Or(spec.TagsOf, commit) {
+			continue
+		}
+		version, err := semver.NewVersion(name)
+		if err != nil || !within.Check(version) {
+			continue
+		}
+		if highest == nil || cmp.Or(version.Compare(highest), strings.Compare(name, tip.Ref)) > 0 {
+			highest = version
+			tip = Tip{Ref: name, Commit: commit, Object: id}
+		}
+	}
+	if highest == nil {
+		return tip, a.refNotFound(spec.TagRange, tagRefs, branchRefs)
+	}
+	return tip, nil
 }
 
 // refNamespace is a kind of ref, named like the flag that selects it.

@@ -1,6 +1,7 @@
 package git
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -14,6 +15,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/Masterminds/semver/v3"
 )
 
 // Spec describes where a source's commits come from and how they are verified.
@@ -32,6 +35,9 @@ type Spec struct {
 	Branch string
 	// Tag is a tag's name. One of Branch and Tag at most.
 	Tag string
+	// TagRange follows the highest tag in a range of semantic versions, instead of Branch or Tag. With TagsOf, only the
+	// tags of that commit count.
+	TagRange, TagsOf string
 	// Path is the directory that holds the stacks, relative to the root; "" is the root.
 	Path string
 	// Auth holds the credentials.
@@ -170,6 +176,10 @@ func (s Spec) location() (location, error) {
 	if s.Branch != "" && s.Tag != "" {
 		return l, fail(InvalidSource, "both a branch and a tag are set", "set one of them")
 	}
+	if _, err := semver.NewConstraint(cmp.Or(s.TagRange, "*")); err != nil || s.TagRange != "" && s.Branch+s.Tag != "" {
+		return l, fail(InvalidSource, "invalid tag range "+printable(s.TagRange, 100),
+			"use one such as '>=1.2 <2', without a branch or tag")
+	}
 	for kind, name := range map[string]string{"branch": s.Branch, "tag": s.Tag} {
 		if name == "" {
 			continue
@@ -213,20 +223,14 @@ func (s Spec) location() (location, error) {
 }
 
 func (s Spec) refLabel() string {
-	switch {
-	case s.Tag != "":
-		return s.Tag
-	case s.Branch != "":
-		return s.Branch
-	}
-	return "HEAD"
+	return cmp.Or(s.Tag, s.TagRange, s.Branch, "HEAD")
 }
 
 // refName is the full name of what is followed; empty for the branch that the remote's HEAD names.
 func (s Spec) refName() string {
 	switch {
-	case s.Tag != "":
-		return "refs/tags/" + strings.TrimPrefix(s.Tag, "refs/tags/")
+	case s.Tag != "", s.TagRange != "":
+		return "refs/tags/" + strings.TrimPrefix(cmp.Or(s.Tag, "*"), "refs/tags/")
 	case strings.HasPrefix(s.Branch, "refs/"):
 		return s.Branch
 	case s.Branch != "":

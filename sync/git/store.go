@@ -181,6 +181,9 @@ func (s *Store) Fetch(ctx context.Context, spec Spec, tip Tip) (*Checkout, error
 type treeWriter func(context.Context, *repository, plumbing.Hash) (string, *listing, error)
 
 func (s *Store) fetch(ctx context.Context, spec Spec, tip Tip, write treeWriter) (c *Checkout, err error) {
+	if spec.TagRange != "" { // a signature is that of one tag
+		spec.Tag, spec.TagRange = tip.Ref, ""
+	}
 	needsTag := tip.Object == "" && strings.HasPrefix(spec.refName(), "refs/tags/")
 	if tip.Object == "" {
 		tip.Object = tip.Commit

@@ -45,6 +45,8 @@ type FoundStack struct {
 	Files []string `json:"files,omitempty"`
 	// Node is the name of the node for which it is listed, or empty.
 	Node string `json:"node,omitempty"`
+	// UsesCommit is set if a variable such as GITOPS_COMMIT changes how it renders.
+	UsesCommit bool `json:"-"`
 }
 
 // BlobRef locates the bytes of a blob: in a file of the checkout, or in Data.

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
+	"github.com/gitopsd/gitopsd/sync/internal/envfile"
 	"github.com/gitopsd/gitopsd/sync/internal/fields"
 	"github.com/gitopsd/gitopsd/sync/internal/renderer"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -64,6 +65,9 @@ func (r Reader) Read(ctx context.Context, in *render.Input, out *render.Result) 
 				"this is part of a Nomad pack, which is not supported; commit the job that `nomad-pack render` prints")
 		} else if isVarFile(file) {
 			req.VarFiles = append(req.VarFiles, renderer.NamedFile{Name: file, Data: data})
+			maps.DeleteFunc(req.Variables, func(name, value string) bool {
+				return in.Values.IsOfCommit(name, value) && envfile.LineOf(data, name) > 0
+			})
 		} else {
 			jobs = append(jobs, renderer.NamedFile{Name: file, Data: fillLevant(b, file, string(data))})
 		}

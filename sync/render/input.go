@@ -40,6 +40,7 @@ func (l *Loader) newInput(ctx context.Context, p Plan, tree *Tree, r *Rendering)
 	values := stackvalues.NewResolver(in.Report, p.Dir)
 	values.AgeKeys, values.OmitEncrypted = l.opts.Values.AgeKeys, l.opts.Values.OmitEncrypted
 	values.Sealed.Disguise = l.disguise
+	values.Commit = l.commit
 	values.SkipDecryption, values.Needs = l.opts.SkipDecryption, l.needs
 	if *cmp.Or(p.Entry.StrictVariables, &l.settings.StrictVariables) {
 		values.UnsetLevel = manifest.Error
@@ -72,9 +73,12 @@ func (in *Input) NewStack(doc extension.Document, extensions map[string]any) *Co
 // DefaultName returns the name of a stack in a directory if nothing else names it. The name may be invalid.
 func (in *Input) DefaultName(dir string) string { return in.loader.defaultName(dir) }
 
-// Variables merges the variables of gitops.yaml, the given stored ones and [Options.Vars]. Later ones win.
+// Variables merges the variables of the commit and of gitops.yaml, the given stored ones and [Options.Vars]. Later ones
+// win.
 func (in *Input) Variables(stored map[string]string) map[string]string {
-	all := in.Settings.Vars()
+	all := map[string]string{}
+	maps.Copy(all, in.loader.commit)
+	maps.Copy(all, in.Settings.Vars())
 	maps.Copy(all, stored)
 	maps.Copy(all, in.loader.opts.Vars)
 	return all

@@ -61,6 +61,7 @@ type Loader struct {
 	deployed func() []manifest.DeployedStack
 	needs    *stackvalues.Needs  // nil unless this is a survey
 	disguise string              // see withMarkers
+	commit   map[string]string   // see render
 	assumed  map[assumption]bool // see withAssumptions
 
 	generated  func() (*manifest.GeneratedStore, error)

@@ -19,8 +19,9 @@ type Options struct {
 	// Files, if set, are the files of the only stack, relative to Root and in merge order.
 	Files []string
 
-	Source   string // name of the source, and of a stack at the root of the tree
-	Revision manifest.Revision
+	Source   string            // name of the source, and of a stack at the root of the tree
+	Revision manifest.Revision // its commit is GITOPS_COMMIT
+	Tag      string            // GITOPS_TAG; empty unless the source follows tags
 	Cluster  string            // selects the overrides under clusters: in gitops.yaml
 	Vars     map[string]string // override .env and gitops.yaml
 	Profiles []string          // enabled in addition to those of gitops.yaml

@@ -32,8 +32,8 @@ func (r *Rendering) addCondition(holds func(*Loader) bool) {
 	r.conditions = append(r.conditions, holds)
 }
 
-// render reads one stack through a tree of its own. It fails only if ctx ends, because the result may be incomplete.
-func (l *Loader) render(ctx context.Context, p Plan, tree *Tree) (*Rendering, error) {
+// renderOnce reads one stack through a tree of its own. It fails only if ctx ends, because the result may be incomplete.
+func (l *Loader) renderOnce(ctx context.Context, p Plan, tree *Tree) (*Rendering, error) {
 	assuming, err := l.withAssumptions(ctx, p)
 	if err != nil {
 		return nil, err

@@ -68,8 +68,8 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 		if !ok {
 			return nil
 		}
-		if try > 0 {
-			t.Revision, t.Err = p.ResolveTip(ctx, e.Value)
+		if try > 0 || t.Err == nil && e.Value.WaitFor != "" {
+			t.Revision, _, t.Err = p.ResolvePassed(ctx, e.Value, false)
 		}
 		if t.Err == nil {
 			t.Err = p.Admit(secrets.DuringPoll(ctx), e.Value, t.Revision)
@@ -103,6 +103,9 @@ func (p *Pipeline) HandleTip(ctx context.Context, t Tip) error {
 // returns [control.ErrConflict] if the source's settings changed or a newer revision overtook this
 // one; the caller should then resolve the tip again. It must not run in the decision loop.
 func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revision) error {
+	if rev.Commit == "" { // none has passed its checks
+		return nil
+	}
 	for {
 		var forgotten int
 		if err := p.Do(ctx, func() error { forgotten = p.forgotten[s.Name]; return nil }); err != nil {
@@ -112,7 +115,7 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 		if err != nil {
 			return err
 		}
-		relation, err := p.relationToAccepted(ctx, s, rev.Commit)
+		relation, err := p.relationToAccepted(ctx, s, rev)
 		if err != nil {
 			return err
 		}
@@ -122,9 +125,9 @@ func (p *Pipeline) Admit(ctx context.Context, s state.Source, rev manifest.Revis
 		isOtherRef := s.Accepted.Commit != "" && rev.Ref != s.Accepted.Ref // it may have been polled with former settings
 		if !isForward || otherIsWaiting || isOtherRef {
 			// Distinguish a rewind from a late notification.
-			if newest, err := p.ResolveTip(ctx, s); err != nil {
+			if newest, wait, err := p.ResolvePassed(ctx, s, false); err != nil {
 				return err
-			} else if newest != rev {
+			} else if newest != rev && wait.Revision != rev { // a user may have skipped its checks
 				return fmt.Errorf("admit source %s: %w", s.Name, control.ErrConflict)
 			}
 		}
@@ -282,7 +285,7 @@ func (p *Pipeline) Reaccept(ctx context.Context, source string) error {
 	relation := in.relation
 	if e.Value.Accepted.Commit != in.earlier {
 		var err error
-		if relation, err = p.relationToAccepted(ctx, e.Value, in.loaded.Bundle.Revision.Commit); err != nil {
+		if relation, err = p.relationToAccepted(ctx, e.Value, in.loaded.Bundle.Revision); err != nil {
 			return err
 		}
 	}

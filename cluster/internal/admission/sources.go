@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/Masterminds/semver/v3"
+
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
@@ -128,6 +130,8 @@ func SourceOf(s api.SourceSpec) Source {
 			Policy:   s.Policy,
 
 			PlainHTTP: s.PlainHTTP,
+			TagRange:  s.TagRange,
+			WaitFor:   s.WaitFor,
 		},
 		Credentials: Credentials{
 			Username: s.Username, Token: s.Token, PrivateKey: s.Key, Passphrase: s.Passphrase, CA: s.CA,
@@ -152,6 +156,8 @@ func settingsOf(s state.Source) state.Source {
 		Policy:   s.Policy,
 
 		PlainHTTP: s.PlainHTTP,
+		TagRange:  s.TagRange,
+		WaitFor:   s.WaitFor,
 	}
 }
 
@@ -174,18 +180,26 @@ func (rv *Reviewer) ResolveTip(ctx context.Context, s state.Source) (manifest.Re
 	return rev, localsource.Explain(rv.View(), rv.cfg.ID, &s, err)
 }
 
-func (rv *Reviewer) relationToAccepted(ctx context.Context, s state.Source, commit string) (reconcile.Relation, error) {
-	switch s.Accepted.Commit {
-	case "":
+func (rv *Reviewer) relationToAccepted(ctx context.Context, s state.Source, rev manifest.Revision) (reconcile.Relation, error) {
+	switch {
+	case s.Accepted.Commit == "":
 		return reconcile.RelationFirst, nil
-	case commit:
+	case s.TagRange != "" && isLowerVersion(rev.Ref, s.Accepted.Ref): // even if it is on another branch
+		return reconcile.RelationRewind, nil
+	case s.Accepted.Commit == rev.Commit:
 		return reconcile.RelationSame, nil
 	}
 	src, err := rv.OpenSource(s)
 	if err != nil {
 		return "", err
 	}
-	return rv.cfg.Sources.Relation(ctx, src, s.Accepted.Commit, commit)
+	return rv.cfg.Sources.Relation(ctx, src, s.Accepted.Commit, rev.Commit)
+}
+
+func isLowerVersion(tag, other string) bool {
+	version, err := semver.NewVersion(tag)
+	otherVersion, otherErr := semver.NewVersion(other)
+	return err == nil && otherErr == nil && version.LessThan(otherVersion)
 }
 
 // updateWatches passes changed sources to the watcher.

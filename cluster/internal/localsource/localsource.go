@@ -150,7 +150,7 @@ func Warn(ctx context.Context, host feature.Host, src *state.Source) (warnings s
 	if dir == "" {
 		return ""
 	}
-	if _, err := os.Stat(filepath.Join(dir, ".git")); err == nil && src.Branch+src.Tag == "" {
+	if _, err := os.Stat(filepath.Join(dir, ".git")); err == nil && src.Branch+src.Tag+src.TagRange == "" {
 		warnings += "; warning: without --branch, it deploys whatever is checked out"
 	}
 	if found := askServers(ctx, host, dir, survey{}); len(found.Without) > 0 {

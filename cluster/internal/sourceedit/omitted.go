@@ -11,7 +11,7 @@ import (
 // include those that an earlier one has left out, unless that was approved.
 func Omitted(old state.Source, add api.SourceSpec) state.OmittedSettings {
 	old = old.Omitted.Restore(old)
-	all := state.OmittedSettings{Branch: old.Branch, Tag: old.Tag}
+	all := state.OmittedSettings{Branch: old.Branch, Tag: old.Tag, TagRange: old.TagRange, WaitFor: old.WaitFor}
 	if path.Join("/", old.Path) != "/" {
 		all.Path = old.Path
 	}
@@ -21,13 +21,18 @@ func Omitted(old state.Source, add api.SourceSpec) state.OmittedSettings {
 	}
 	return withoutGiven(all, map[string]bool{
 		"branch": add.Branch != "", "tag": add.Tag != "", "path": add.Path != "", "verify": add.Verify != "",
+		"tag-range": add.TagRange != "", "wait-for": add.WaitFor != "",
 	})
 }
 
 func withoutGiven(o state.OmittedSettings, given map[string]bool) state.OmittedSettings {
-	if given["branch"] || given["tag"] {
+	if given["branch"] || given["tag"] || given["tag-range"] {
 		o.Branch = ""
 		o.Tag = ""
+		o.TagRange = ""
+	}
+	if given["wait-for"] {
+		o.WaitFor = ""
 	}
 	if given["path"] {
 		o.Path = ""

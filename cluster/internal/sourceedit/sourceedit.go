@@ -31,6 +31,8 @@ func settingsOf(s *api.SourceSpec) []setting {
 		shown("url", &s.URL),
 		shown("branch", &s.Branch),
 		shown("tag", &s.Tag),
+		shown("tag-range", &s.TagRange),
+		shown("wait-for", &s.WaitFor),
 		shown("path", &s.Path),
 		shown("interval", &s.Interval),
 		shown("verify", &s.Verify),
@@ -65,7 +67,7 @@ func specOf(s admission.Source) *api.SourceSpec {
 		Name: s.Name, URL: s.URL, Branch: s.Branch, Tag: s.Tag, Path: s.Path, Interval: s.Interval,
 		Verify: s.Verify, Signers: s.Signers, KnownHosts: s.Known, Yes: s.Yes, Policy: s.Policy, PlainHTTP: s.PlainHTTP,
 		Username: c.Username, Token: c.Token, Key: c.PrivateKey, Passphrase: c.Passphrase, CA: c.CA,
-		Forge: new(forge.Settings(s)),
+		Forge: new(forge.Settings(s)), TagRange: s.TagRange, WaitFor: s.WaitFor,
 	}
 }
 
@@ -113,11 +115,12 @@ func givenFlags(change api.SourceChange) []string {
 
 // adjustDependents changes the settings that cannot stay as they are beside the given ones.
 func adjustDependents(before, next *api.SourceSpec, given map[string]bool) {
-	if given["branch"] && !given["tag"] {
-		next.Tag = ""
-	}
-	if next.Tag != "" && !given["branch"] {
-		next.Branch = ""
+	refs := map[string]*string{"branch": &next.Branch, "tag": &next.Tag, "tag-range": &next.TagRange}
+	selectsRef := given["branch"] || given["tag"] && next.Tag != "" || given["tag-range"] && next.TagRange != ""
+	for flag, ref := range refs {
+		if selectsRef && !given[flag] {
+			*ref = ""
+		}
 	}
 	sharesToken := before.Token != "" && before.Forge.Token == before.Token
 	if sharesToken && given["token-file"] && next.Token != "" && !given["forge-token-file"] {

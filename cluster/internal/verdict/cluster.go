@@ -20,6 +20,7 @@ type Source struct {
 	Waiting  []state.Reason
 	Trouble  *state.Reason
 	Problems []manifest.Problem
+	Checks   state.CheckWait
 }
 
 func clusterConcerns(e Evidence) []Concern {
@@ -132,6 +133,12 @@ func sourceConcerns(s Source) (out []Concern) {
 	}
 	for _, why := range s.revisionWaits() {
 		add(SeverityError, why)
+	}
+	if s.Checks.IsProblem {
+		add(SeverityWarning, s.Checks.Reason)
+		out[len(out)-1].Commit = s.Checks.Revision.Commit
+	} else if s.Checks.Reason.ID != "" {
+		add(SeverityInfo, s.Checks.Reason)
 	}
 	for _, p := range s.Problems {
 		if s.Trouble != nil && s.Trouble.Message == p.String() {

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -27,6 +28,7 @@ var (
 	previewDomain = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.){0,8}[a-z][a-z0-9-]{0,62}$`)
 	})
+	invalidCheck = regexp.MustCompile(`(?m)^(gitopsd/|$)`) // the agent's own passes only after the deployment
 )
 
 // forgeClients holds the latest client of each source, so that its token and rate limit outlive one operation.
@@ -84,10 +86,14 @@ func checkForge(src cluster.Source) error {
 		return errors.New("the forge settings exceed 32 KiB; check the key and token files")
 	case settings.Author != "" && !commitAuthor().MatchString(settings.Author):
 		return errors.New(`invalid --commit-author; use "Name <address>"`)
+	case src.WaitFor != "" && settings.Kind == "":
+		return errors.New("--wait-for reads checks from the forge; set --forge too")
+	case src.WaitFor != "" && (len(src.WaitFor) > maxWaitFor || invalidCheck.MatchString(src.WaitFor)):
+		return errors.New("invalid --wait-for; name checks of your CI in up to 2 KiB, and none that begins with gitopsd/")
 	case settings == api.ForgeSpec{Author: settings.Author, SigningKey: settings.SigningKey}:
 		return nil
-	case src.Tag != "":
-		return errors.New("--forge needs a source that follows a branch; remove --tag")
+	case src.Tag+src.TagRange != "" && src.WaitFor == "":
+		return errors.New("--forge needs a source that follows a branch, or --wait-for; remove --forge or the tag")
 	case src.Policy && previews != api.PreviewSpec{}:
 		return errors.New("a policy source has no previews; remove --previews")
 	case previews != api.PreviewSpec{} && (previews.Max < 1 || previews.Max > maxPreviews):
@@ -104,7 +110,7 @@ func checkForge(src cluster.Source) error {
 // Test also checks the credentials and permissions on the forge.
 func (r *Reviews) Test(ctx context.Context, src cluster.Source) (api.SourceReport, error) {
 	report, err := r.Sources.Test(ctx, src)
-	if err != nil || !report.OK() || src.Credentials.Forge == "" {
+	if err != nil || !report.OK() || src.Credentials.Forge+src.WaitFor == "" {
 		return report, err
 	}
 	detail, err := testForge(ctx, src, r.latestOf(src.Name).rules)
@@ -117,6 +123,9 @@ func (r *Reviews) Test(ctx context.Context, src cluster.Source) (api.SourceRepor
 	}
 	if warning := r.MergeWarning(ctx, src); warning != "" { // pushes still deploy
 		report.Steps = append(report.Steps, api.SourceStep{Name: "merges", OK: true, Detail: "warning: " + warning})
+	}
+	if why := r.ChecksWarning(ctx, src); why.ID != "" { // CI may not have run yet
+		report.Steps = append(report.Steps, api.SourceStep{Name: "checks", OK: why.ID == state.ReasonCheckMissing, Detail: why.Message})
 	}
 	return report, nil
 }

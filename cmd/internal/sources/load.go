@@ -40,6 +40,9 @@ func (s *Sources) Load(ctx context.Context, src cluster.Source, rev manifest.Rev
 		}
 		tree = previewTree(src.Name)
 	}
+	if src.TagRange != "" {
+		src.Tag = tip.Ref
+	}
 	var loaded *cluster.Loaded
 	err := s.store.Visit(ctx, tree, sp, tip, func(co *git.Checkout) (err error) {
 		loaded, err = renderFetching(ctx, co, func() (*cluster.Loaded, error) { return s.render(ctx, src, co) })
@@ -85,6 +88,7 @@ func (s *Sources) render(ctx context.Context, src cluster.Source, co *git.Checko
 		Path:        src.Path,
 		Source:      src.Name,
 		Revision:    manifest.Revision{Ref: co.Ref, Commit: co.Commit},
+		Tag:         strings.TrimPrefix(src.Tag, "refs/tags/"),
 		URLs:        []string{src.URL},
 		Branch:      src.Branch,
 		Cluster:     s.config.Cluster,
@@ -166,8 +170,14 @@ func (s *Sources) find(ctx context.Context, sp git.Spec, ref string) (git.Tip, e
 	case ref == "":
 		return s.store.Resolve(ctx, sp)
 	case fullCommit.MatchString(ref):
+		if sp.TagsOf = ref; sp.TagRange != "" { // its tag has its signature and GITOPS_TAG
+			if tip, err := s.store.Resolve(ctx, sp); !errors.Is(err, git.RefNotFound) {
+				return tip, err
+			}
+		}
 		return git.Tip{Commit: ref}, nil
 	}
+	sp.TagRange = ""
 	branch, tag := sp, sp
 	branch.Branch, branch.Tag = ref, ""
 	tag.Branch, tag.Tag = "", ref

@@ -277,6 +277,14 @@ func (r *Reviews) Merge(
 	if after.Incomplete && !before.Incomplete && !after.Bundle.Incomplete { // a failed download is among the problems
 		return nil, nil, errors.New("a submodule or LFS file cannot be fetched; see `gitopsctl plan --revision`")
 	}
+	for _, found := range after.Bundle.Found {
+		if found.UsesCommit && head != base {
+			after.Bundle.Problems = append(after.Bundle.Problems, manifest.Problem{
+				Severity: manifest.Notice, Rule: "plan.head-commit", Stack: found.Name,
+				Message: "GITOPS_COMMIT is the head of the pull request here; the merge gets another commit",
+			})
+		}
+	}
 	inlineNewFiles(before.Bundle, after)
 	return after.Bundle, changedStacks(before.Bundle, after.Bundle), nil
 }

@@ -97,7 +97,7 @@ func Validate(src cluster.Source) error { return spec(src).Check() }
 
 func spec(src cluster.Source) git.Spec {
 	return git.Spec{
-		Name: src.Name, URL: src.URL, Branch: src.Branch, Tag: src.Tag, Path: src.Path,
+		Name: src.Name, URL: src.URL, Branch: src.Branch, Tag: src.Tag, TagRange: src.TagRange, Path: src.Path,
 		Interval: time.Duration(src.Interval), PlainHTTP: src.PlainHTTP,
 		Auth: git.Auth{
 			Username: src.Credentials.Username, Token: src.Credentials.Token, CA: src.Credentials.CA,

@@ -16,7 +16,8 @@ const Reading = 5
 const closedExposuresReading = 1
 
 // composeReading is the last reading that changed what Compose files become. Later corrections, such as the order of
-// a service that writes to a repository mount, restart nothing and must apply without a commit.
+// a service that writes to a repository mount, restart nothing and must apply without a commit. Reading 5 also
+// changed the stacks that use GITOPS_COMMIT.
 const composeReading = 1
 
 // KeepDeployed returns the bundle with the deployed version of each stack that only an upgrade of gitopsd would change.
@@ -42,7 +43,7 @@ func KeepDeployed(v *state.View, b *manifest.Bundle, isFirst bool) *manifest.Bun
 		}
 		i := slices.IndexFunc(b.Stacks, func(s manifest.Stack) bool { return s.Name == found.Name })
 		isCompose := i >= 0 && b.Stacks[i].Format == ""
-		if held == "" && isCompose && src.Value.Reading >= composeReading {
+		if held == "" && isCompose && src.Value.Reading >= composeReading && !found.UsesCommit {
 			continue
 		}
 		notice := manifest.Problem{Severity: manifest.Notice, Rule: manifest.RuleKept, Stack: found.Name, Message: keptText}

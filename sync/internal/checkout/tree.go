@@ -14,6 +14,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -40,7 +41,12 @@ type Tree struct {
 	bytesRead int64
 	Hidden    map[string]bool // ignored paths that were requested
 	Encrypted map[string]bool // mounted files with SOPS ciphertext
+	// NamesCommit is set once a file was read that matches [CommitVariable].
+	NamesCommit bool
 }
+
+// CommitVariable matches the names of the variables that describe the commit.
+var CommitVariable = regexp.MustCompile(`GITOPS_(COMMIT|TAG)`)
 
 // Config describes a checkout. The fields are those of render.Options.
 type Config struct {
@@ -259,6 +265,7 @@ func (t *Tree) Read(rel string) ([]byte, error) {
 		return nil, LimitError{fmt.Sprintf("%s exceeds the limit of %s for a parsed file; split it, "+
 			"or mount long values as files", rel, manifest.Bytes(t.Limits.FileSize))}
 	}
+	t.NamesCommit = t.NamesCommit || CommitVariable.Match(data)
 	return data, checkPointer(rel, data)
 }
 

@@ -30,6 +30,7 @@ type Resolver struct {
 	OmitEncrypted  bool
 	placeholderOf  map[string]string // placeholder by ciphertext
 
+	Commit      map[string]string            // GITOPS_COMMIT and its like, which any other definition overrides
 	Stored      map[string]string            // for interpolation
 	StoredFiles map[string]map[string]string // by repository path, or by absolute path
 	EnvDir      string                       // directory of the stack's .env
@@ -78,6 +79,9 @@ func (r *Resolver) UseSets(sets []manifest.VariableSet, base string) {
 		}
 	}
 }
+
+// IsOfCommit reports whether a variable has the value that describes the commit.
+func (r *Resolver) IsOfCommit(name, value string) bool { return value != "" && r.Commit[name] == value }
 
 // SealVariable returns the text that stands for a stored variable. A client gets the same one without the value.
 func (r *Resolver) SealVariable(origin string, v manifest.Variable) string {

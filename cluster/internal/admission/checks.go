@@ -1,0 +1,103 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"reflect"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file keeps a commit from admission until it has passed the checks that its source waits for.
+
+// The pause between polls of checks is a share of the wait so far, within limits.
+const (
+	minCheckPause   = 15 * time.Second
+	maxCheckPause   = 5 * time.Minute
+	checkPauseShare = 20
+)
+
+// problemAfter says how long a wait may last before it is a problem.
+var problemAfter = map[string]time.Duration{
+	state.ReasonCheckFailed: 0, state.ReasonCheckMissing: 30 * time.Minute, state.ReasonCheckUnknown: 30 * time.Minute,
+	state.ReasonCheckPending: 6 * time.Hour,
+}
+
+// checkReader is an optional interface of [Sources].
+type checkReader interface {
+	// FindPassed returns the newest revision from seen to tip that has passed its checks, and why tip has not.
+	FindPassed(ctx context.Context, src Source, seen, tip manifest.Revision) (manifest.Revision, state.Reason)
+}
+
+// ResolvePassed returns the newest revision of a source that has passed its checks, which may be none, and records why
+// the tip has not. With skipsChecks that is the tip. It must not run in the decision loop.
+func (p *Pipeline) ResolvePassed(
+	ctx context.Context, s state.Source, skipsChecks bool,
+) (passed manifest.Revision, wait state.CheckWait, _ error) {
+	tip, err := p.ResolveTip(ctx, s)
+	if err != nil || s.WaitFor == "" {
+		return tip, wait, err
+	}
+	if passed = tip; tip != s.Seen && tip != s.Accepted && !skipsChecks {
+		src, err := p.OpenSource(s)
+		if err == nil {
+			src.Values, err = p.cfg.Secrets.Values(p.View(), s.Name)
+		}
+		reader, canRead := p.cfg.Sources.(checkReader)
+		if err != nil || !canRead {
+			return manifest.Revision{}, wait, cmp.Or(err, errors.ErrUnsupported)
+		}
+		var why state.Reason
+		if passed, why = reader.FindPassed(ctx, src, s.Seen, tip); why.ID != "" {
+			wait = nextWait(s.Checks, state.CheckWait{Revision: tip, Reason: why, Since: p.cfg.Now().UTC()})
+		}
+	}
+	return passed, wait, p.Do(ctx, func() error {
+		e, _ := p.View().Sources.Get(s.Name)
+		if e.Value.Seen != s.Seen || !reflect.DeepEqual(settingsOf(e.Value), settingsOf(s)) {
+			return control.ErrConflict
+		}
+		next := e.Value
+		next.Checks = wait
+		if passed.Commit == "" { // otherwise its admission decides
+			next.Trouble = nil
+		}
+		if reflect.DeepEqual(next, e.Value) {
+			return nil
+		}
+		_, err := p.Propose(ctx, state.Command{Actor: "leader", Items: []state.Item{{state.Put(s.Name, e.Version, next)}}})
+		return err
+	})
+}
+
+// nextWait continues a wait with a new result. A problem lasts through a rerun, so that a commit is reported once.
+func nextWait(old, next state.CheckWait) state.CheckWait {
+	now := next.Since
+	isSameCommit := old.Revision == next.Revision
+	if isSameCommit && old.Reason.ID == next.Reason.ID {
+		next.Since = old.Since
+	}
+	limit, canBeProblem := problemAfter[next.Reason.ID]
+	next.IsProblem = canBeProblem && (isSameCommit && old.IsProblem || !now.Before(next.Since.Add(limit)))
+	return next
+}
+
+// RunCheckPolls is the controller that polls a source again while its tip waits for checks.
+func (p *Pipeline) RunCheckPolls(ctx context.Context, _ control.Leader) error {
+	polled := map[string]time.Time{}
+	periodic.Work{Name: "checks", Interval: minCheckPause, Log: p}.Do(ctx, func(v *state.View) {
+		for name, e := range v.Sources.All() {
+			pause := min(p.cfg.Now().Sub(e.Value.Checks.Since)/checkPauseShare, maxCheckPause)
+			if e.Value.Checks.Reason.ID != "" && time.Since(polled[name]) >= pause {
+				polled[name] = time.Now()
+				p.cfg.Sources.Trigger(name)
+			}
+		}
+	})
+	return nil
+}

@@ -1,0 +1,75 @@
+package sources
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster"
+	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const (
+	maxWaitFor      = 2 << 10 // bytes of the names of all checks
+	maxOlderCommits = 20      // before a waiting tip, whose checks are read too
+	olderTimeout    = time.Minute
+)
+
+// FindPassed returns the newest revision from seen to tip that is known to have passed its checks, and why tip has not.
+func (s *Sources) FindPassed(
+	ctx context.Context, src cluster.Source, seen, tip manifest.Revision,
+) (manifest.Revision, state.Reason) {
+	why := s.readChecks(ctx, src, tip)
+	switch {
+	case why.ID == "":
+		return tip, why
+	case seen.Ref != tip.Ref && src.TagRange == "": // it was seen with other settings
+		return manifest.Revision{}, why
+	case why.ID == state.ReasonCheckUnknown, src.Tag+src.TagRange != "":
+		return seen, why
+	}
+	ctx, cancel := context.WithTimeout(ctx, olderTimeout)
+	defer cancel()
+	older, _ := s.store.Between(ctx, spec(src), seen.Commit, tip.Commit) // the next poll tries again
+	for _, commit := range older[:min(len(older), maxOlderCommits)] {
+		if rev := (manifest.Revision{Ref: tip.Ref, Commit: commit}); s.readChecks(ctx, src, rev).ID == "" {
+			return rev, why
+		}
+	}
+	return seen, why
+}
+
+// readChecks returns why a revision has not passed. A skipped check passes, unless a stack needs the commit's own image.
+func (s *Sources) readChecks(ctx context.Context, src cluster.Source, rev manifest.Revision) state.Reason {
+	client, err := forgeClient(src)
+	if err != nil {
+		return state.Reason{ID: state.ReasonCheckUnknown, Message: err.Error()}
+	}
+	why := forge.ReadChecks(ctx, client, rev.Commit, strings.Split(src.WaitFor, "\n"))
+	if why.ID == state.ReasonCheckSkipped {
+		loaded, err := s.Load(ctx, src, manifest.Revision{Ref: rev.Commit})
+		if err == nil && !slices.ContainsFunc(loaded.Bundle.Found, func(f manifest.FoundStack) bool { return f.UsesCommit }) {
+			return state.Reason{}
+		}
+	}
+	why.Message = rev.String() + " " + why.Message
+	return why
+}
+
+// ChecksWarning returns why new commits of a source may wait in vain, or the zero reason.
+func (s *Sources) ChecksWarning(ctx context.Context, src cluster.Source) state.Reason {
+	if src.WaitFor == "" {
+		return state.Reason{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, mergeWarningTimeout)
+	defer cancel()
+	if tip, err := s.store.Resolve(ctx, spec(src)); err == nil { // the next poll reports the error
+		if why := s.readChecks(ctx, src, revision(tip)); why.ID == state.ReasonCheckMissing || why.ID == state.ReasonCheckUnknown {
+			return why
+		}
+	}
+	return state.Reason{}
+}
