@@ -187,7 +187,8 @@ func (c *cli) syncAll(ctx context.Context, o syncOptions) error {
 		err = c.printData(results)
 	}
 	if outcome, hasCode := errors.AsType[exitCode](err); hasCode && outcome.err == nil {
-		return exitCode{outcome.code, failure} // it is higher than that of an error
+		ofChecks, _ := errors.AsType[exitCode](failure)
+		return exitCode{max(outcome.code, ofChecks.code), failure} // it is higher than that of an error
 	}
 	return errors.Join(failure, err)
 }
