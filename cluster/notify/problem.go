@@ -117,12 +117,13 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		if c.Reason != reconcile.ReasonRender && !isStalled(stack.Value) {
 			p.Severity = api.NotifySeverityWarning // it is held on purpose
 		}
-	case c.Kind == api.ConcernSource && c.Commit != "": // it has not passed its checks
-		subject, p.Kind, p.Fingerprint = sourcePrefix+c.Source, kindBlocked, c.Commit
-		p.Recovery = resolvedPrefix + c.Title
 	case c.Kind == api.ConcernSource:
 		source, _ := v.Sources.Get(c.Source)
 		subject, p.Kind, p.Fingerprint, p.Recovery = sourcePrefix+c.Source, kindBlocked, c.Reason, c.Subject+" has recovered"
+		if c.Commit != "" { // it has not passed its checks
+			p.Fingerprint, p.Recovery = c.Commit, resolvedPrefix+c.Title
+			break
+		}
 		if source.Value.Trouble == nil {
 			p.Severity, p.Commit = api.NotifySeverityWarning, source.Value.Seen.Commit
 			p.Fingerprint += p.Commit
