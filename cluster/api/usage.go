@@ -29,7 +29,7 @@ type HistoryQuery struct {
 	Node    string `json:"node"`
 }
 
-// UsageHistory is what one node has recorded since its agent started.
+// UsageHistory is what one node has recorded.
 type UsageHistory struct {
 	Node   string       `json:"node"` // its name
 	Error  string       `json:"error,omitempty"`
@@ -41,6 +41,9 @@ type UsagePoint struct {
 	Time   int64    `json:"time"`            // Unix seconds
 	Cores  *float64 `json:"cores,omitempty"` // the mean since the previous minute, if that was measured
 	Memory int64    `json:"memory"`          // bytes
+	// The limits of a service, in cores and bytes. Each is absent if one of the containers has none.
+	CPULimit    float64 `json:"cpuLimit,omitempty"`
+	MemoryLimit int64   `json:"memoryLimit,omitempty"`
 }
 
 // VolumeSize is the disk space that a volume takes. It may be a minute old.

@@ -1,19 +1,27 @@
 package usage
 
 import (
+	"bytes"
+	"encoding/gob"
+	"io"
 	"maps"
 	"math"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/google/renameio/v2"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 )
 
 const (
 	retainedMinutes = 24 * 60
-	// maxSeries bounds the history of a node to about 10 MB.
+	// maxSeries bounds the history of a node to about 15 MB.
 	maxSeries     = 500
+	maxFileSize   = 64 << 20
 	machineSeries = ""
 	unknownCores  = -1
 )
@@ -25,11 +33,15 @@ type reading struct {
 	started time.Time
 	cpu     time.Duration // since it started
 	memory  int64
+
+	cpuLimit, memoryLimit float32 // in cores and bytes; 0 means none
 }
 
+// point is stored under the names of its fields.
 type point struct {
-	minute        int32 // since the Unix epoch
-	cores, memory float32
+	Minute                int32 // since the Unix epoch
+	Cores, Memory         float32
+	CPULimit, MemoryLimit float32 // 0 means none
 }
 
 // history keeps one point for each series and minute. It is safe for concurrent use.
@@ -49,12 +61,14 @@ func (h *history) record(now time.Time, readings []reading) {
 	defer h.mu.Unlock()
 	minute, added, counters := minuteOf(now), map[string]point{}, map[string]reading{}
 	for _, r := range readings {
-		p := added[r.series]
-		p.minute, p.memory = minute, p.memory+float32(r.memory)
-		if cores, ok := h.coresOf(r, now); ok && p.cores != unknownCores {
-			p.cores += cores
+		p, hasOthers := added[r.series]
+		p.CPULimit = addLimit(p.CPULimit, r.cpuLimit, hasOthers)
+		p.MemoryLimit = addLimit(p.MemoryLimit, r.memoryLimit, hasOthers)
+		p.Minute, p.Memory = minute, p.Memory+float32(r.memory)
+		if cores, ok := h.coresOf(r, now); ok && p.Cores != unknownCores {
+			p.Cores += cores
 		} else {
-			p.cores = unknownCores // a partial sum would look like a drop
+			p.Cores = unknownCores // a partial sum would look like a drop
 		}
 		added[r.series], counters[r.counter] = p, r
 	}
@@ -65,6 +79,14 @@ func (h *history) record(now time.Time, readings []reading) {
 			h.series[name] = append(h.series[name], added[name])
 		}
 	}
+}
+
+// addLimit adds the limit of a container to that of the others. One without a limit leaves the sum without any.
+func addLimit(sum, limit float32, hasOthers bool) float32 {
+	if limit <= 0 || hasOthers && sum == 0 {
+		return 0
+	}
+	return sum + limit
 }
 
 // coresOf returns the mean CPU use since the previous minute, if it is known.
@@ -88,7 +110,7 @@ func (h *history) expire(minute int32) {
 	if h.series == nil {
 		h.series = map[string][]point{}
 	}
-	isOutside := func(p point) bool { return p.minute <= minute-retainedMinutes || p.minute >= minute }
+	isOutside := func(p point) bool { return p.Minute <= minute-retainedMinutes || p.Minute >= minute }
 	for name, points := range h.series {
 		if h.series[name] = slices.DeleteFunc(points, isOutside); len(h.series[name]) == 0 {
 			delete(h.series, name)
@@ -103,8 +125,8 @@ func (h *history) makeRoom(active map[string]point) bool {
 	}
 	oldest, end := "", int32(math.MaxInt32)
 	for name, points := range h.series {
-		if _, isActive := active[name]; !isActive && points[len(points)-1].minute < end {
-			oldest, end = name, points[len(points)-1].minute
+		if _, isActive := active[name]; !isActive && points[len(points)-1].Minute < end {
+			oldest, end = name, points[len(points)-1].Minute
 		}
 	}
 	if end == math.MaxInt32 {
@@ -118,14 +140,47 @@ func (h *history) points(series string, now time.Time) (out []api.UsagePoint) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, p := range h.series[series] {
-		if p.minute <= minuteOf(now)-retainedMinutes {
+		if p.Minute <= minuteOf(now)-retainedMinutes {
 			continue
 		}
-		next := api.UsagePoint{Time: int64(p.minute) * 60, Memory: int64(p.memory)}
-		if p.cores != unknownCores {
-			next.Cores = new(math.Round(float64(p.cores)*1e5) / 1e5)
+		next := api.UsagePoint{
+			Time: int64(p.Minute) * 60, Memory: int64(p.Memory),
+			CPULimit: roundCores(p.CPULimit), MemoryLimit: int64(p.MemoryLimit),
+		}
+		if p.Cores != unknownCores {
+			next.Cores = new(roundCores(p.Cores))
 		}
 		out = append(out, next)
 	}
 	return out
+}
+
+func roundCores(cores float32) float64 { return math.Round(float64(cores)*1e5) / 1e5 }
+
+// save replaces the file with the points.
+func (h *history) save(file string) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	var data bytes.Buffer
+	if err := gob.NewEncoder(&data).Encode(h.series); err != nil {
+		return err
+	}
+	return renameio.WriteFile(file, data.Bytes(), 0o600, renameio.WithTempDir(filepath.Dir(file)))
+}
+
+// load reads what save has written. It keeps nothing of a damaged file. The next record expires old points.
+func (h *history) load(file string) error {
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	var series map[string][]point
+	if err := gob.NewDecoder(io.LimitReader(f, maxFileSize)).Decode(&series); err != nil {
+		return err
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.series = series
+	return nil
 }

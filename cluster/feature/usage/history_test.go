@@ -2,6 +2,9 @@ package usage
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -14,7 +17,10 @@ func at(minute int) time.Time { return epoch.Add(time.Duration(minute) * time.Mi
 func TestHistoryKeepsGaps(t *testing.T) {
 	var h history
 	web := func(task string, started, cpuSeconds int) reading {
-		return reading{"shop/web", task, at(started).Add(time.Second), time.Duration(cpuSeconds) * time.Second, 100}
+		return reading{
+			series: "shop/web", counter: task, started: at(started).Add(time.Second),
+			cpu: time.Duration(cpuSeconds) * time.Second, memory: 100,
+		}
 	}
 	h.record(at(0), []reading{web("a", -9, 600)})
 	h.record(at(1), []reading{web("a", -9, 630), web("b", 0, 30)})
@@ -50,6 +56,53 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 	if len(h.points(fmt.Sprint("job/", end), at(end))) != 1 {
 		t.Error("the newest series did not replace one that had ended")
+	}
+}
+
+func TestLimitsAddUpOnlyIfAllContainersHaveOne(t *testing.T) {
+	limited := reading{series: "shop/web", cpuLimit: 0.1, memoryLimit: 96 << 20}
+	unlimited := reading{series: "shop/web"}
+	for _, c := range []struct {
+		readings []reading
+		want     string
+	}{
+		{[]reading{limited}, "0.1 96"},
+		{[]reading{limited, limited}, "0.2 192"},
+		{[]reading{limited, unlimited, limited}, "0 0"},
+		{[]reading{unlimited, limited}, "0 0"},
+	} {
+		var h history
+		h.record(at(0), c.readings)
+		p := h.points("shop/web", at(0))[0]
+		if got := fmt.Sprint(p.CPULimit, p.MemoryLimit>>20); got != c.want {
+			t.Errorf("%+v: limits %s, want %s", c.readings, got, c.want)
+		}
+	}
+}
+
+func TestHistorySurvivesRestart(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "history")
+	web := []reading{{series: "shop/web", counter: "a", memory: 100, memoryLimit: 200}}
+	var before, after, damaged history
+	before.record(at(0), web)
+	before.record(at(1), web)
+	if err := before.save(file); err != nil {
+		t.Fatal(err)
+	}
+	if err := after.load(file); err != nil {
+		t.Fatal(err)
+	}
+	after.record(at(5), web)
+	got := after.points("shop/web", at(5))
+	if len(got) != 3 || !reflect.DeepEqual(got[:2], before.points("shop/web", at(5))) || got[2].Cores != nil {
+		t.Errorf("got %+v, want the two saved points, and one with unknown CPU use", got)
+	}
+
+	if err := os.Truncate(file, 150); err != nil {
+		t.Fatal(err)
+	}
+	if err := damaged.load(file); err == nil || len(damaged.series) > 0 {
+		t.Errorf("a damaged file gave %v, %v", damaged.series, err)
 	}
 }
 

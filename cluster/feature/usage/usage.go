@@ -1,10 +1,13 @@
 // Package usage measures the load of each machine, and keeps 24 hours of it for the machine and its services.
 //
-// Each node keeps its own history in memory. It is not replicated, and ends with the agent.
+// Each node keeps its own history in memory. It is not replicated, and written to disk only when the agent stops.
 package usage
 
 import (
 	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -39,9 +42,16 @@ func New(host feature.Host, dataDir string) feature.Feature {
 
 // run takes a sample at the start of each minute, so that the points of all nodes line up.
 func (n *node) run(ctx context.Context, _ control.State) error {
+	file := filepath.Join(n.dataDir, "usage-history")
+	if err := n.history.load(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		n.Logger.Warn("failed to read the usage history", "file", file, "err", err)
+	}
 	periodic.Work{Name: "usage-history", Interval: time.Minute}.Do(ctx, func(*state.View) {
 		n.history.record(time.Now(), n.read(ctx))
 	})
+	if err := n.history.save(file); err != nil {
+		n.Logger.Warn("failed to save the usage history", "err", err)
+	}
 	return nil
 }
 
@@ -63,6 +73,7 @@ func (n *node) read(ctx context.Context) (readings []reading) {
 			readings = append(readings, reading{
 				series:  state.ServiceKey(task.Value.Stack, task.Value.Service),
 				counter: s.Task + "/" + s.Name, started: s.StartedAt, cpu: s.CPU, memory: s.WorkingSet,
+				cpuLimit: float32(s.Limits.CPU) / 1e9, memoryLimit: float32(s.Limits.Memory),
 			})
 		}
 	}
