@@ -10,6 +10,7 @@ var GetStats = newEndpoint[StatsQuery, Stats]("GET /v1/stats", RoleViewer, stack
 type StatsQuery struct {
 	Stack string `json:"stack"`
 	Task  string `json:"task"`
+	Node  string `json:"node"` // an ID, which limits the selection to that node
 }
 
 // Stats is the response of [GetStats].

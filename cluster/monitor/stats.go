@@ -37,7 +37,9 @@ func gather(ctx context.Context, host feature.Host, q api.StatsQuery, sees func(
 	view := host.View()
 	selected := func(task string) bool {
 		stack, _, _ := strings.Cut(task, "/")
-		return sees(stack) && cmp.Or(q.Stack, stack) == stack && cmp.Or(q.Task, task) == task
+		t, _ := view.Tasks.Get(task)
+		isOnNode := q.Node == "" || q.Node == t.Value.Node
+		return isOnNode && sees(stack) && cmp.Or(q.Stack, stack) == stack && cmp.Or(q.Task, task) == task
 	}
 	nodes := append(host.Peers.WithTasks(ctx, view, func(t state.Task) bool { return selected(t.ID) }), host.ID)
 	found, errs := make([]api.Stats, len(nodes)), make([]error, len(nodes))
