@@ -34,6 +34,7 @@ type StackFile struct {
 	Masked   bool           `json:"masked,omitempty"`   // parts of Text are replaced by ***
 	Withheld WithheldReason `json:"withheld,omitempty"` // why there is no Text
 	URL      string         `json:"url,omitempty"`      // if the source's forge is known
+	EditURL  string         `json:"editURL,omitempty"`  // the forge's editor, if the source also follows a branch
 }
 
 // WithheldReason is the reason why a file is not shown.

@@ -60,6 +60,12 @@ func (l Links) File(commit, file string, line int) string {
 	return l.page(view+commit+"/"+file, fragment)
 }
 
+// Editor returns the address at which a file on a branch is edited.
+func (l Links) Editor(branch, file string) string {
+	view := cmp.Or(map[string]string{"github": "/edit/", "gitlab": "/-/edit/"}[l.kind], "/_edit/")
+	return l.page(view+branch+"/"+file, "")
+}
+
 func (l Links) page(path, fragment string) string {
 	if l.kind == "" {
 		return ""

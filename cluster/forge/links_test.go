@@ -21,3 +21,18 @@ func TestLinks(t *testing.T) {
 		}
 	}
 }
+
+func TestEditorLinks(t *testing.T) {
+	for url, want := range map[string]string{
+		"git@github.com:acme/apps.git":      "https://github.com/acme/apps/edit/env/prod/a%20%23b.yaml",
+		"https://me:token@gitlab.com/a/b":   "https://gitlab.com/a/b/-/edit/env/prod/a%20%23b.yaml",
+		"https://codeberg.org/a/b.git":      "https://codeberg.org/a/b/_edit/env/prod/a%20%23b.yaml",
+		"https://git.test/unknown/kind.git": "",
+	} {
+		var src Source
+		src.URL = url
+		if got := LinksOf(src).Editor("env/prod", "a #b.yaml"); got != want {
+			t.Errorf("%s: %q, want %q", url, got, want)
+		}
+	}
+}

@@ -48,6 +48,15 @@ func (s Set) WithTasks(ctx context.Context, v *state.View, matches func(state.Ta
 	return slices.Sorted(maps.Keys(has))
 }
 
+// ForLeader returns a client for the leader, or nil if the request is served locally.
+func (s Set) ForLeader(ctx context.Context, fresh api.Fresh) (*api.Client, error) {
+	leader, _ := fresh.Voters()
+	if leader == "" || leader == s.Self || !s.CanForward(ctx) {
+		return nil, nil
+	}
+	return s.Client(leader)
+}
+
 // ForTask returns a client for the node of a task, or nil if the request is served locally.
 func (s Set) ForTask(ctx context.Context, v *state.View, task string) (*api.Client, error) {
 	t, ok := v.Tasks.Get(task)

@@ -26,12 +26,10 @@ func (s *Sources) CommitsRoute(host feature.Host) api.Route {
 		}
 		ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
 		defer cancel()
-		if leader, _ := host.Fresh.Voters(); leader != "" && leader != host.ID && host.Peers.CanForward(ctx) {
-			client, err := host.Peers.Client(leader)
-			if err != nil {
-				return nil, err
-			}
-			return api.ListCommits.Call(ctx, client, q)
+		if leader, err := host.Peers.ForLeader(ctx, host.Fresh); err != nil {
+			return nil, err
+		} else if leader != nil {
+			return api.ListCommits.Call(ctx, leader, q)
 		}
 		var ids []string
 		for _, outcome := range history.Outcomes {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -71,22 +72,28 @@ func (s *Sources) FilesRoute(host feature.Host) api.Route {
 		}
 		ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
 		defer cancel()
-		if leader, _ := host.Fresh.Voters(); leader != "" && leader != host.ID && host.Peers.CanForward(ctx) {
-			client, err := host.Peers.Client(leader)
-			if err != nil {
-				return api.StackFiles{}, err
-			}
-			return api.GetStackFiles.Call(ctx, client, q)
+		if leader, err := host.Peers.ForLeader(ctx, host.Fresh); err != nil {
+			return api.StackFiles{}, err
+		} else if leader != nil {
+			return api.GetStackFiles.Call(ctx, leader, q)
 		}
 		stack, _ := host.View().Stacks.Get(q.Stack)
 		source, _ := host.View().Sources.Get(stack.Value.Source)
 		files, err := s.readFiles(ctx, source.Value, q)
 		if files.File.Path != "" {
-			files.File.URL = linksOf(host, source.Value).File(files.Commit, files.File.Path, 0)
+			addLinks(&files, &source.Value, linksOf(host, source.Value))
 		}
 		return files, err
 	}
 	return api.GetStackFiles.Handle(serve)
+}
+
+// addLinks offers no editor for a tag, nor for a withheld file: an edit would break an encrypted one.
+func addLinks(files *api.StackFiles, source *state.Source, links forge.Links) {
+	files.File.URL = links.File(files.Commit, files.File.Path, 0)
+	if followsBranch := source.Tag == "" && source.Seen.Ref != ""; followsBranch && files.File.Withheld == "" {
+		files.File.EditURL = links.Editor(source.Seen.Ref, files.File.Path)
+	}
 }
 
 func (s *Sources) readFiles(

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/forge"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -81,5 +82,25 @@ secrets:
 	if err != nil || got.Commit != commit || !slices.Equal(got.Paths, []string{"shop/compose.yaml"}) ||
 		!strings.Contains(got.File.Text, "typo") {
 		t.Errorf("broken stack: %+v, %v", got, err)
+	}
+}
+
+func TestOnlyAReadableFileOnABranchHasAnEditor(t *testing.T) {
+	var src forge.Source
+	src.URL = "https://github.com/o/r.git"
+	for _, c := range []struct {
+		tag      string
+		withheld api.WithheldReason
+		want     string
+	}{
+		{want: "https://github.com/o/r/edit/main/a.yaml"},
+		{tag: "v*"},
+		{withheld: api.WithheldSecret},
+	} {
+		files := api.StackFiles{Commit: "c1", File: api.StackFile{Path: "a.yaml", Withheld: c.withheld}}
+		addLinks(&files, &state.Source{Tag: c.tag, Seen: manifest.Revision{Ref: "main"}}, forge.LinksOf(src))
+		if files.File.EditURL != c.want || files.File.URL != "https://github.com/o/r/blob/c1/a.yaml" {
+			t.Errorf("%+v: got %+v", c, files.File)
+		}
 	}
 }

@@ -43,14 +43,12 @@ func (s *Sources) OriginRoute(host feature.Host) api.Route {
 		if _, err := r.History(q.Stack); err != nil { // checks that the stack exists and is in scope
 			return origin, err
 		}
-		if leader, _ := host.Fresh.Voters(); leader != "" && leader != host.ID && host.Peers.CanForward(ctx) {
+		if leader, err := host.Peers.ForLeader(ctx, host.Fresh); err != nil {
+			return origin, err
+		} else if leader != nil {
 			ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
 			defer cancel()
-			client, err := host.Peers.Client(leader)
-			if err != nil {
-				return origin, err
-			}
-			return api.GetServiceOrigin.Call(ctx, client, q)
+			return api.GetServiceOrigin.Call(ctx, leader, q)
 		}
 		stack, _ := host.View().Stacks.Get(q.Stack)
 		source, _ := host.View().Sources.Get(stack.Value.Source)
