@@ -85,6 +85,8 @@ func (r *router) describeRoutes(v *state.View) ([]api.RouteInfo, []api.Notice) {
 		info.Asleep = route.Service.IsAsleep()
 		if len(stable) > 0 && route.ImagePort {
 			info.Port = route.On(stable[0]).Port
+		} else if route.ImagePort { // only a task knows it
+			info.Port = 0
 		}
 		d.checkRoute(&info, route)
 		d.checkProxies(&info, route)

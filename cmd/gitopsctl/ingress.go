@@ -48,8 +48,12 @@ func (c *cli) getRoutes(ctx context.Context, stack string) error {
 		if r.SplitWeight > 0 {
 			name += fmt.Sprintf(" (weight %d)", r.SplitWeight)
 		}
+		port := ""
+		if r.Port > 0 {
+			port = fmt.Sprint(r.Port)
+		}
 		t.add(r.URL, text(name), text(r.Stack+"/"+r.Service), text(tasks), text(canary), text(r.TLS),
-			expires, problem, text(fmt.Sprint(r.Port)), text(strings.Join(r.Headers, ",")),
+			expires, problem, text(port), text(strings.Join(r.Headers, ",")),
 			text(strings.Join(r.Access, ",")), text(message))
 	}
 	return c.print(t, list(all))
