@@ -65,7 +65,9 @@ func (c *cli) checkSites(ctx context.Context, stack string, options api.SiteChec
 		return c.operate(ctx, api.Operation{Kind: api.OpRetry, Stack: undone})
 	}
 	if len(sites) == 0 && c.isTable() {
-		c.note("no site was found; declare one with `x-gitops: {check: URL}`")
+		if !options.Accept { // which also applies to ports
+			c.note("no site was found; declare one with `x-gitops: {check: URL}`")
+		}
 		return nil
 	}
 	if err := c.print(c.siteTable(sites), list(sites)); err != nil {
@@ -99,7 +101,7 @@ func (c *cli) findUndoneFor(ctx context.Context, stack string, sites []state.Sit
 }
 
 func (c *cli) siteTable(sites []state.Site) *table {
-	t := &table{columns: []string{"SITE", "SERVICE", "THROUGH", "ANSWER", "RESULT", "REQUESTED"}}
+	t := &table{columns: []string{"SITE", "SERVICE", "THROUGH", "ANSWER", "RESULT", "SAME SINCE"}}
 	for _, s := range sites {
 		result := word(string(s.Grade))
 		if s.Grade == state.SiteDoubted {
