@@ -10,6 +10,7 @@ export interface Concern {
   reason?: Reason;
   findings?: string[];
   since?: string;
+  margin?: string;
   /** The concerns that only follow from this one. */
   effects?: Reported[];
   /** Further lines by their label. */
@@ -27,7 +28,7 @@ export interface Concern {
 
 const toneBySeverity = { critical: "bad", error: "bad", warning: "warn", info: "neutral" } as const;
 
-export function toneOfConcern({ severity }: Reported): Tone {
+export function toneOfConcern({ severity }: Pick<Reported, "severity">): Tone {
   return toneBySeverity[severity];
 }
 
@@ -53,6 +54,12 @@ function describeHold({ kind, source, stack, reason }: Reported, { sources }: Ov
   const { waiting } = sources.find(({ name }) => name === source) ?? {};
   const isHeld = waiting?.some(({ id, message }) => id === reason && message.includes(`gitopsctl approve ${stack} `));
   return kind === "deployment" && isHeld ? { operation: { kind: "approve", stack } } : {};
+}
+
+/** Returns the operation of advice that begins with a command to continue. */
+function advisedOperation(advice = ""): Operation | undefined {
+  const [, kind, stack, service] = /^run `gitopsctl (resume|unpin|start) ([\w-]+)(?:\/([\w.-]+))?`/.exec(advice) ?? [];
+  return kind ? { kind, stack, service } : undefined;
 }
 
 function describeStack(concern: Reported, isOnStackPage: boolean): Partial<Concern> {
@@ -111,7 +118,9 @@ export function display(concern: Reported, overview: Overview, isOnStackPage = f
   const effects = overview.concerns.filter((c) => c.causedBy === subject && affects && needsAttention(c));
   return {
     ...own,
+    operation: own.operation ?? advisedOperation(next),
     since,
+    margin: concern.margin,
     effects,
     tone: toneOfConcern(concern),
     title: own.title ?? title,

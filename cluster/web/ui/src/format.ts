@@ -29,6 +29,14 @@ export function formatDuration(milliseconds: number) {
   return `${Math.floor(seconds / size)}${unit}`;
 }
 
+/** Formats a length in up to two units, as in 4m38s. */
+export function formatSeconds(seconds: number) {
+  const units = [...timeUnits, ["s", 1] as const];
+  const [[unit, size] = ["s", 1], next] = units.filter(([, size]) => seconds >= size);
+  const rest = next ? Math.floor((seconds % size) / next[1]) : 0;
+  return `${Math.floor(seconds / size)}${unit}${rest > 0 ? `${rest}${next?.[0]}` : ""}`;
+}
+
 export function formatClock(time: string | number) {
   return new Date(time).toTimeString().slice(0, 8);
 }
@@ -38,6 +46,14 @@ export function formatDateTime(time: string | number) {
   const date = new Date(time);
   const day = [date.getMonth() + 1, date.getDate()].map((n) => String(n).padStart(2, "0"));
   return `${date.getFullYear()}-${day.join("-")} ${formatClock(time)}`;
+}
+
+/** Names a day in the browser's zone, as in "Yesterday" or "Sunday, March 1". */
+export function formatDay(time: string | number) {
+  const noon = (date: Date) => date.setHours(12, 0, 0, 0);
+  const age = Math.round((noon(new Date()) - noon(new Date(time))) / 86_400_000);
+  const style = { weekday: "long", month: "long", day: "numeric" } as const;
+  return ["Today", "Yesterday"][age] ?? new Date(time).toLocaleDateString("en-US", style);
 }
 
 /** Turns a status such as OutOfSync into "Out of sync". */

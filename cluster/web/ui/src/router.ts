@@ -25,6 +25,25 @@ export function taskHref(id: string) {
   return href("tasks", ...id.split("/"));
 }
 
+interface LogSubject {
+  stack: string;
+  service?: string;
+  task?: string;
+}
+
+export function logsHref({ stack, service, task }: LogSubject) {
+  return task
+    ? taskHref(task)
+    : href("stacks", stack, "logs") + (service ? `?${new URLSearchParams({ service })}` : "");
+}
+
+/** Links to the log lines of a period, whose times are in milliseconds. */
+export function periodHref({ stack, ...within }: LogSubject, since: number, until?: number) {
+  const period = { since: new Date(since).toISOString(), until: until && new Date(until).toISOString() };
+  const given = Object.entries({ ...within, ...period }).filter(([, value]) => value);
+  return `${href("logs", stack)}?${new URLSearchParams(given as string[][])}`;
+}
+
 /** Changes the page without adding to the browser's history. */
 export function replaceRoute(hash: string) {
   history.replaceState(null, "", hash);

@@ -7,6 +7,8 @@ export interface Concern {
   message: string;
   action?: string;
   since?: string;
+  /** How much earlier it may have begun, such as 5m0s. */
+  margin?: string;
   stack?: string;
   source?: string;
   node?: string;

@@ -16,6 +16,8 @@ export interface LogSource {
   /** Selects what the task wrote before it failed. */
   failure?: boolean;
   follow?: boolean;
+  since?: string;
+  until?: string;
 }
 
 export interface LogLine {

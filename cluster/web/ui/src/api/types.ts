@@ -323,6 +323,7 @@ export interface ClusterEvent {
   source?: string;
   actor?: string;
   from?: string;
+  revision?: Revision;
   reason: Reason;
 }
 
@@ -357,10 +358,13 @@ export interface Traffic {
 
 export interface ContainerStats {
   task: string;
+  service: string;
   container: string;
   time: string;
   cpuSeconds: number;
+  cpuLimit: number;
   memoryWorkingSet: number;
+  memoryLimit: number;
 }
 
 export interface Stats {
@@ -378,6 +382,7 @@ export interface PullRequest {
   check?: string;
   summary?: string;
   mergeCommit?: string;
+  stacks?: string[];
   previewStacks?: string[];
 }
 
@@ -439,6 +444,7 @@ export interface StackFile {
   masked?: boolean;
   withheld?: "secret" | "binary" | "large";
   url?: string;
+  editURL?: string;
 }
 
 export interface NodeUsage {
@@ -456,6 +462,8 @@ export interface UsagePoint {
   time: number;
   cores?: number;
   memory: number;
+  cpuLimit?: number;
+  memoryLimit?: number;
 }
 
 export interface DiskUse {
@@ -561,6 +569,7 @@ export interface Responses {
   traffic: Traffic[];
   stats: Stats;
   "pull-requests": PullRequest[];
+  "pull-requests/plan": { text: string };
   "plan/rollback": Preview;
   "plan/drain": string[];
 }

@@ -1,13 +1,14 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
 import type { Query } from "../api/query";
-import { formatClock, round } from "../format";
+import { count, formatClock, round } from "../format";
 
 export const sampleInterval = 1000;
 const maxSamples = 600;
 const height = 150;
 // A canvas cannot use CSS variables. These colors are legible in both themes.
 const colors = ["#4c7df0", "#d9820f", "#2fa36b", "#b565d9", "#e0566b", "#1fa2b8"];
+const markColor = "#e0343f";
 const colorOf = (series: number) => colors[series % colors.length];
 const axis: uPlot.Axis = {
   stroke: "#7d8696",
@@ -25,7 +26,7 @@ export interface Interval<T> {
 }
 
 /** Collects the responses of a polled query since the page was opened. */
-export function useIntervals<T>({ data, loadedAt }: Query<T>): Interval<T>[] {
+export function useIntervals<T>({ data, loadedAt }: Query<T>, keep = maxSamples): Interval<T>[] {
   const [intervals, setIntervals] = useState<Interval<T>[]>([]);
   const last = useRef<{ data: T; time: number } | null>(null);
   useEffect(() => {
@@ -33,7 +34,7 @@ export function useIntervals<T>({ data, loadedAt }: Query<T>): Interval<T>[] {
     const time = loadedAt / 1000;
     if (last.current) {
       const next = { before: last.current.data, after: data, time, seconds: time - last.current.time };
-      setIntervals((all) => [...all.slice(1 - maxSamples), next]);
+      setIntervals((all) => [...all, next].slice(-keep));
     }
     last.current = { data, time };
   }, [loadedAt]);
@@ -61,12 +62,25 @@ function isolatedPoints({ data }: uPlot, series: number) {
   return values.flatMap((value, i) => (value != null && values[i - 1] == null && values[i + 1] == null ? [i] : []));
 }
 
-function createPlot(parent: HTMLElement, series: string[]) {
+/** Draws a vertical line at each time. */
+function drawMarks(plot: uPlot, times: number[]) {
+  plot.ctx.save();
+  plot.ctx.fillStyle = markColor;
+  for (const time of times) {
+    const x = plot.valToPos(Math.min(time, plot.scales.x?.max ?? time), "x", true);
+    plot.ctx.fillRect(x - devicePixelRatio, plot.bbox.top, 2 * devicePixelRatio, plot.bbox.height);
+  }
+  plot.ctx.restore();
+}
+
+/** Each series has a second one for its limit. */
+function createPlot(parent: HTMLElement, series: string[], marks: { current: number[] }) {
   const options: uPlot.Options = {
     width: parent.clientWidth,
     height,
     padding: [8, 26, 0, 0],
     legend: { show: false },
+    hooks: { draw: [(plot) => drawMarks(plot, marks.current)] },
     cursor: { show: false },
     scales: {
       x: { range: timeRange },
@@ -90,9 +104,10 @@ function createPlot(parent: HTMLElement, series: string[]) {
         width: 2,
         points: { show: false, filter: isolatedPoints, size: 5, fill: colorOf(i) },
       })),
+      ...series.map((_, i) => ({ stroke: colorOf(i), dash: [6, 6], points: { show: false, filter: isolatedPoints } })),
     ],
   };
-  return new uPlot(options, [[], ...series.map(() => [])], parent);
+  return new uPlot(options, [[], ...series.flatMap(() => [[], []])], parent);
 }
 
 /** Charts the samples that were collected since the page was opened. */
@@ -118,18 +133,24 @@ interface PlotProps {
   series: string[];
   times: number[];
   values: (number | null)[][];
+  /** The limit of each line. */
+  limits?: (number | null)[][];
+  /** When containers were killed for lack of memory. */
+  kills?: number[];
   /** The plot is redrawn when this changes. */
   version: unknown;
   placeholder?: string;
 }
 
-export function Plot({ title, unit, series, times, values, version, placeholder }: PlotProps) {
+export function Plot({ title, unit, series, times, values, limits = [], kills = [], version, placeholder }: PlotProps) {
+  const marks = useRef(kills);
+  marks.current = kills;
   const container = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
   useEffect(() => {
     const parent = container.current;
     if (!parent) return;
-    plot.current = createPlot(parent, series);
+    plot.current = createPlot(parent, series, marks);
     const observer = new ResizeObserver(() => plot.current?.setSize({ width: parent.clientWidth, height }));
     observer.observe(parent);
     return () => {
@@ -137,7 +158,12 @@ export function Plot({ title, unit, series, times, values, version, placeholder 
       plot.current?.destroy();
     };
   }, []);
-  useEffect(() => plot.current?.setData([times, ...values]), [version]);
+  useEffect(() => {
+    // A limit far above the use would flatten the lines, so only the legend has it.
+    const peak = values.flat().reduce((max: number, value) => Math.max(max, value ?? 0), 0);
+    const ifNear = (limit?: number | null) => (limit && (kills.length > 0 || limit < 10 * peak) ? limit : null);
+    plot.current?.setData([times, ...values, ...series.map((_, i) => times.map((_, t) => ifNear(limits[i]?.[t])))]);
+  }, [version, kills.length]);
   return (
     <figure class="chart" aria-label={title}>
       <figcaption>
@@ -147,13 +173,21 @@ export function Plot({ title, unit, series, times, values, version, placeholder 
         <div class="row">
           {series.map((name, i) => {
             const latest = values[i]?.at(-1);
+            const limit = limits[i]?.at(-1);
             return (
               <span class="legend">
                 <i style={{ background: colorOf(i) }} />
                 {name} <strong>{latest == null ? "–" : round(latest)}</strong>
+                {limit && `, limit ${round(limit)}`}
               </span>
             );
           })}
+          {kills.length > 0 && (
+            <span class="legend">
+              <i style={{ background: markColor, width: "2px" }} />
+              {count(kills.length, "kill")} for memory, last at {formatClock(Math.max(...kills) * 1000)}
+            </span>
+          )}
         </div>
       </figcaption>
       <div class="plot" ref={container} />

@@ -51,10 +51,11 @@ function Update({ text, stack, commit }: NonNullable<Concern["update"]>) {
   );
 }
 
-function Since({ at }: { at: string }) {
+function Since({ at, margin }: { at: string; margin?: string }) {
   return (
     <p class="muted">
       <strong>Since:</strong> <Time at={at} />
+      {margin && `, or up to ${margin.replace(/(?<=m)0s$/, "")} earlier`}
     </p>
   );
 }
@@ -66,12 +67,12 @@ function Effects({ effects }: Required<Pick<Concern, "effects">>) {
     <details class="muted">
       <summary>Affects {subjects.length > 3 ? `${subjects.length} services or stacks` : subjects.join(", ")}</summary>
       <ul>
-        {effects.map(({ subject, reason, title, cause, message, since }) => (
+        {effects.map(({ subject, reason, title, cause, message, since, margin }) => (
           <li key={`${subject} ${reason}`}>
             <p>
               <strong>{title ?? subject}:</strong> <Message text={cause ?? message} />
             </p>
-            {since && <Since at={since} />}
+            {since && <Since at={since} margin={margin} />}
           </li>
         ))}
       </ul>
@@ -100,6 +101,7 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
             reason,
             findings,
             since,
+            margin,
             effects,
             details = {},
             link,
@@ -130,7 +132,7 @@ export function Concerns({ concerns }: { concerns: Concern[] }) {
                   ))}
                 </ul>
               )}
-              {since && <Since at={since} />}
+              {since && <Since at={since} margin={margin} />}
               {Object.entries(details).map(
                 ([label, text]) =>
                   text && (

@@ -126,7 +126,9 @@ export function Logs({ source: whole, services = [], tasks }: LogsProps) {
           onFollow={setFollowing}
         />
       ) : (
-        <Empty icon="search" title={pattern ? "No matching lines" : "No output"} />
+        <Empty icon="search" title={pattern ? "No matching lines" : "No output"}>
+          {source.since && !pattern && "Nothing was written in this period, or it is no longer kept."}
+        </Empty>
       )}
     </Card>
   );

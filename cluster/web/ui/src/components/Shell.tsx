@@ -11,6 +11,7 @@ import { JobsPage } from "../pages/Jobs";
 import { NodePage } from "../pages/Node";
 import { NodesPage } from "../pages/Nodes";
 import { OverviewPage } from "../pages/Overview";
+import { PeriodPage } from "../pages/Period";
 import { PolicyPage } from "../pages/Policy";
 import { RoutesPage } from "../pages/Routes";
 import { SecretsPage } from "../pages/Secrets";
@@ -55,6 +56,8 @@ function Page({ path }: { path: string[] }) {
       return stack ? <StackPage name={stack} tab={child} /> : <OverviewPage />;
     case "tasks":
       return stack && child ? <TaskPage key={child} stack={stack} name={child} /> : <NotFound />;
+    case "logs":
+      return stack ? <PeriodPage stack={stack} /> : <NotFound />;
     case "nodes":
       return stack ? <NodePage name={stack} /> : <NodesPage />;
     case "services":

@@ -6,34 +6,50 @@ import { Card, Loaded, NodeErrors } from "./layout";
 
 const periods = { "1": "Last hour", "6": "Last 6 hours", "24": "Last 24 hours" };
 
-function Plots({ answers, hours, isNode }: { answers: Responses["usage/history"]; hours: number; isNode: boolean }) {
+type Scope = { node: string } | { stack: string; service: string };
+
+/** Returns when containers were killed for lack of memory, in seconds. The minutely samples miss a quick rise. */
+function useKills(scope: Scope) {
+  const events = useQuery("events", { stack: "stack" in scope ? scope.stack : "", tail: "1000" }, 30_000).data ?? [];
+  return events
+    .filter(({ kind, reason }) => reason.id === "task.oom" && ["restart", "fail"].includes(kind))
+    .filter(({ actor, service }) => ("node" in scope ? actor === `node/${scope.node}` : service === scope.service))
+    .map(({ time }) => Date.parse(time) / 1000);
+}
+
+function Plots({ answers, hours, scope }: { answers: Responses["usage/history"]; hours: number; scope: Scope }) {
   // The newest point ends the axis if it is recent, so that the legend has a value while the next one is due.
   const now = Math.floor(Date.now() / 60_000) * 60;
   const newest = Math.max(0, ...answers.map(({ points }) => points.at(-1)?.time ?? 0));
   const end = newest >= now - 120 ? newest : now;
   const times = Array.from({ length: hours * 60 }, (_, i) => end - (hours * 60 - 1 - i) * 60);
   const byTime = answers.map(({ points }) => new Map(points.map((point) => [point.time, point])));
-  const plot = (title: string, unit: string, read: (point: UsagePoint) => number | null) => {
-    const values = byTime.map((points) =>
+  const kills = useKills(scope).filter((time) => time >= (times[0] ?? 0));
+  const linesOf = (field: keyof UsagePoint, factor: number) =>
+    byTime.map((points) =>
       times.map((time) => {
-        const point = points.get(time);
-        return point ? read(point) : null;
+        const value = points.get(time)?.[field];
+        return value === undefined ? null : value * factor;
       }),
     );
+  const plot = (title: string, unit: string, field: "cores" | "memory", factor: number) => {
+    const values = linesOf(field, factor);
+    const marks =
+      field === "cores" ? { limits: linesOf("cpuLimit", factor) } : { limits: linesOf("memoryLimit", factor), kills };
     const placeholder = values.flat().some((value) => value !== null) ? undefined : "No samples in this period";
     const series = answers.map(({ node }) => node);
     return (
       <Plot
         key={`${title} ${series} ${hours}`}
-        {...{ title, unit, series, times, values, placeholder }}
+        {...{ title, unit, series, times, values, placeholder, ...marks }}
         version={answers}
       />
     );
   };
   return (
     <div class="charts">
-      {plot("CPU", "% of a core", ({ cores }) => (cores === undefined ? null : 100 * cores))}
-      {plot("Memory", isNode ? "GiB" : "MiB", ({ memory }) => memory / 2 ** (isNode ? 30 : 20))}
+      {plot("CPU", "% of a core", "cores", 100)}
+      {"node" in scope ? plot("Memory", "GiB", "memory", 2 ** -30) : plot("Memory", "MiB", "memory", 2 ** -20)}
     </div>
   );
 }
@@ -46,7 +62,7 @@ function shortestPeriod(answers: Responses["usage/history"]) {
 }
 
 /** Charts the recorded usage of a node, or of a service with one line for each node. */
-export function UsageHistory({ scope }: { scope: { node: string } | { stack: string; service: string } }) {
+export function UsageHistory({ scope }: { scope: Scope }) {
   const query = useQuery("usage/history", scope, 30_000);
   const [chosen, setPeriod] = useParameter("hours");
   const period = Object.hasOwn(periods, chosen) ? chosen : shortestPeriod(query.data ?? []);
@@ -60,9 +76,7 @@ export function UsageHistory({ scope }: { scope: { node: string } | { stack: str
   return (
     <Card title="Usage history" tools={tools}>
       <NodeErrors answers={query.data} />
-      <Loaded query={query}>
-        {(answers) => <Plots answers={answers} hours={Number(period)} isNode={"node" in scope} />}
-      </Loaded>
+      <Loaded query={query}>{(answers) => <Plots answers={answers} hours={Number(period)} scope={scope} />}</Loaded>
     </Card>
   );
 }

@@ -1,7 +1,8 @@
-import type { ComponentChildren } from "preact";
+import { type ComponentChildren, Fragment } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { APIError } from "../api/client";
 import { type Query, refresh } from "../api/query";
+import { formatDay } from "../format";
 import { useParameter } from "../router";
 import { Icon, type IconName } from "./Icon";
 import { Message } from "./text";
@@ -178,6 +179,31 @@ export function usePaging<T>(items: T[], initial: number): [T[], ComponentChildr
     </button>
   );
   return [items.slice(0, limit), more];
+}
+
+interface ByDayProps<T> {
+  items: T[];
+  limit: number;
+  timeOf: (item: T) => string;
+  keyOf: (item: T) => string;
+  children: (item: T) => ComponentChildren;
+}
+
+/** Lists sorted items under a heading for each day. */
+export function ByDay<T>({ items, limit, timeOf, keyOf, children }: ByDayProps<T>) {
+  const [shown, more] = usePaging(items, limit);
+  const days = shown.map((item) => formatDay(timeOf(item)));
+  return (
+    <>
+      {shown.map((item, i) => (
+        <Fragment key={keyOf(item)}>
+          {days[i] !== days[i - 1] && <h3 class="day">{days[i]}</h3>}
+          {children(item)}
+        </Fragment>
+      ))}
+      {more}
+    </>
+  );
 }
 
 interface TableProps<T> {

@@ -1,6 +1,14 @@
 import { type Query, useQuery } from "../api/query";
-import type { Stats, Traffic, VersionTraffic } from "../api/types";
+import type { ContainerStats, Stats, Traffic, VersionTraffic } from "../api/types";
 import { Chart, type Interval, sampleInterval, useIntervals } from "./Chart";
+
+/** Returns the mean CPU use of a container that ran throughout an interval. */
+export function coresOf(now: ContainerStats, before?: Stats) {
+  const then = before?.containers?.find((c) => c.task === now.task && c.container === now.container);
+  const seconds = (Date.parse(now.time) - Date.parse(then?.time ?? now.time)) / 1000;
+  if (!then || seconds <= 0 || now.cpuSeconds < then.cpuSeconds) return undefined;
+  return (now.cpuSeconds - then.cpuSeconds) / seconds;
+}
 
 /** Returns the mean CPU and memory use of the tasks that ran throughout an interval. */
 function meanUsage({ before, after }: Interval<Stats>, tasks: string[] = []) {
@@ -8,11 +16,9 @@ function meanUsage({ before, after }: Interval<Stats>, tasks: string[] = []) {
   let cores = 0;
   let bytes = 0;
   for (const now of after.containers ?? []) {
-    if (!tasks.includes(now.task)) continue;
-    const then = before.containers?.find((c) => c.task === now.task && c.container === now.container);
-    const seconds = (Date.parse(now.time) - Date.parse(then?.time ?? now.time)) / 1000;
-    if (!then || seconds <= 0 || now.cpuSeconds < then.cpuSeconds) continue;
-    cores += (now.cpuSeconds - then.cpuSeconds) / seconds;
+    const used = tasks.includes(now.task) ? coresOf(now, before) : undefined;
+    if (used === undefined) continue;
+    cores += used;
     bytes += now.memoryWorkingSet;
     measured.add(now.task);
   }

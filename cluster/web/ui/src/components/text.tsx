@@ -2,11 +2,11 @@ import type { ComponentChildren } from "preact";
 import type { Revision } from "../api/types";
 import { useCluster } from "../cluster";
 import { formatDuration, humanize } from "../format";
-import { href } from "../router";
-import { toneOf } from "../status";
+import { href, logsHref } from "../router";
+import { type Tone, toneOf } from "../status";
 
-export function Badge({ status }: { status: string }) {
-  return <span class={`badge ${toneOf(status)}`}>{humanize(status)}</span>;
+export function Badge({ status, tone = toneOf(status) }: { status: string; tone?: Tone }) {
+  return <span class={`badge ${tone}`}>{humanize(status)}</span>;
 }
 
 /** An image reference that wraps between its parts, and within a digest. */
@@ -34,10 +34,21 @@ export function CommitID({ revision }: { revision?: Revision }) {
   return revision?.commit ? <code title={revision.commit}>{revision.commit.slice(0, 8)}</code> : <Dash />;
 }
 
+/** A command that reads a log links to that log. */
+function Command({ text }: { text: string }) {
+  const [, subject, stack, name = ""] = /^gitopsctl logs (([a-z0-9][\w-]*)(?:\/([\w.-]+))?)$/.exec(text) ?? [];
+  if (!stack) return <code>{text}</code>;
+  return (
+    <a class="command" href={logsHref(/\.\d+$/.test(name) ? { stack, task: subject } : { stack, service: name })}>
+      <code>{text}</code>
+    </a>
+  );
+}
+
 /** Shows a message as text, with its `commands` in a fixed-width font. */
 export function Message({ text = "" }: { text?: string }) {
   const short = text.replace(/(?:[^\s@(]+@|\b)sha(?:1|256):([0-9a-f]{8})\b/g, "$1"); // like api.ShortCommits
-  return <>{short.split(/`([^`]+)`/).map((part, i) => (i % 2 ? <code>{part}</code> : part))}</>;
+  return <>{short.split(/`([^`]+)`/).map((part, i) => (i % 2 ? <Command text={part} /> : part))}</>;
 }
 
 export function StackLink({ name }: { name: string }) {

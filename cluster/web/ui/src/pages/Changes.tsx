@@ -1,17 +1,20 @@
+import { stripControls, styledSpans } from "../ansi";
 import { get } from "../api/client";
 import { composeKey } from "../api/compose";
 import { useLoader, useQuery } from "../api/query";
 import type { Difference, Stack, TaskDrift } from "../api/types";
 import { useCluster } from "../cluster";
-import { Card, Empty, Loaded, Table } from "../components/layout";
+import { Card, Empty, Loaded, usePaging } from "../components/layout";
 import { Diff, Plan, useRevisionPlan } from "../components/Plan";
-import { Badge, CommitID, Dash, ExternalLink, Message, StackLink } from "../components/text";
+import { Badge, CommitID, ExternalLink, Message } from "../components/text";
+import { href } from "../router";
 
 const driftInterval = 5000;
 
 function PendingPlan({ stack }: { stack: Stack }) {
   const source = useCluster().overview.sources.find(({ name }) => name === stack.source);
-  const needsPlanning = !stack.pending && stack.sync === "Blocked";
+  const isHeld = stack.sync === "Blocked" || (stack.sync !== "Synced" && (stack.suspended || stack.pinned));
+  const needsPlanning = !stack.pending && isHeld;
   const planned = useRevisionPlan(needsPlanning ? stack.source : undefined, source?.seen?.commit);
   const plan = stack.pending ? { data: stack.pending } : planned;
   const why = <Message text={stack.reasons?.[0]?.message ?? "The stack follows the newest revision."} />;
@@ -124,34 +127,65 @@ function Drift({ stack }: { stack: Stack }) {
   );
 }
 
-/** Lists the open pull requests of one or all stacks, if there are any. */
-export function PullRequests({ stack = "" }: { stack?: string }) {
-  const open = useQuery("pull-requests", { stack }).data?.filter(({ state }) => state === "open");
-  if (!open?.length) return null;
+/** Shows the text that the server has formatted, as the CLI prints it. A line that wraps keeps its indentation. */
+function PullRequestPlan({ stack, number }: { stack: string; number: number }) {
+  const { data, error } = useQuery("pull-requests/plan", { stack, number: String(number) });
+  if (!data) return <p class="muted">{error && `No plan: ${error.message}.`}</p>;
+  return (
+    <div class="plan">
+      {data.text
+        .trim()
+        .split("\n")
+        .map((line) => (
+          <p style={{ "--indent": `${stripControls(line).search(/\S|$/) + 2}ch` }}>
+            {styledSpans(line).map((span) => (
+              <span class={span.classes}>{span.text}</span>
+            ))}
+          </p>
+        ))}
+    </div>
+  );
+}
+
+/** Lists the open pull requests of one or all stacks, if there are any. Under a stack, they have their plans. */
+export function PullRequests({ stack }: { stack?: Stack }) {
+  const { stacks } = useCluster().overview;
+  const all = useQuery("pull-requests", { stack: stack?.name ?? "" }).data ?? [];
+  const [open, more] = usePaging(
+    all.filter(({ state }) => state === "open"),
+    stack ? 5 : 20,
+  );
+  if (open.length === 0) return null;
   return (
     <Card title="Open pull requests">
-      <Table
-        rows={open}
-        rowKey={(p) => `${p.source}#${p.number}`}
-        columns={{
-          "Pull request": (p) => (
-            <>
-              <ExternalLink url={p.url}>
-                #{p.number} {p.title}
-              </ExternalLink>
-              <small>{p.author}</small>
-            </>
-          ),
-          Check: (p) => <Badge status={p.check || "pending"} />,
-          Plan: (p) => p.summary,
-          Preview: (p) =>
-            p.previewStacks?.map((name) => (
-              <p>
-                <StackLink name={name} />
-              </p>
-            )) ?? <Dash />,
-        }}
-      />
+      {open.map((p) => {
+        const changed = stacks.filter(({ name, source }) => source === p.source && p.stacks?.includes(name));
+        const others = changed.filter(({ name }) => name !== stack?.name);
+        return (
+          <div class="padded column tight" key={`${p.source}#${p.number}`}>
+            <div class="row">
+              <strong class="grow">
+                <ExternalLink url={p.url}>
+                  #{p.number} {p.title}
+                </ExternalLink>
+                <small>{p.author}</small>
+              </strong>
+              <Badge status={p.check || "pending"} />
+            </div>
+            <p>{p.summary}</p>
+            {stack && others.length < changed.length && <PullRequestPlan stack={stack.name} number={p.number} />}
+            <div class="row">
+              {others.map(({ name }) => (
+                <a href={href("stacks", name, "changes")}>Plan of {name}</a>
+              ))}
+              {p.previewStacks?.map((name) => (
+                <a href={href("stacks", name)}>Preview {name}</a>
+              ))}
+            </div>
+          </div>
+        );
+      })}
+      {more}
     </Card>
   );
 }
@@ -159,7 +193,7 @@ export function PullRequests({ stack = "" }: { stack?: string }) {
 export function Changes({ stack }: { stack: Stack }) {
   return (
     <>
-      <PullRequests stack={stack.name} />
+      <PullRequests stack={stack} />
       <Differences stack={stack} />
       <PendingPlan stack={stack} />
       <Drift stack={stack} />

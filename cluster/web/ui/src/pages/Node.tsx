@@ -1,11 +1,13 @@
 import { useQuery } from "../api/query";
-import type { ClusterNode } from "../api/types";
+import type { ClusterNode, ContainerStats } from "../api/types";
+import { useIntervals } from "../components/Chart";
 import { Card, Empty, Facts, Loaded, NodeErrors, PageHeader, Table } from "../components/layout";
-import { Badge, Dash, StackLink } from "../components/text";
+import { coresOf } from "../components/metrics";
+import { Badge, Dash, Meter } from "../components/text";
 import { UsageHistory } from "../components/UsageHistory";
 import { formatBytes, humanize, parseBytes } from "../format";
-import { taskHref } from "../router";
-import { nodeStatus, taskName } from "../status";
+import { taskHref, useParameter } from "../router";
+import { nodeStatus } from "../status";
 import { labelsOf, NodeAction, usageMeters } from "./Nodes";
 
 function Load({ node }: { node: ClusterNode }) {
@@ -24,6 +26,57 @@ function Load({ node }: { node: ClusterNode }) {
           return <Facts facts={{ ...Object.fromEntries(meters), ...reserved }} />;
         }}
       </Loaded>
+    </Card>
+  );
+}
+
+function Use({ value, limit, format }: { value?: number; limit?: number; format: (value: number) => string }) {
+  if (value === undefined) return <Dash />;
+  if (!limit) return <span title="No limit">{format(value)}</span>;
+  const label = `${format(value)} of ${format(limit)}`;
+  return <Meter value={value} total={limit} label={label} tone={value < 0.9 * limit ? "busy" : "bad"} />;
+}
+
+const formatCores = (cores: number) => `${Number((100 * cores).toFixed(1))}%`;
+
+/** Lists the containers by their use, and then the tasks that have none. */
+function Containers({ node }: { node: ClusterNode }) {
+  const [order, setOrder] = useParameter("by");
+  const stats = useQuery("stats", { node: node.id }, 3000);
+  const interval = useIntervals(stats, 1).at(-1);
+  const running = (interval?.after ?? stats.data)?.containers ?? [];
+  const rows: (Partial<ContainerStats> & { task: string; cores?: number })[] = [
+    ...running.map((c) => ({ ...c, cores: coresOf(c, interval?.before) })),
+    ...node.tasks.filter((task) => !running.some((c) => c.task === task)).map((task) => ({ task })),
+  ];
+  const key = order === "cpu" ? "cores" : "memoryWorkingSet";
+  const error = stats.error?.message ?? stats.data?.errors?.[node.name];
+  const tools = (
+    <select aria-label="Order" value={order} onChange={(e) => setOrder(e.currentTarget.value)}>
+      <option value="">By memory</option>
+      <option value="cpu">By CPU</option>
+    </select>
+  );
+  return (
+    <Card title="Containers" tools={tools}>
+      {error && <p class="banner warn">Not measured: {error}</p>}
+      <Table
+        rows={rows.sort((a, b) => (b[key] ?? -1) - (a[key] ?? -1))}
+        rowKey={(c) => `${c.task} ${c.container}`}
+        empty={<Empty icon="task" title="No tasks" />}
+        columns={{
+          Task: (c) => (
+            <>
+              <a class="name" href={taskHref(c.task)}>
+                {c.task}
+              </a>
+              <small>{c.container !== c.service && c.container}</small>
+            </>
+          ),
+          Memory: (c) => <Use value={c.memoryWorkingSet} limit={c.memoryLimit} format={formatBytes} />,
+          CPU: (c) => <Use value={c.cores} limit={c.cpuLimit} format={formatCores} />,
+        }}
+      />
     </Card>
   );
 }
@@ -73,25 +126,9 @@ function Details({ node }: { node: ClusterNode }) {
         {[humanize(node.role ?? "server"), node.addr, node.platform, ...labelsOf(node)].filter(Boolean).join(" · ")}
       </PageHeader>
       <Load node={node} />
+      <Containers node={node} />
       <UsageHistory scope={{ node: node.id }} />
-      <div class="split">
-        <Disk node={node.id} />
-        <Card title="Tasks">
-          <Table
-            rows={node.tasks}
-            rowKey={(id) => id}
-            empty={<Empty icon="task" title="No tasks" />}
-            columns={{
-              Task: (id) => (
-                <a class="name" href={taskHref(id)}>
-                  {taskName(id)}
-                </a>
-              ),
-              Stack: (id) => <StackLink name={id.slice(0, id.indexOf("/"))} />,
-            }}
-          />
-        </Card>
-      </div>
+      <Disk node={node.id} />
     </>
   );
 }

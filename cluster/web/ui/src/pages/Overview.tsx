@@ -2,6 +2,7 @@ import type { StackSummary } from "../api/types";
 import { concernsOf, needsAttention, toneOfConcern } from "../attention";
 import { useCluster } from "../cluster";
 import { Concerns } from "../components/Concerns";
+import { LastDay } from "../components/Incidents";
 import { Card, Empty, PageHeader, Search, Table } from "../components/layout";
 import { NodeFilter } from "../components/NodeFilter";
 import { Badge, CommitID, Dash, Meter, StackLink, Time } from "../components/text";
@@ -118,6 +119,7 @@ export function OverviewPage() {
           <Concerns concerns={[{ tone: "good", title: "Nothing needs attention" }]} />
         </div>
       )}
+      {stacks.length > 0 && <LastDay />}
       <Stacks />
       <PullRequests />
       {!cluster.identity.stacks && (

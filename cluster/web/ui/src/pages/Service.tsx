@@ -7,7 +7,7 @@ import { Concerns } from "../components/Concerns";
 import { Card, Empty, Facts, Loaded, PageHeader } from "../components/layout";
 import { Badge, CommitID, ExternalLink, ImageName, Meter, StackLink } from "../components/text";
 import { UsageHistory } from "../components/UsageHistory";
-import { href } from "../router";
+import { logsHref } from "../router";
 import { serviceStatus } from "../status";
 import { Tasks } from "./Task";
 
@@ -92,7 +92,7 @@ function Details({ stack, service }: { stack: Stack; service: Service }) {
     toLines(withoutInternals(withRoutePorts(value, routes)) as object).join("\n");
   const actions = (
     <>
-      <a class="button" href={`${href("stacks", stack.name, "logs")}?${new URLSearchParams({ service: name })}`}>
+      <a class="button" href={logsHref(scope)}>
         Logs
       </a>
       <ServiceActions stack={stack} service={name} />

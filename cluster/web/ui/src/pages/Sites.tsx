@@ -1,6 +1,7 @@
 import { useQuery } from "../api/query";
 import { Action } from "../components/Action";
 import { Card, Empty, Loaded, Search, Table } from "../components/layout";
+import { HistoryLegend, SiteHistory } from "../components/SiteHistory";
 import { Badge, Dash, ExternalLink, Message, NodeLink, ServiceLink, Time } from "../components/text";
 import { matches } from "../format";
 import { useParameter } from "../router";
@@ -9,6 +10,8 @@ import { siteStatus } from "../status";
 /** Lists the sites of one stack, or of all. */
 export function Sites({ stack }: { stack?: string }) {
   const [search] = useParameter("q");
+  const sites = useQuery("sites");
+  const record = useQuery("incidents", { stack: stack ?? "" });
   const tools = (
     <>
       {!stack && <Search label="Filter sites and routes" />}
@@ -17,7 +20,7 @@ export function Sites({ stack }: { stack?: string }) {
   );
   return (
     <Card title="Sites" tools={tools}>
-      <Loaded query={useQuery("sites")}>
+      <Loaded query={sites}>
         {(all) => (
           <Table
             rows={all.filter((s) => (stack ? s.stack === stack : matches(search, s.url, s.stack, s.service, s.node)))}
@@ -29,6 +32,7 @@ export function Sites({ stack }: { stack?: string }) {
             }
             columns={{
               Site: (s) => <ExternalLink url={s.link}>{s.url}</ExternalLink>,
+              "Last 30 days": (s) => (record.data ? <SiteHistory site={s} record={record.data} /> : <Dash />),
               Service: (s) => <ServiceLink stack={s.stack} name={s.service} withStack />,
               Machine: (s) => <NodeLink name={s.node} />,
               Through: (s) => s.proxy ?? <Dash />,
@@ -47,18 +51,12 @@ export function Sites({ stack }: { stack?: string }) {
                   </div>
                 );
               },
-              Requested: (s) =>
-                s.grade === "failing" ? (
-                  <span>
-                    repeatedly, first <Time at={s.failingSince} />
-                  </span>
-                ) : (
-                  <Time at={s.asked} />
-                ),
+              "Same since": (s) => <Time at={s.grade === "failing" ? s.failingSince : s.asked} />,
             }}
           />
         )}
       </Loaded>
+      {!!sites.data?.length && <HistoryLegend />}
     </Card>
   );
 }

@@ -135,13 +135,14 @@ function Header({ stack }: Props) {
   const action = (kind: string, primary = false) => (
     <Action key={kind} operation={{ kind, stack: name }} primary={primary} />
   );
+  const isRolledBack = outcome.kind === "RolledBack" && !stack.label; // another rollback would only pin it
   const actions = (
     <>
       {findReason(stack, "stack.approval") && action("approve", true)}
       {action("sync")}
       {stack.suspended ? stack.canResume && action("resume") : action("suspend")}
       <ServiceActions stack={stack} />
-      {stack.pinned ? action("unpin") : stack.rollbackTargets && action("rollback")}
+      {stack.pinned ? action("unpin") : stack.rollbackTargets && !isRolledBack && action("rollback")}
     </>
   );
   return (

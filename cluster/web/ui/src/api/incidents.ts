@@ -1,0 +1,32 @@
+import type { Concern } from "./concerns";
+
+/** A period, which has no end while it lasts. */
+export interface Span {
+  began: string;
+  ended?: string;
+}
+
+/** Something that was wrong. */
+export interface Fault
+  extends Span,
+    Pick<Concern, "kind" | "subject" | "reason" | "severity" | "stack" | "task" | "title" | "cause" | "commit"> {
+  id: string;
+  site?: string;
+  /** How much earlier it may have begun. */
+  marginSeconds?: number;
+  count: number;
+  seconds: number;
+  delivery: string;
+  effects?: Fault[];
+}
+
+export interface IncidentList {
+  incidents: Fault[];
+  sites: { stack: string; service: string; url: string; watched: Span[] | null }[];
+}
+
+declare module "./types" {
+  interface Responses {
+    incidents: IncidentList;
+  }
+}
