@@ -82,8 +82,11 @@ func init() { state.Declare(records, statuses) }
 
 // New returns the feature. The cluster name, which may be empty, appears in comments and statuses.
 func New(host feature.Host, repos Repositories, cluster string) feature.Feature {
+	plans := &sharedPlans{host: host}
 	run := func(ctx context.Context, leader control.Leader) error {
+		defer plans.byName.Clear()
 		m := &manager{host: host, leader: leader, repos: repos, name: cluster, running: map[string]*runningReviewer{}}
+		m.plans = plans
 		return m.run(ctx)
 	}
 	list := func(_ context.Context, r api.Reader, q api.StackQuery) ([]api.PullRequest, error) {
@@ -92,7 +95,7 @@ func New(host feature.Host, repos Repositories, cluster string) feature.Feature 
 	}
 	return feature.Feature{
 		Controllers: []control.Controller{control.OnLeader("pull-requests", run)},
-		Routes:      []api.Route{api.ListPullRequests.Handle(list)},
+		Routes:      []api.Route{api.ListPullRequests.Handle(list), api.GetPullRequestPlan.Handle(plans.serve)},
 		Notices:     notices,
 	}
 }
@@ -154,6 +157,7 @@ type manager struct {
 	host    feature.Host
 	leader  control.Leader
 	repos   Repositories
+	plans   *sharedPlans
 	name    string                      // of the cluster
 	running map[string]*runningReviewer // by source
 	locks   sync.Map                    // a mutex per repository, because its sources share comments

@@ -112,6 +112,7 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	p.plan, p.planned, p.plannedBase = text.String(), p.Head, base
 	p.Stacks, p.Check, p.Summary = stacks, forge.Success, report.Headline(plan)
 	p.hasSettings = hasSettings
+	p.dryRun = plan
 	p.Unknown = ""
 	if unknown := plan.Unknowns(); len(unknown) > 0 {
 		p.Unknown = fmt.Sprintf("%.500s", unknown[0].Message)

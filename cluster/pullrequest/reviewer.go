@@ -56,10 +56,11 @@ type pull struct {
 	record
 	remote forge.PullRequest
 
-	planKey       string    // the inputs of plan
-	expires       time.Time // when plan is repeated with the same inputs; zero if only they can change it
-	plan          string    // Markdown
-	planned       string    // the commit that plan and Stacks belong to
+	planKey       string      // the inputs of plan
+	expires       time.Time   // when plan is repeated with the same inputs; zero if only they can change it
+	plan          string      // Markdown
+	dryRun        api.Preview // what plan shows
+	planned       string      // the commit that plan and Stacks belong to
 	plannedBase   string
 	hasSettings   bool            // plan changes the settings of the source, or the policy
 	pipeline      *forge.Pipeline // of Head; nil until it is looked up after a poll
@@ -286,6 +287,7 @@ func (r *reviewer) reviewAll(ctx context.Context, v *state.View) (first error) {
 func (r *reviewer) review(ctx context.Context, v *state.View, p *pull) error {
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
+	defer r.plans.update(p)
 	switch p.State {
 	case forge.Open:
 		return r.reviewOpen(ctx, v, p)

@@ -33,6 +33,7 @@ import (
 
 // forgeTest is a node without a container runtime, a Git server and a fake forge.
 type forgeTest struct {
+	routes []api.Route // of pull requests
 	*fakeForge
 	t       *testing.T
 	node    *cluster.Node
@@ -97,7 +98,9 @@ func (f *forgeTest) startNode() {
 		ID: "n1", Record: state.Node{Name: "n1", Block: "10.1.0.0/20", SealKey: key.Public()},
 		Store: log, Sources: f.reviews, Blobs: blobs, Key: key, Policy: engine, Now: time.Now,
 	}, worker.Config{Node: "n1", Network: blockedNetwork{}, RunDir: runDir, DataRoot: t.TempDir(), LogDir: t.TempDir()})
-	f.node.Add(pullrequest.New(f.node.Host(), f.reviews, "test"), writeback.New(f.reviews, fixedRegistry{}))
+	reviewer := pullrequest.New(f.node.Host(), f.reviews, "test")
+	f.routes = reviewer.Routes
+	f.node.Add(reviewer, writeback.New(f.reviews, fixedRegistry{}))
 	f.node.Add(values.New(f.node.Host()))
 	done := make(chan error, 1)
 	go func() { done <- f.node.Run(t.Context()) }()

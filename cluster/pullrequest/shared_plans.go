@@ -1,0 +1,62 @@
+package pullrequest
+
+import (
+	"context"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
+)
+
+// sharedPlans serves the plans of open pull requests. Only the leader has them, and a new one plans them again.
+type sharedPlans struct {
+	host   feature.Host
+	byName sync.Map // of api.Preview
+}
+
+func (s *sharedPlans) update(p *pull) {
+	if p.State == forge.Open && p.planned != "" && p.planned == p.Head {
+		s.byName.Store(p.name(), p.dryRun)
+	} else {
+		s.byName.Delete(p.name())
+	}
+}
+
+func (s *sharedPlans) serve(ctx context.Context, r api.Reader, q api.PullRequestQuery) (api.PullRequestPlan, error) {
+	if _, err := r.History(q.Stack); err != nil { // checks that the stack exists and is in scope
+		return api.PullRequestPlan{}, err
+	}
+	plan, err := s.find(ctx, q)
+	if err != nil {
+		return api.PullRequestPlan{}, err
+	}
+	plan = r.PlanOfStack(plan, q.Stack)
+	var text strings.Builder
+	report.Text{Out: &text, Color: true, Width: math.MaxInt32}.Plan(plan)
+	return api.PullRequestPlan{Plan: plan, Text: text.String()}, nil
+}
+
+func (s *sharedPlans) find(ctx context.Context, q api.PullRequestQuery) (api.Preview, error) {
+	ctx, cancel := context.WithTimeout(ctx, peer.StallTimeout)
+	defer cancel()
+	if leader, err := s.host.Peers.ForLeader(ctx, s.host.Fresh); err != nil {
+		return api.Preview{}, err
+	} else if leader != nil {
+		found, err := api.GetPullRequestPlan.Call(ctx, leader, q)
+		return found.Plan, err
+	}
+	stack, _ := s.host.View().Stacks.Get(q.Stack)
+	name := stack.Value.Source + "#" + q.Number
+	e, _ := records.Get(s.host.View(), name)
+	stored, _ := s.byName.Load(name)
+	if plan, ok := stored.(api.Preview); ok && slices.Contains(e.Value.Stacks, q.Stack) {
+		return plan, nil
+	}
+	return api.Preview{}, api.Conflictf("this pull request has no plan for %s at present", q.Stack)
+}
