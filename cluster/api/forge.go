@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"reflect"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -76,6 +77,31 @@ type PullRequest struct {
 // ListPullRequests lists the pull requests that change a visible stack, newest first.
 var ListPullRequests = newEndpoint[StackQuery, []PullRequest](
 	"GET /v1/pull-requests", RoleViewer, stackScope, "List open and recently merged pull requests")
+
+// GetPullRequestPlan returns the plan that the leader has published for an open pull request. It plans nothing.
+var GetPullRequestPlan = newEndpoint[PullRequestQuery, PullRequestPlan](
+	"GET /v1/pull-requests/plan", RoleViewer, stackScope, "Get what an open pull request changes in a stack")
+
+// PullRequestQuery selects a pull request of a stack's source.
+type PullRequestQuery struct {
+	Stack  string `json:"stack"`
+	Number string `json:"number"`
+}
+
+// PullRequestPlan is the part of a pull request's plan that is about one stack, or about its whole source.
+type PullRequestPlan struct {
+	Plan Preview `json:"plan"`
+	Text string  `json:"text"` // as gitopsctl prints the plan, with ANSI colors
+}
+
+// PlanOfStack limits a plan to one stack, and to what the caller may see. The result can be formatted as text.
+func (r Reader) PlanOfStack(p Preview, stack string) Preview {
+	p = finish(r.caller, Caller{Stacks: []string{stack, sourceGrant + p.Source}}.visiblePreview(p))
+	if names := r.server.namesFor(r.caller); names != nil {
+		filterValue(reflect.ValueOf(&p).Elem(), "", names)
+	}
+	return p
+}
 
 // ProgressOf returns how far a stack is with the newest revision of its source.
 func ProgressOf(v *state.View, stack string) Progress {

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -42,22 +42,25 @@ func gather(ctx context.Context, host feature.Host, q api.StatsQuery, sees func(
 		return isOnNode && sees(stack) && cmp.Or(q.Stack, stack) == stack && cmp.Or(q.Task, task) == task
 	}
 	nodes := append(host.Peers.WithTasks(ctx, view, func(t state.Task) bool { return selected(t.ID) }), host.ID)
-	found, errs := make([]api.Stats, len(nodes)), make([]error, len(nodes))
-	var group sync.WaitGroup
-	for i, node := range nodes {
-		group.Go(func() { found[i], errs[i] = statsOfNode(ctx, host, node, q, selected) })
-	}
-	group.Wait()
-	out := api.Stats{Containers: []api.ContainerStats{}, Errors: map[string]string{}}
-	for i, node := range nodes {
-		if errs[i] != nil {
-			n, _ := view.Nodes.Get(node)
-			out.Errors[n.Value.Name] = errs[i].Error()
+	local := func() (out api.Stats, err error) {
+		samples, err := localSamples(ctx, host, selected)
+		for _, s := range samples {
+			out.Containers = append(out.Containers, toStats(s))
 		}
-		for _, c := range found[i].Containers {
+		return out, err
+	}
+	out := api.Stats{Containers: []api.ContainerStats{}, Errors: map[string]string{}}
+	for _, a := range peer.Ask(ctx, host.Peers, view, nodes, api.GetStats, q, local) {
+		for _, cause := range a.Value.Errors {
+			a.Err = errors.Join(a.Err, errors.New(cause))
+		}
+		if a.Err != nil {
+			out.Errors[a.Name] = a.Err.Error()
+		}
+		for _, c := range a.Value.Containers {
 			// A node may report only its own tasks.
-			if t, _ := view.Tasks.Get(c.Task); t.Value.Node == node && selected(c.Task) {
-				c.Stack, c.Service, c.Node = t.Value.Stack, t.Value.Service, node
+			if t, _ := view.Tasks.Get(c.Task); t.Value.Node == a.ID && selected(c.Task) {
+				c.Stack, c.Service, c.Node = t.Value.Stack, t.Value.Service, a.ID
 				out.Containers = append(out.Containers, c)
 			}
 		}
@@ -66,27 +69,6 @@ func gather(ctx context.Context, host feature.Host, q api.StatsQuery, sees func(
 		return cmp.Or(cmp.Compare(a.Task, b.Task), cmp.Compare(a.Container, b.Container))
 	})
 	return out
-}
-
-func statsOfNode(
-	ctx context.Context, host feature.Host, node string, q api.StatsQuery, selected func(string) bool,
-) (out api.Stats, err error) {
-	if node == host.ID {
-		samples, err := localSamples(ctx, host, selected)
-		for _, s := range samples {
-			out.Containers = append(out.Containers, toStats(s))
-		}
-		return out, err
-	}
-	client, err := host.Peers.Client(node)
-	if err != nil {
-		return out, err
-	}
-	out, err = api.GetStats.Call(ctx, client, q)
-	for _, cause := range out.Errors {
-		err = errors.Join(err, errors.New(cause))
-	}
-	return out, err
 }
 
 // localSamples samples this node. Each interface is reported once, so that sums are correct.

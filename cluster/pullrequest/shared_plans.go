@@ -21,7 +21,7 @@ type sharedPlans struct {
 }
 
 func (s *sharedPlans) update(p *pull) {
-	if p.State == forge.Open && p.planned != "" && p.planned == p.Head {
+	if isPlanned := p.planned != "" && p.planned == p.Head; isPlanned && p.State == forge.Open {
 		s.byName.Store(p.name(), p.dryRun)
 	} else {
 		s.byName.Delete(p.name())

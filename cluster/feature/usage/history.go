@@ -3,7 +3,6 @@ package usage
 import (
 	"bytes"
 	"encoding/gob"
-	"io"
 	"maps"
 	"math"
 	"os"
@@ -21,7 +20,6 @@ const (
 	retainedMinutes = 24 * 60
 	// maxSeries bounds the history of a node to about 15 MB.
 	maxSeries     = 500
-	maxFileSize   = 64 << 20
 	machineSeries = ""
 	unknownCores  = -1
 )
@@ -157,10 +155,8 @@ func (h *history) points(series string, now time.Time) (out []api.UsagePoint) {
 
 func roundCores(cores float32) float64 { return math.Round(float64(cores)*1e5) / 1e5 }
 
-// save replaces the file with the points.
+// save replaces the file with the points. It must not run concurrently with record.
 func (h *history) save(file string) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
 	var data bytes.Buffer
 	if err := gob.NewEncoder(&data).Encode(h.series); err != nil {
 		return err
@@ -170,13 +166,12 @@ func (h *history) save(file string) error {
 
 // load reads what save has written. It keeps nothing of a damaged file. The next record expires old points.
 func (h *history) load(file string) error {
-	f, err := os.Open(file)
+	data, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
 	var series map[string][]point
-	if err := gob.NewDecoder(io.LimitReader(f, maxFileSize)).Decode(&series); err != nil {
+	if err := gob.NewDecoder(bytes.NewReader(data)).Decode(&series); err != nil {
 		return err
 	}
 	h.mu.Lock()

@@ -5,8 +5,7 @@ package usage
 
 import (
 	"context"
-	"errors"
-	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -43,7 +42,7 @@ func New(host feature.Host, dataDir string) feature.Feature {
 // run takes a sample at the start of each minute, so that the points of all nodes line up.
 func (n *node) run(ctx context.Context, _ control.State) error {
 	file := filepath.Join(n.dataDir, "usage-history")
-	if err := n.history.load(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := n.history.load(file); err != nil && !os.IsNotExist(err) {
 		n.Logger.Warn("failed to read the usage history", "file", file, "err", err)
 	}
 	periodic.Work{Name: "usage-history", Interval: time.Minute}.Do(ctx, func(*state.View) {
