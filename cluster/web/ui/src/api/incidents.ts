@@ -11,7 +11,6 @@ export interface Fault
   extends Span,
     Pick<Concern, "kind" | "subject" | "reason" | "severity" | "stack" | "task" | "title" | "cause" | "commit"> {
   id: string;
-  site?: string;
   /** How much earlier it may have begun. */
   marginSeconds?: number;
   count: number;

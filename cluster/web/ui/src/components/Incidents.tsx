@@ -3,7 +3,7 @@ import { useQuery } from "../api/query";
 import { toneOfConcern } from "../attention";
 import { count, formatClock, formatSeconds } from "../format";
 import { periodHref } from "../router";
-import { ByDay, Card, Loaded } from "./layout";
+import { ByDay, Card, Loaded, usePaging } from "./layout";
 import { CommitID, Message } from "./text";
 
 const hour = 3_600_000;
@@ -24,7 +24,8 @@ function logsOf({ kind, subject, stack, task, began, ended, marginSeconds = 0 }:
 }
 
 function Incident({ fault }: { fault: Fault }) {
-  const { began, ended, marginSeconds, commit, effects } = fault;
+  const { began, ended, marginSeconds, commit } = fault;
+  const [effects, more] = usePaging(fault.effects ?? [], 5);
   const length = describeLength(fault);
   const logs = logsOf(fault);
   const notes = [
@@ -37,7 +38,7 @@ function Incident({ fault }: { fault: Fault }) {
       <div class={`event ${toneOfConcern(fault)}`}>
         <time dateTime={began}>{formatClock(began)}</time>
         <div class="row">
-          <strong>{fault.title}</strong>
+          <strong>{fault.title || fault.subject}</strong>
           {length && <span class="badge">{length}</span>}
         </div>
         <p>
@@ -48,9 +49,10 @@ function Incident({ fault }: { fault: Fault }) {
         </p>
         {logs && <a href={logs}>Logs</a>}
       </div>
-      {effects?.map((effect) => (
+      {effects.map((effect) => (
         <Incident key={effect.id} fault={effect} />
       ))}
+      {more}
     </div>
   );
 }

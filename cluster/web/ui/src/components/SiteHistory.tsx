@@ -10,9 +10,9 @@ import { CommitID } from "./text";
 
 const period = 30 * 86_400_000;
 
-function concernsSite({ kind, subject, reason, severity, site }: Fault, { stack, service, url }: Site) {
+function concernsSite({ kind, subject, reason, severity }: Fault, { stack, service }: Site) {
   const wasMachineOff = reason === "cluster.standstill" && severity === "critical";
-  const isOwn = site ? site === url : kind === "service" && subject === `${stack}/${service}`;
+  const isOwn = kind === "service" && subject === `${stack}/${service}`;
   return wasMachineOff || (isOwn && ["critical", "error"].includes(severity));
 }
 

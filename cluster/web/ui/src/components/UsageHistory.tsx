@@ -1,5 +1,6 @@
 import { useQuery } from "../api/query";
 import type { Responses, UsagePoint } from "../api/types";
+import { useCluster } from "../cluster";
 import { useParameter } from "../router";
 import { Plot } from "./Chart";
 import { Card, Loaded, NodeErrors } from "./layout";
@@ -11,9 +12,10 @@ type Scope = { node: string } | { stack: string; service: string };
 /** Returns when containers were killed for lack of memory, in seconds. The minutely samples miss a quick rise. */
 function useKills(scope: Scope) {
   const events = useQuery("events", { stack: "stack" in scope ? scope.stack : "", tail: "1000" }, 30_000).data ?? [];
+  const tasks = useCluster().nodes.find(({ id }) => "node" in scope && id === scope.node)?.tasks;
   return events
     .filter(({ kind, reason }) => reason.id === "task.oom" && ["restart", "fail"].includes(kind))
-    .filter(({ actor, service }) => ("node" in scope ? actor === `node/${scope.node}` : service === scope.service))
+    .filter(({ task = "", service }) => ("node" in scope ? tasks?.includes(task) : service === scope.service))
     .map(({ time }) => Date.parse(time) / 1000);
 }
 

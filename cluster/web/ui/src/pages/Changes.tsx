@@ -133,6 +133,7 @@ function PullRequestPlan({ stack, number }: { stack: string; number: number }) {
   if (!data) return <p class="muted">{error && `No plan: ${error.message}.`}</p>;
   return (
     <div class="plan">
+      <small>Its changes in {stack}</small>
       {data.text
         .trim()
         .split("\n")

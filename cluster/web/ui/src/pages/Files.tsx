@@ -44,7 +44,7 @@ export function Files({ stack }: { stack: Stack }) {
               Commit <CommitID revision={{ commit }} />
             </span>
             {file.url && <ExternalLink url={file.url}>Open in Git</ExternalLink>}
-            {file.editURL && <ExternalLink url={file.editURL}>Edit</ExternalLink>}
+            {file.editURL && <ExternalLink url={file.editURL}>Edit in Git</ExternalLink>}
             <select aria-label="File" value={file.path} onChange={(e) => setPath(e.currentTarget.value)}>
               {paths?.map((name) => (
                 <option value={name}>{name}</option>
