@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/catalog"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -62,7 +63,7 @@ func (n *Node) syncSources(ctx context.Context, op api.Operation) (api.Result, e
 	st, known := v.Stacks.Get(op.Stack)
 	isCheckWait := func(err error) bool {
 		failure, ok := errors.AsType[*api.Error](err)
-		return ok && strings.HasPrefix(failure.Reason, "source.check-")
+		return ok && catalog.Lookup(failure.Reason).Is(catalog.ClassCheck)
 	}
 	switch at := slices.IndexFunc(failed, isCheckWait); {
 	case op.Stack != "" && !known && at >= 0: // that commit may add it

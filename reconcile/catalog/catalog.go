@@ -86,6 +86,7 @@ const (
 	ClassStanding                     // a plan may repeat it from an earlier revision
 	ClassDependency                   // a task waits for a service of its depends_on
 	ClassNews                         // its notice is sent as a warning even with the severity info
+	ClassCheck                        // a commit has not passed the checks that its source waits for
 )
 
 const seeLogs = "see `gitopsctl logs SUBJECT`"
