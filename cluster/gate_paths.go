@@ -24,13 +24,16 @@ func (n *Node) checkWantedPaths(ctx context.Context, op api.Operation) error {
 	if e.Value.Wanted.Decision != state.DecisionAccepted {
 		return nil
 	}
-	return n.checkPaths(ctx, v, op, e.Value.Wanted.Release)
+	spec, isStored := v.Rendered(e.Value.Wanted.Release)
+	if !isStored { // a stack that does not follow Git stores no new release
+		spec = n.reviewer.LatestSpec(&e.Value)
+	}
+	return n.checkPaths(ctx, v, op, spec)
 }
 
 // checkPaths returns an error if a release would give a service a host path with older files than it has now.
-func (n *Node) checkPaths(ctx context.Context, v *state.View, op api.Operation, release string) error {
-	spec, isStored := v.Rendered(release)
-	if op.Force || !isStored {
+func (n *Node) checkPaths(ctx context.Context, v *state.View, op api.Operation, spec manifest.Stack) error {
+	if op.Force {
 		return nil
 	}
 	stack, _ := v.Stacks.Get(op.Stack)

@@ -46,7 +46,8 @@ func (n *Node) checkRollbackTarget(
 	if v, err = viewWith(v, item); err != nil {
 		return err
 	}
-	if err := n.checkPaths(ctx, v, op, to.Release); err != nil {
+	spec, _ := v.Rendered(to.Release)
+	if err := n.checkPaths(ctx, v, op, spec); err != nil {
 		return err
 	}
 	return n.reviewer.CheckRollbackImages(ctx, v, s, to)

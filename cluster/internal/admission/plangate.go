@@ -123,6 +123,18 @@ func (rv *Reviewer) latestOf(source string) *revision {
 	return in
 }
 
+// LatestSpec returns a stack as the revision that this node has admitted last renders it, or an empty one.
+func (rv *Reviewer) LatestSpec(s *state.Stack) manifest.Stack {
+	if in := rv.latestOf(s.Source); in != nil {
+		for _, spec := range in.loaded.Bundle.Stacks {
+			if spec.Name == s.Name {
+				return spec
+			}
+		}
+	}
+	return manifest.Stack{}
+}
+
 // knownImages returns what the registries have answered about the images of a stack.
 func (rv *Reviewer) knownImages(stack string) map[string]imageInfo {
 	e, _ := rv.View().Stacks.Get(stack)
