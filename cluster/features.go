@@ -10,11 +10,11 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature/diff"
 	"github.com/gitopsd/gitopsd/cluster/feature/diskspace"
 	"github.com/gitopsd/gitopsd/cluster/feature/teams"
-	"github.com/gitopsd/gitopsd/cluster/internal/disklook"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/disklook"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/writtenfiles"
 	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
 	"github.com/gitopsd/gitopsd/cluster/internal/sitecheck"
-	"github.com/gitopsd/gitopsd/cluster/internal/workcopies"
 	"github.com/gitopsd/gitopsd/cluster/logship"
 	"github.com/gitopsd/gitopsd/cluster/netpolicy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -38,7 +38,7 @@ func (n *Node) BuiltinFeatures() []feature.Feature {
 		diff.New(host),
 		disklook.New(host),
 		sitecheck.New(host),
-		workcopies.New(host),
+		writtenfiles.New(host),
 		n.policyFeature(),
 		n.pollFeature(),
 		localsource.New(host),

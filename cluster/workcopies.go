@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/disklook"
-	"github.com/gitopsd/gitopsd/cluster/internal/workcopies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/disklook"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/writtenfiles"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -35,7 +35,7 @@ func (n *Node) refreshWritesOf(ctx context.Context, source string) {
 
 // refreshWrites does not fail, because a broken node must not prevent its own drain, or the commit that repairs it.
 func (n *Node) refreshWrites(ctx context.Context, matches func(*state.Task) bool) {
-	if err := workcopies.Refresh(ctx, n.Host(), matches); err != nil && ctx.Err() == nil {
+	if err := writtenfiles.Refresh(ctx, n.Host(), matches); err != nil && ctx.Err() == nil {
 		n.log.Warn("using the last report of written repository mounts", "err", err)
 	}
 }

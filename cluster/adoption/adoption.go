@@ -13,9 +13,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
-	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/taskops"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -101,7 +101,7 @@ func (h handlers) describeWrites(ctx context.Context, v *state.View, stack strin
 			out.Written = append(out.Written, api.WrittenMount{Source: files.Source, Path: files.Path, Node: node.Value.Name})
 		}
 	}
-	out.WrittenDir = filepath.Join(workcopy.Dir(out.DataRoot), stack)
+	out.WrittenDir = filepath.Join(writablemount.Dir(out.DataRoot), stack)
 	if _, err := os.Stat(out.WrittenDir); os.IsNotExist(err) {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -20,8 +20,8 @@ var (
 	errOvertaken = errors.New("the new version started before the copy was complete")
 )
 
-func (d *draft) partialEntry(attempts int) copies.Entry {
-	return copies.Entry{Copy: d.Copy, IsPartial: true, Request: d.Request, Attempts: attempts}
+func (d *draft) partialEntry(attempts int) checkpointindex.Entry {
+	return checkpointindex.Entry{Copy: d.Copy, IsPartial: true, Request: d.Request, Attempts: attempts}
 }
 
 // beginAttempt counts the agent's death in advance, or gives the drafts up if there have been too many. An agent that
@@ -44,7 +44,7 @@ func (k *keeper) beginAttempt(ctx context.Context, drafts []*draft) (end func())
 				k.Logger.Warn("failed to record the progress of a checkpoint", "task", d.Task, "err", err)
 			}
 			if errors.Is(ctx.Err(), context.Canceled) { // that says nothing about the data
-				k.drafts.Delete(copies.Name(&d.Copy))
+				k.drafts.Delete(checkpointindex.Name(&d.Copy))
 			}
 		}
 	}
@@ -52,8 +52,8 @@ func (k *keeper) beginAttempt(ctx context.Context, drafts []*draft) (end func())
 
 // sweepPartial cleans up after a copy that is not being written. Its entry stays while its task waits to start, because
 // that has the count. If the task has started without it, as on another node, it becomes a gap.
-func (k *keeper) sweepPartial(e *copies.Entry) []state.Event {
-	v, name := k.View(), copies.Name(&e.Copy)
+func (k *keeper) sweepPartial(e *checkpointindex.Entry) []state.Event {
+	v, name := k.View(), checkpointindex.Name(&e.Copy)
 	_, hasDraft := k.drafts.Load(name)
 	report, _ := v.Reports.Get(e.Task)
 	switch {
@@ -65,10 +65,10 @@ func (k *keeper) sweepPartial(e *copies.Entry) []state.Event {
 		d.Copy = e.Copy
 		d.Taken = k.Now().Wall.UTC()
 		d.fail(errOvertaken)
-		_ = k.store.Put(copies.Entry{Copy: d.Copy}) // the next sweep saves it
+		_ = k.store.Put(checkpointindex.Entry{Copy: d.Copy}) // the next sweep saves it
 		return []state.Event{d.skipEvent()}
 	case !hasDraft:
-		_ = copies.RemoveData(&e.Copy) // the next attempt reports an error
+		_ = checkpointindex.RemoveData(&e.Copy) // the next attempt reports an error
 	}
 	return nil
 }

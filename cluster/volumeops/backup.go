@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/restic"
-	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"

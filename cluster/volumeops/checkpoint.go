@@ -17,7 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
@@ -59,7 +59,7 @@ type keeper struct {
 }
 
 func newKeeper(s *service) *keeper {
-	k := &keeper{service: s, store: &copyIndex{Store: copies.Store(s.cfg.DataRoot)}}
+	k := &keeper{service: s, store: &copyIndex{Store: checkpointindex.Store(s.cfg.DataRoot)}}
 	if s.Worker != nil {
 		s.Worker.UseDataKeeper(k)
 		for _, e := range k.store.List() {
@@ -217,13 +217,13 @@ func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) 
 func (k *keeper) commit(ctx context.Context, drafts []*draft) (err error) {
 	var events []state.Event
 	for _, d := range drafts {
-		k.drafts.Delete(copies.Name(&d.Copy))
+		k.drafts.Delete(checkpointindex.Name(&d.Copy))
 		d.Taken = time.Now().UTC()
 		if d.Skipped == "" {
-			d.fail(k.store.Put(copies.Entry{Copy: d.Copy}))
+			d.fail(k.store.Put(checkpointindex.Entry{Copy: d.Copy}))
 		}
 		if d.Skipped != "" {
-			err = errors.Join(err, k.store.Put(copies.Entry{Copy: d.Copy}))
+			err = errors.Join(err, k.store.Put(checkpointindex.Entry{Copy: d.Copy}))
 		}
 		if d.IsGap() {
 			events = append(events, d.skipEvent())
@@ -233,8 +233,8 @@ func (k *keeper) commit(ctx context.Context, drafts []*draft) (err error) {
 }
 
 // draftOf returns the draft of a target. A new one takes over from the volume's entry, or fails if that is unreadable.
-func (k *keeper) draftOf(target workflow.CheckpointTarget, earlier copies.Entry, unreadable error) *draft {
-	stored, exists := k.drafts.LoadOrStore(copies.Name(&target.Copy), &draft{CheckpointTarget: target})
+func (k *keeper) draftOf(target workflow.CheckpointTarget, earlier checkpointindex.Entry, unreadable error) *draft {
+	stored, exists := k.drafts.LoadOrStore(checkpointindex.Name(&target.Copy), &draft{CheckpointTarget: target})
 	d := stored.(*draft)
 	if exists { // another task may have begun it
 		target.Path, target.Skipped, target.LeftOut, target.Bytes = d.Path, d.Skipped, d.LeftOut, d.Bytes
@@ -293,7 +293,7 @@ func (k *keeper) begin(ctx context.Context, d *draft) error {
 	if d.Skipped != "" {
 		return nil
 	}
-	if err := copies.RemoveData(&d.Copy); err != nil { // of an earlier agent, or from before a retry
+	if err := checkpointindex.RemoveData(&d.Copy); err != nil { // of an earlier agent, or from before a retry
 		return err
 	}
 	d.Path = ""
@@ -304,7 +304,7 @@ func (k *keeper) begin(ctx context.Context, d *draft) error {
 	if err != nil {
 		return err
 	}
-	d.data = d.place.file(copies.DataName)
+	d.data = d.place.file(checkpointindex.DataName)
 	d.Path = d.place.outside(d.data)
 	d.LeftOut = d.place.leftOut
 	d.hadSocket = mayHaveSocket(ctx, d.place)
@@ -359,7 +359,7 @@ func (d *draft) fail(err error) {
 	default:
 		d.Skipped = fmt.Sprintf("could not be copied: %.200s", withoutFileName(err))
 	}
-	if d.IsDiscarded = copies.RemoveData(&d.Copy) != nil; !d.IsDiscarded {
+	if d.IsDiscarded = checkpointindex.RemoveData(&d.Copy) != nil; !d.IsDiscarded {
 		d.Path = ""
 	}
 	d.Bytes = 0

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -133,10 +133,10 @@ func TestCheckpointThatWasOvertakenIsAGap(t *testing.T) {
 }
 
 func TestIndexOfEarlierReleasesOpens(t *testing.T) {
-	store := copies.Store(t.TempDir())
+	store := checkpointindex.Store(t.TempDir())
 	want := state.Copy{ID: "0123456789ab", Volume: state.Volume{Kind: "volume", Name: "shop_rows"}}
-	must(t, store.Put(copies.Entry{Copy: want}))
-	file := string(store) + "/copies" + copies.Name(&want) + ".json"
+	must(t, store.Put(checkpointindex.Entry{Copy: want}))
+	file := string(store) + "/copies" + checkpointindex.Name(&want) + ".json"
 	for _, rest := range []string{"", `,"partial":true,"request":{"task":"shop/app.1.2"}`} {
 		const stored = `{"id":"0123456789ab","kind":"checkpoint","stack":"shop","volume":{"kind":"volume","name":"shop_rows"},` +
 			`"taken":"2026-01-01T00:00:00Z","created":"2026-01-01T00:00:00Z","path":"/copy/old","task":"shop/app.1.2"`

@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
@@ -48,7 +48,7 @@ func (k *keeper) publish(ctx context.Context, events ...state.Event) error {
 	var items []state.Item
 	listed := map[string]bool{}
 	for _, e := range k.store.List() {
-		name := copies.Name(&e.Copy)
+		name := checkpointindex.Name(&e.Copy)
 		listed[name] = !e.IsPartial
 		stored, _ := records.Get(v, name)
 		e.Volume.Node = k.ID // the machine may have joined again
@@ -80,10 +80,10 @@ func (k *keeper) UnreportedCheckpoints() []state.Item {
 	return unreportedCheckpoints(k.View(), k.ID, k.store.List())
 }
 
-func unreportedCheckpoints(v *state.View, node string, all []copies.Entry) (items []state.Item) {
+func unreportedCheckpoints(v *state.View, node string, all []checkpointindex.Entry) (items []state.Item) {
 	records := state.Copies.OnNode(node)
 	for _, e := range all {
-		name := copies.Name(&e.Copy)
+		name := checkpointindex.Name(&e.Copy)
 		isOfTask := e.Kind == state.CopyCheckpoint && !e.IsPartial && v.Tasks.Has(e.Task)
 		if _, isListed := records.Get(v, name); isOfTask && !isListed {
 			e.Volume.Node = node
@@ -119,7 +119,7 @@ func (j *job) stageCopy(ctx context.Context, part workflow.Part) (workflow.Snaps
 			return err
 		}
 		err = withReserve(ctx, p.work, func(ctx context.Context) error {
-			return copies.WithPath(e.Path, func(data string) error {
+			return checkpointindex.WithPath(e.Path, func(data string) error {
 				return new(filetree.Mirror).Update(ctx, data, p.file(stagedName), filetree.Pass{})
 			})
 		})
@@ -166,7 +166,7 @@ func (j *job) listOldData(ctx context.Context, part workflow.Part) error {
 		}
 		if _, isListed := j.keeper.store.Get(c.ID, c.Volume); !isListed && hasData {
 			c.Bytes = sizeOf(ctx, c.Path)
-			if err := j.keeper.store.Put(copies.Entry{Copy: c}); err != nil {
+			if err := j.keeper.store.Put(checkpointindex.Entry{Copy: c}); err != nil {
 				return err
 			}
 		}
@@ -197,7 +197,7 @@ func (j *job) markRestored(part workflow.Part, vol state.Volume) error {
 	if e.ID == "" || j.op.IsAbandoned || e.Taken.After(part.Snapshot.Time) { // a retry may have taken it again
 		return err
 	}
-	if j.op.Undoes != "" && copies.RemoveData(&e.Copy) == nil {
+	if j.op.Undoes != "" && checkpointindex.RemoveData(&e.Copy) == nil {
 		e.Path = ""
 	}
 	if e.Kind == state.CopyPruned && vol.Kind == manifest.MountVolume {
@@ -236,7 +236,7 @@ func (k *keeper) newCopy(kind state.CopyKind, vol state.Volume) state.Copy {
 	vol.Removing = nil
 	vol.Stuck = nil
 	return state.Copy{
-		ID: copies.NewID(vol, now.Wall), Kind: kind, Source: stack.Value.Source, Stack: vol.Stack, Service: vol.Service,
+		ID: checkpointindex.NewID(vol, now.Wall), Kind: kind, Source: stack.Value.Source, Stack: vol.Stack, Service: vol.Service,
 		Volume: vol, Taken: now.Wall.UTC(), Created: now.Log,
 	}
 }
@@ -247,7 +247,7 @@ func (s *service) listCopies(_ context.Context, r api.Reader, q api.StackQuery) 
 		if isShown := c.Path != "" || c.IsGap(); isShown && r.Sees(c.Stack) {
 			all = append(all, api.DataCopy{
 				ID: c.ID, Kind: c.Kind, Stack: c.Stack, Data: c.Volume.Name, Node: v.NodeName(c.Volume.Node),
-				Taken: c.Taken, Expires: c.Taken.Add(copies.Lifetime), Bytes: c.Bytes, Path: c.Path, Skipped: c.Skipped,
+				Taken: c.Taken, Expires: c.Taken.Add(checkpointindex.Lifetime), Bytes: c.Bytes, Path: c.Path, Skipped: c.Skipped,
 				Images: slices.Compact(slices.Sorted(maps.Values(c.Images))), Returning: c.Wanted != c.Returned, Problem: c.Problem,
 				Warnings: workflow.RestoreWarnings(v, &c), FileList: fileListOf(&c),
 			})
@@ -284,7 +284,7 @@ func (s *service) discardCopy(ctx context.Context, r feature.Request, ref api.Co
 	var changes []state.Change
 	for _, c := range selected {
 		c.IsDiscarded = true
-		changes = append(changes, state.Copies.OnNode(c.Volume.Node).Set(copies.Name(&c), c))
+		changes = append(changes, state.Copies.OnNode(c.Volume.Node).Set(checkpointindex.Name(&c), c))
 	}
 	return r.Commit(ctx, "deleting copy "+ref.ID, changes...)
 }

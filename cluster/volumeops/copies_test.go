@@ -3,7 +3,7 @@ package volumeops
 import (
 	"testing"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -12,8 +12,8 @@ var _ interface{ UnreportedCheckpoints() []state.Item } = (*keeper)(nil)
 
 func TestOnlyFinishedCheckpointsOfTasksAreReportedEarly(t *testing.T) {
 	const task = "shop/app.1.2"
-	entry := func(id string, kind state.CopyKind, task string) copies.Entry {
-		return copies.Entry{Copy: state.Copy{ID: id, Kind: kind, Stack: "shop", Task: task}}
+	entry := func(id string, kind state.CopyKind, task string) checkpointindex.Entry {
+		return checkpointindex.Entry{Copy: state.Copy{ID: id, Kind: kind, Stack: "shop", Task: task}}
 	}
 	unreported, listed := entry("new", state.CopyCheckpoint, task), entry("listed", state.CopyCheckpoint, task)
 	partial := entry("partial", state.CopyCheckpoint, task)
@@ -21,7 +21,7 @@ func TestOnlyFinishedCheckpointsOfTasksAreReportedEarly(t *testing.T) {
 	records, log := state.Copies.OnNode("n1"), state.New()
 	data, err := state.Encode(state.Command{Format: state.Format, Items: []state.Item{{
 		state.Set(task, state.Task{ID: task, Stack: "shop", Service: "app", Slot: 1, Gen: 2, Node: "n1"}),
-		records.Set(copies.Name(&listed.Copy), listed.Copy),
+		records.Set(checkpointindex.Name(&listed.Copy), listed.Copy),
 	}}})
 	if err == nil {
 		_, err = log.Apply(1, 1, data)
@@ -29,10 +29,10 @@ func TestOnlyFinishedCheckpointsOfTasksAreReportedEarly(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := unreportedCheckpoints(log.View(), "n1", []copies.Entry{
+	got := unreportedCheckpoints(log.View(), "n1", []checkpointindex.Entry{
 		unreported, listed, partial, entry("old", state.CopyCheckpoint, "shop/app.1.1"), entry("other", state.CopyContainer, task),
 	})
-	if len(got) != 1 || got[0][0].Key != records.Key(copies.Name(&unreported.Copy)) {
+	if len(got) != 1 || got[0][0].Key != records.Key(checkpointindex.Name(&unreported.Copy)) {
 		t.Errorf("got %+v", got)
 	}
 }

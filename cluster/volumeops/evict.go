@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
@@ -115,7 +115,7 @@ func (k *keeper) evict(v *state.View, c *state.Copy) (events []state.Event) {
 		return o.ID == c.ID && o.Kind == state.CopyCheckpoint && o.Volume.Node != k.ID && o.IsUsable()
 	})
 	for _, e := range k.store.List() {
-		isPart := e.ID == c.ID && (e.Kind == state.CopyCheckpoint || copies.Name(&e.Copy) == copies.Name(c))
+		isPart := e.ID == c.ID && (e.Kind == state.CopyCheckpoint || checkpointindex.Name(&e.Copy) == checkpointindex.Name(c))
 		if !isPart || e.IsPartial || !k.remove(&e.Copy) || e.Path == "" {
 			continue
 		}
@@ -134,7 +134,7 @@ func (k *keeper) evict(v *state.View, c *state.Copy) (events []state.Event) {
 
 // remove reports whether it has deleted a copy.
 func (k *keeper) remove(c *state.Copy) bool {
-	k.drafts.Delete(copies.Name(c))
+	k.drafts.Delete(checkpointindex.Name(c))
 	err := k.store.Remove(c)
 	if err != nil {
 		k.Logger.Warn("failed to delete a copy; retrying", "path", c.Path, "err", err)
@@ -142,10 +142,10 @@ func (k *keeper) remove(c *state.Copy) bool {
 	return err == nil
 }
 
-func (k *keeper) isOver(v *state.View, e *copies.Entry) bool {
-	record, _ := state.Copies.OnNode(k.ID).Get(v, copies.Name(&e.Copy))
+func (k *keeper) isOver(v *state.View, e *checkpointindex.Entry) bool {
+	record, _ := state.Copies.OnNode(k.ID).Get(v, checkpointindex.Name(&e.Copy))
 	// Both clocks must agree, because either may jump: the node's when it is set, and the log's in another cluster.
-	hasExpired := time.Since(e.Taken) > copies.Lifetime && k.Now().Log.Sub(e.Created).Abs() > copies.Lifetime
+	hasExpired := time.Since(e.Taken) > checkpointindex.Lifetime && k.Now().Log.Sub(e.Created).Abs() > checkpointindex.Lifetime
 	isNeeded := func() bool { return e.Kind == state.CopyCheckpoint && !workflow.IsSpareCheckpoint(v, &e.Copy) }
 	return record.Value.IsDiscarded || hasExpired && !isNeeded()
 }

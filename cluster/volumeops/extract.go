@@ -13,8 +13,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
-	"github.com/gitopsd/gitopsd/cluster/internal/treepatch"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/sync/manifest"

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/hostpath"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -12,8 +12,8 @@ import (
 // whose data is deleted. Without those, an outcome would lack its note, a later task would take the checkpoint from
 // migrated data, and a deleted copy would be offered.
 type copyIndex struct {
-	copies.Store
-	unsaved sync.Map // copies.Entry by gapKey
+	checkpointindex.Store
+	unsaved sync.Map // checkpointindex.Entry by gapKey
 }
 
 type gapKey struct{ id, kind, name string }
@@ -21,7 +21,7 @@ type gapKey struct{ id, kind, name string }
 func gapKeyOf(id string, vol state.Volume) gapKey { return gapKey{id, string(vol.Kind), vol.Name} }
 
 // Put keeps an entry without data in memory until it is saved.
-func (x *copyIndex) Put(e copies.Entry) error {
+func (x *copyIndex) Put(e checkpointindex.Entry) error {
 	key := gapKeyOf(e.ID, e.Volume)
 	err := x.Store.Put(e)
 	switch {
@@ -36,34 +36,36 @@ func (x *copyIndex) Put(e copies.Entry) error {
 // saveGaps tries again to save the entries of a stack, whose lock the caller holds.
 func (x *copyIndex) saveGaps(stack string) {
 	for _, stored := range x.unsaved.Range {
-		if e := stored.(copies.Entry); e.Stack == stack {
+		if e := stored.(checkpointindex.Entry); e.Stack == stack {
 			_ = x.Put(e) // the next sweep tries again
 		}
 	}
 }
 
-// List returns the entries of [copies.Store.List], and then the unsaved ones.
-func (x *copyIndex) List() []copies.Entry {
-	var gaps []copies.Entry
+// List returns the entries of [checkpointindex.Store.List], and then the unsaved ones.
+func (x *copyIndex) List() []checkpointindex.Entry {
+	var gaps []checkpointindex.Entry
 	for _, e := range x.unsaved.Range { // first, because one may be saved meanwhile
-		gaps = append(gaps, e.(copies.Entry))
+		gaps = append(gaps, e.(checkpointindex.Entry))
 	}
-	saved := slices.DeleteFunc(x.Store.List(), func(e copies.Entry) bool {
-		return slices.ContainsFunc(gaps, func(gap copies.Entry) bool { return copies.Name(&gap.Copy) == copies.Name(&e.Copy) })
+	saved := slices.DeleteFunc(x.Store.List(), func(e checkpointindex.Entry) bool {
+		return slices.ContainsFunc(gaps, func(gap checkpointindex.Entry) bool {
+			return checkpointindex.Name(&gap.Copy) == checkpointindex.Name(&e.Copy)
+		})
 	})
 	return append(saved, gaps...)
 }
 
 // Load prefers an unsaved entry.
-func (x *copyIndex) Load(id string, vol state.Volume) (copies.Entry, error) {
+func (x *copyIndex) Load(id string, vol state.Volume) (checkpointindex.Entry, error) {
 	if e, isUnsaved := x.unsaved.Load(gapKeyOf(id, vol)); isUnsaved {
-		return e.(copies.Entry), nil
+		return e.(checkpointindex.Entry), nil
 	}
 	return x.Store.Load(id, vol)
 }
 
 // Get prefers an unsaved entry.
-func (x *copyIndex) Get(id string, vol state.Volume) (copies.Entry, bool) {
+func (x *copyIndex) Get(id string, vol state.Volume) (checkpointindex.Entry, bool) {
 	e, _ := x.Load(id, vol)
 	return e, e.ID != ""
 }

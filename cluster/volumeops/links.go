@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

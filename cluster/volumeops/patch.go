@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/checkpointindex"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
-	"github.com/gitopsd/gitopsd/cluster/internal/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 )
 
@@ -103,7 +103,7 @@ func (j *job) withPatch(p *place, f func(*treepatch.Patch, patchPlan) error) err
 		case p.isOnDisk(plan.Copy): // hard links need one mount
 			return use(p.view + plan.Copy)
 		}
-		return copies.WithPath(plan.Copy, use)
+		return checkpointindex.WithPath(plan.Copy, use)
 	})
 }
 

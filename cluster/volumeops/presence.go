@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/cluster/internal/restic"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

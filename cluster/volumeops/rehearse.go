@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/cluster/worker"

@@ -13,7 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/cmdline"
-	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"

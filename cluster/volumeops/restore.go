@@ -15,9 +15,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
-	"github.com/gitopsd/gitopsd/cluster/internal/restic"
-	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
@@ -185,7 +185,7 @@ func (j *job) stageFiles(
 	}
 	if kind, _, _ := strings.Cut(name, ":"); manifest.MountKind(kind).IsWorkCopy() {
 		stack, _ := j.View().Stacks.Get(vol.Stack)
-		if restored, err = workcopy.Claim(restored, vol, team.Of(stack.Value.Source)); err != nil {
+		if restored, err = writablemount.Claim(restored, vol, team.Of(stack.Value.Source)); err != nil {
 			return err
 		}
 	}

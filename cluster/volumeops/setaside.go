@@ -19,9 +19,9 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/checkpointindex"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/internal/durable"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -51,9 +51,9 @@ func (d Directory) SetAsideStaged(ctx context.Context, c state.Copy) error {
 	if !exists(d.Staged()) || checkSpace(d.p.work, 0) != nil {
 		return nil //nolint:nilerr // the caller deletes it
 	}
-	c.Path = copies.PathIn(d.p.base, &c)
+	c.Path = checkpointindex.PathIn(d.p.base, &c)
 	c.Bytes = sizeOf(ctx, d.Staged())
-	return copies.Store(d.root).Move(d.Staged(), c)
+	return checkpointindex.Store(d.root).Move(d.Staged(), c)
 }
 
 // KeepVolume implements [worker.DataKeeper].
@@ -69,7 +69,7 @@ func (k *keeper) KeepVolume(ctx context.Context, vol state.Volume) error {
 	if hasFiles, err := hostpath.HasFiles(ctx, p.path); !hasFiles {
 		return err
 	}
-	c.Path = p.file(copies.DataName)
+	c.Path = p.file(checkpointindex.DataName)
 	c.Bytes = sizeOf(ctx, p.path)
 	return k.announce(ctx, &c, "volume "+vol.Name, k.store.Move(p.path, c))
 }
@@ -120,8 +120,8 @@ func (k *keeper) KeepLayer(ctx context.Context, task state.Task, container, dir 
 		Name: state.SlotKey(state.ServiceKey(task.Stack, container), task.Slot), Stack: task.Stack, Service: task.Service,
 		Slot: task.Slot, Node: k.ID,
 	})
-	c.ID = copies.NewID(task.ID, container, dir)
-	c.Path = copies.PathIn(k.cfg.DataRoot, &c)
+	c.ID = checkpointindex.NewID(task.ID, container, dir)
+	c.Path = checkpointindex.PathIn(k.cfg.DataRoot, &c)
 	dir, err := filepath.EvalSymlinks(dir)
 	if errors.Is(err, fs.ErrNotExist) || !k.keepsDataOf(task.Stack) {
 		return nil
@@ -152,14 +152,14 @@ func (k *keeper) KeepLayer(ctx context.Context, task state.Task, container, dir 
 func (k *keeper) copyLayer(ctx context.Context, dir string, c state.Copy) error {
 	home := filepath.Dir(c.Path)
 	mirror := filetree.Mirror{Skip: isDisposable}
-	err := cmp.Or(k.store.Put(copies.Entry{Copy: c, IsPartial: true}), os.MkdirAll(home, 0o700), checkSpace(home, c.Bytes))
+	err := cmp.Or(k.store.Put(checkpointindex.Entry{Copy: c, IsPartial: true}), os.MkdirAll(home, 0o700), checkSpace(home, c.Bytes))
 	if err == nil {
 		err = cmp.Or(mirror.Update(ctx, dir, c.Path, filetree.Pass{}), mirror.Sync(c.Path))
 	}
 	if err != nil {
 		return err
 	}
-	return k.store.Put(copies.Entry{Copy: c})
+	return k.store.Put(checkpointindex.Entry{Copy: c})
 }
 
 // requestFiles restarts a service, so that its node can return a container's files while no program has them open.
@@ -175,7 +175,7 @@ func (s *service) requestFiles(ctx context.Context, r feature.Request, c state.C
 	}
 	svc, _ := v.Services.Get(key)
 	c.Wanted = svc.Value.Restart + 1
-	change := state.Copies.OnNode(c.Volume.Node).Set(copies.Name(&c), c)
+	change := state.Copies.OnNode(c.Volume.Node).Set(checkpointindex.Name(&c), c)
 	if _, err := r.Commit(ctx, "returning the files of copy "+c.ID+" to "+c.Volume.Name, change); err != nil {
 		return api.Result{}, err
 	}
@@ -184,7 +184,7 @@ func (s *service) requestFiles(ctx context.Context, r feature.Request, c state.C
 	})
 	if err != nil { // a later restart must not return them by surprise
 		c.Wanted = c.Returned
-		change = state.Copies.OnNode(c.Volume.Node).Set(copies.Name(&c), c)
+		change = state.Copies.OnNode(c.Volume.Node).Set(checkpointindex.Name(&c), c)
 		err = errors.Join(err, control.ProposeAll(ctx, r.Leader, "leader", []state.Item{{change}}))
 	}
 	return result, err
@@ -216,8 +216,8 @@ func (k *keeper) returnFiles(ctx context.Context, task state.Task, pid func(cont
 // overlayFiles writes the files of a copy into a container. Those that they replace become another copy first.
 func (k *keeper) overlayFiles(ctx context.Context, c state.Copy, container string) error {
 	replaced := k.newCopy(state.CopyContainer, c.Volume)
-	replaced.Path = copies.PathIn(k.cfg.DataRoot, &replaced)
-	if err := cmp.Or(k.store.Put(copies.Entry{Copy: replaced}), os.MkdirAll(replaced.Path, 0o755)); err != nil {
+	replaced.Path = checkpointindex.PathIn(k.cfg.DataRoot, &replaced)
+	if err := cmp.Or(k.store.Put(checkpointindex.Entry{Copy: replaced}), os.MkdirAll(replaced.Path, 0o755)); err != nil {
 		return err
 	}
 	var roots []*os.Root
@@ -246,7 +246,7 @@ func (k *keeper) overlayFiles(ctx context.Context, c state.Copy, container strin
 	if err = cmp.Or(err, durable.SyncTree(aside, ".")); err != nil || replaced.Bytes == 0 {
 		err = errors.Join(err, k.store.Remove(&replaced))
 	} else {
-		err = k.store.Put(copies.Entry{Copy: replaced})
+		err = k.store.Put(checkpointindex.Entry{Copy: replaced})
 	}
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"

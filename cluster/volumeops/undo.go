@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
-	"github.com/gitopsd/gitopsd/cluster/internal/treepatch"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/treepatch"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/restic"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 )
 

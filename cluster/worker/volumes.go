@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"

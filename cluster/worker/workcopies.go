@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/data/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
-	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -17,12 +17,12 @@ import (
 
 // This file connects tasks to the writable copies of repository files, which package workcopy keeps.
 
-func (w *Worker) useOfWorkCopy(key workcopy.Key) workcopy.Use {
+func (w *Worker) useOfWorkCopy(key writablemount.Key) writablemount.Use {
 	view, vol := w.cfg.Log.View(), key.Volume(w.cfg.Node)
 	isMounted := slices.ContainsFunc(mountsOfStack(view, key.Stack), func(m manifest.Mount) bool {
 		return m.Checkout && taskrun.WorkCopyKey(key.Stack, m) == key
 	})
-	return workcopy.Use{
+	return writablemount.Use{
 		HasStack: view.Stacks.Ref(key.Stack) != nil,
 		IsNeeded: isMounted || view.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, vol.Name)) != nil,
 		IsLocked: reconcile.FindConflict(view, reconcile.VolumeRemove, "", vol) != nil,
@@ -36,7 +36,7 @@ func (w *Worker) ResetWorkCopy(ctx context.Context, volume string) (int, error) 
 	if !e.Value.Kind.IsWorkCopy() || e.Value.Node != w.cfg.Node {
 		return 0, errors.New("the node has no such work copy")
 	}
-	key := workcopy.KeyOf(e.Value)
+	key := writablemount.KeyOf(e.Value)
 	count, err := w.host.WorkCopies.Reset(key, w.host.WorkCopyTasks(ctx, key, ""))
 	if err != nil {
 		return count, err
@@ -60,7 +60,7 @@ func (w *Worker) SweepWorkCopies(ctx context.Context) (out []reconcile.WrittenFi
 	}
 	view := w.cfg.Log.View()
 	all, err := w.host.WorkCopies.Sweep(reconcile.MaxWrittenFiles,
-		func(key workcopy.Key) workcopy.Tasks { return w.host.WorkCopyTasks(ctx, key, "") },
+		func(key writablemount.Key) writablemount.Tasks { return w.host.WorkCopyTasks(ctx, key, "") },
 		w.useOfWorkCopy)
 	for _, s := range all {
 		err = errors.Join(err, w.host.RecordWorkCopy(ctx, view, s))

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
-	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"

@@ -11,7 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
-	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"

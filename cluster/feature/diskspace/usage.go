@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/volumedirs"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumedirs"
 )
 
 // measureTimeout leaves time to send a partial result.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/volumedirs"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumedirs"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumedirs"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/cluster/internal/volumedirs"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

@@ -5,7 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
-	"github.com/gitopsd/gitopsd/cluster/internal/copies"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/checkpointindex"
 	"github.com/gitopsd/gitopsd/cluster/volumeops"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -31,7 +31,7 @@ func (j *job) setAsideCopy(ctx context.Context, dirs []volumeops.Directory) erro
 		}
 		vol.Node = j.ID
 		err := dirs[i].SetAsideStaged(ctx, state.Copy{
-			ID: copies.NewID(j.sb.ID), Kind: state.CopyStandby, Stack: j.sb.Stack, Service: j.sb.Service, Volume: vol,
+			ID: checkpointindex.NewID(j.sb.ID), Kind: state.CopyStandby, Stack: j.sb.Stack, Service: j.sb.Service, Volume: vol,
 			Taken: api.WallTime(v, stamp.Taken), Created: j.Now().Log,
 		})
 		if err != nil {

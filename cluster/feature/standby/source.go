@@ -15,7 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/internal/replica"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
-	"github.com/gitopsd/gitopsd/cluster/internal/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/internal/disklook"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/disklook"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"

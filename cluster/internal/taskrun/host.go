@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/data/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -84,7 +84,7 @@ type Host struct {
 	// Running lists the containers that ran at the worker's last observation.
 	Running    atomic.Pointer[[]runtime.Container]
 	Sessions   sync.Map // of *ActiveSession, by ID
-	WorkCopies workcopy.Store
+	WorkCopies writablemount.Store
 
 	cfg  Config
 	log  *slog.Logger
@@ -106,7 +106,7 @@ func NewHost(cfg Config) *Host {
 func (h *Host) Configure(cfg Config) {
 	h.cfg = cfg
 	h.log = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	h.WorkCopies.Dir = workcopy.Dir(cfg.DataRoot)
+	h.WorkCopies.Dir = writablemount.Dir(cfg.DataRoot)
 }
 
 func (h *Host) routingView(v *state.View) *state.View {

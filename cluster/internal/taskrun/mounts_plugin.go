@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumeplugin"
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/volumeplugin"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

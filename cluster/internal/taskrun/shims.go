@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/data/volumedirs"
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/volumedirs"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"

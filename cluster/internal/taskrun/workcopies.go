@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/data/writablemount"
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/workcopy"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
@@ -18,8 +18,8 @@ import (
 )
 
 // WorkCopyKey identifies the work copy behind a mount.
-func WorkCopyKey(stack string, m manifest.Mount) workcopy.Key {
-	return workcopy.Key{Stack: stack, Source: m.Source, IsDir: m.Dir}
+func WorkCopyKey(stack string, m manifest.Mount) writablemount.Key {
+	return writablemount.Key{Stack: stack, Source: m.Source, IsDir: m.Dir}
 }
 
 // acquireWorkCopy returns the path of the copy that a new container mounts. all are the container's mounts.
@@ -40,7 +40,7 @@ func (j *Job) acquireWorkCopy(
 			return slices.ContainsFunc(c.AllMounts(), func(o manifest.Mount) bool { return o.Checkout && !o.ReadOnly && o.Source == m.Source })
 		})
 	}
-	request := workcopy.Request{
+	request := writablemount.Request{
 		Key: WorkCopyKey(j.Task.Stack, m), Task: j.Task.ID, Version: j.versionOf(ctx, c, m), IsTemporary: isPreview,
 		Team: team.Of(j.Source), Service: j.Task.Service, IsWriter: isWriter,
 		IsPeer: func(task string) bool {
@@ -62,8 +62,8 @@ func (j *Job) acquireWorkCopy(
 	return j.WorkCopies.Acquire(request, j.WorkCopyTasks(ctx, request.Key, ""))
 }
 
-func (h *Host) versionOf(ctx context.Context, c *manifest.Container, m manifest.Mount) workcopy.Version {
-	v := workcopy.Version{Digest: m.Digest, Fetch: func() (string, error) {
+func (h *Host) versionOf(ctx context.Context, c *manifest.Container, m manifest.Mount) writablemount.Version {
+	v := writablemount.Version{Digest: m.Digest, Fetch: func() (string, error) {
 		return h.cfg.Content.Materialise(ctx, m.Digest, m.Dir, m.Mode&0o111 != 0)
 	}}
 	if !m.Dir && m.Digest != "" { // a mounted file may differ only in its mode
@@ -84,7 +84,7 @@ func (h *Host) versionOf(ctx context.Context, c *manifest.Container, m manifest.
 }
 
 // WorkCopyTasks describes the users of a mounted path. leaving is a task whose containers were just removed, or "".
-func (h *Host) WorkCopyTasks(ctx context.Context, key workcopy.Key, leaving string) workcopy.Tasks {
+func (h *Host) WorkCopyTasks(ctx context.Context, key writablemount.Key, leaving string) writablemount.Tasks {
 	isLive := func(id string) bool {
 		view := h.cfg.Log.View()
 		t, isKnown := view.Tasks.Get(id)
@@ -92,7 +92,7 @@ func (h *Host) WorkCopyTasks(ctx context.Context, key workcopy.Key, leaving stri
 		mayRun := isKnown && t.Value.Node == h.cfg.Node && t.Value.Ended.IsZero() && r.Value.Phase != state.PhaseGone
 		return id != leaving && (mayRun || slices.Contains(slices.Collect(maps.Values(h.RunningContainers())), id))
 	}
-	newest := func(ids []string) (v workcopy.Version, found bool) {
+	newest := func(ids []string) (v writablemount.Version, found bool) {
 		view, best := h.cfg.Log.View(), uint64(0)
 		var last *state.Task
 		for _, id := range ids {
@@ -120,7 +120,7 @@ func (h *Host) WorkCopyTasks(ctx context.Context, key workcopy.Key, leaving stri
 		}
 		return v, found
 	}
-	return workcopy.Tasks{IsLive: isLive, Newest: newest}
+	return writablemount.Tasks{IsLive: isLive, Newest: newest}
 }
 
 // settleWorkCopies brings the task's copies up to date before it starts, or after it was removed.
@@ -148,7 +148,7 @@ const recordTimeout = 2 * time.Second
 
 // recordFirstWrite records a work copy before the leader learns that its task has stopped or starts again. Failures are
 // left to the next sweep.
-func (j *Job) recordFirstWrite(ctx context.Context, key workcopy.Key) {
+func (j *Job) recordFirstWrite(ctx context.Context, key writablemount.Key) {
 	if !j.cfg.Log.Settled() || j.Running.Load() == nil {
 		return
 	}
@@ -161,7 +161,7 @@ func (j *Job) recordFirstWrite(ctx context.Context, key workcopy.Key) {
 }
 
 // RecordWorkCopy updates the volume record of a work copy. The view must be older than the status.
-func (h *Host) RecordWorkCopy(ctx context.Context, view *state.View, s workcopy.Status) error {
+func (h *Host) RecordWorkCopy(ctx context.Context, view *state.View, s writablemount.Status) error {
 	vol := s.Volume(h.cfg.Node)
 	vol.Unwritten = len(s.Written) == 0
 	item := reconcile.RecordWorkCopy(view, vol, s.WasRecorded)

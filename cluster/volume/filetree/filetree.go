@@ -18,7 +18,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/filecopy"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/filecopy"
 )
 
 // blockSize is the unit in which changed files are compared and transferred.

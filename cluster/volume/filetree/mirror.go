@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/filecopy"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/filecopy"
 )
 
 // Mirror copies a tree within one machine, in passes. It clones files where the file system can, and otherwise writes

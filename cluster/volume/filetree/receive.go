@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/filecopy"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/filecopy"
 )
 
 // Receiver writes the passes of one [Sender]. It does not trust the stream, but nothing else may

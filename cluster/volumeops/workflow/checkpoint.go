@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/hostpath"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

@@ -90,8 +90,8 @@
 //   - reconcile: hasRevertEntry tells a history that lacks the entry of a reverted deployment, and the index counts the
 //     addresses that finished runs kept.
 //   - cluster/api: progress reads the rollback of a value that has no outcome.
-//   - cluster/internal/workcopy: a copy may lack its OwnerService and MountPoints.
-//   - cluster/internal/volumeid: an identity or marker may lack its generation.
+//   - cluster/internal/data/writablemount: a copy may lack its OwnerService and MountPoints.
+//   - cluster/internal/data/volumeid: an identity or marker may lack its generation.
 //
 // # Nodes and clients of an earlier release
 //

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/filecopy"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/filecopy"
 )
 
 // Save makes a complete copy of the live tree at a new path, and does not flush it. Files other than the differing ones

@@ -1,4 +1,4 @@
-package workcopy
+package writablemount
 
 import (
 	"errors"

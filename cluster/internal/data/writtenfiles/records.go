@@ -1,4 +1,4 @@
-package workcopies
+package writtenfiles
 
 import (
 	"context"

@@ -49,8 +49,8 @@ func TestCopyThatIsOlderThanTheOriginal(t *testing.T) {
 			tree{"a": {time.Minute, "b"}, "db": {0, "b"}, "z": {time.Minute, "b"}},
 			tree{"a": {time.Hour, "a"}, "db": {time.Hour, "a"}, "z": {time.Hour, "a"}}, "db",
 		},
-		"appended a moment later": {tree{"db": {0, "ab"}}, tree{"db": {time.Second, "a"}}, "db"},
-		"added since":             {tree{"upload": {0, "a"}}, tree{}, "upload"},
+		"appended a moment later":              {tree{"db": {0, "ab"}}, tree{"db": {time.Second, "a"}}, "db"},
+		"added since":                          {tree{"upload": {0, "a"}}, tree{}, "upload"},
 		"added before the copy got a new file": {tree{"upload": {time.Hour, "a"}}, tree{"conf": {0, "b"}}, "upload"},
 		"added before the copy was edited": {
 			tree{"upload": {time.Minute, "a"}, "conf": {time.Hour, "a"}}, tree{"conf": {0, "b"}}, "upload",

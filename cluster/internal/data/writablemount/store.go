@@ -1,4 +1,4 @@
-// Package workcopy keeps a node's writable copies of mounted repository files.
+// Package writablemount keeps a node's writable copies of mounted repository files.
 //
 // While nothing is written, each version of a mounted path has its own copy, so that a rollout does not change the files
 // of the old tasks. A copy with writes is shared by all later tasks and updated in place, as `git pull` updates a
@@ -6,7 +6,7 @@
 // A written file that has to give way is set aside, never deleted.
 //
 // Containers control what is inside a copy, so all access goes through [os.Root].
-package workcopy
+package writablemount
 
 import (
 	"cmp"

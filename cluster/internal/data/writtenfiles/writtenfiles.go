@@ -1,6 +1,6 @@
-// Package workcopies tells the cluster what programs have written to mounts from the repository: periodically, and on
+// Package writtenfiles tells the cluster what programs have written to mounts from the repository: periodically, and on
 // request before a decision that could lose those writes.
-package workcopies
+package writtenfiles
 
 import (
 	"context"

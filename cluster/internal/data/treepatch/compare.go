@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/filecopy"
+	"github.com/gitopsd/gitopsd/cluster/internal/data/filecopy"
 )
 
 // Patch is a live tree and the tree that it is to equal. Either may be a single file, or missing.

@@ -1,8 +1,8 @@
-// Package copies keeps the index of a node's checkpoints, and of the data that it has set aside.
+// Package checkpointindex keeps the index of a node's checkpoints, and of the data that it has set aside.
 //
 // The data of a copy is in a directory of its own, on the disk that it came from. Its entry is written before that
 // directory and removed after it, so that a power cut leaves nothing untracked.
-package copies
+package checkpointindex
 
 import (
 	"cmp"
