@@ -118,19 +118,8 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 			p.Severity = api.NotifySeverityWarning // it is held on purpose
 		}
 	case c.Kind == api.ConcernSource:
-		source, _ := v.Sources.Get(c.Source)
-		subject, p.Kind, p.Fingerprint, p.Recovery = sourcePrefix+c.Source, kindBlocked, c.Reason, c.Subject+" has recovered"
-		if c.Commit != "" { // it has not passed its checks
-			p.Fingerprint, p.Recovery = c.Commit, resolvedPrefix+c.Title
-			break
-		}
-		if source.Value.Trouble == nil {
-			p.Severity, p.Commit = api.NotifySeverityWarning, source.Value.Seen.Commit
-			p.Fingerprint += p.Commit
-		}
-		if source.Value.Trouble == nil && len(source.Value.Waiting) == 0 && c.Severity == api.SeverityWarning {
-			p.Kind, p.Fingerprint = kindNotice, c.Reason
-		}
+		subject = sourcePrefix + c.Source
+		p.describeSource(v, c)
 	case row.Kind == kindNodeLost:
 		id, _ := api.FindGone(v, c.Node) // fails only if several lost nodes have the name; they then share a subject
 		subject, p.Kind, p.Time = "node/"+id, kindNodeLost, c.Since.UTC()
@@ -154,6 +143,29 @@ func problemOf(v *state.View, c api.Concern) (subject string, p problem) {
 		}
 	}
 	return subject, p
+}
+
+// describeSource completes the problem of a source's concern.
+func (p *problem) describeSource(v *state.View, c api.Concern) {
+	p.Kind = kindBlocked
+	if awaitsChecks := c.Commit != ""; awaitsChecks {
+		p.Fingerprint = c.Commit
+		p.Recovery = resolvedPrefix + c.Title
+		return
+	}
+	p.Fingerprint = c.Reason
+	p.Recovery = c.Subject + " has recovered"
+	source, _ := v.Sources.Get(c.Source)
+	if source.Value.Trouble != nil {
+		return
+	}
+	p.Severity = api.NotifySeverityWarning
+	p.Commit = source.Value.Seen.Commit
+	if isNotice := len(source.Value.Waiting) == 0 && c.Severity == api.SeverityWarning; isNotice {
+		p.Kind = kindNotice
+		return
+	}
+	p.Fingerprint += p.Commit
 }
 
 // lastCommitOf returns the commit that has changed or removed a stack, or that of the policy that denies what it runs.

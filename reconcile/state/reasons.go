@@ -16,5 +16,6 @@ const (
 	ReasonNoTasks      = "route.no-tasks"
 	ReasonSiteAwaited  = "site.awaited"
 	ReasonStandstill   = "cluster.standstill"
+	ReasonBackupFailed = "backup.failed"
 	ReasonEvicted      = "node.evicted"
 )

@@ -17,8 +17,9 @@ var withoutRows = slices.Concat(
 	strings.Fields(`api.conflict api.denied api.internal api.invalid api.noquorum api.notfound api.toolarge
 		events.gap node.restricted volume.last-copy`),
 	// Warnings of a plan.
-	strings.Fields(`plan.client-hidden plan.downtime plan.image-missing plan.image-unchecked plan.loosened plan.loss
-		plan.merge-unchecked plan.out-of-sync plan.uncompared policy.limits policy.test-failed port.moves`),
+	strings.Fields(`plan.client-hidden plan.downtime plan.image-changed plan.image-missing plan.image-unchecked
+		plan.loosened plan.loss plan.merge-unchecked plan.out-of-sync plan.uncompared policy.limits policy.test-failed
+		port.moves`),
 	// Events, and why a task was created or stopped.
 	strings.Fields(`address.moved autoscale.changed autoscale.woken copy.evicted copy.kept job.history job.replaced
 		job.scheduled job.tick network.ipv6-failed node.returned overlay.restored person policy.changed policy.loosened

@@ -16,7 +16,7 @@ func bumpPlan() api.Preview {
 		Action: reconcile.ActReplace, Stack: "shop", Service: "web", LastDown: manifest.Duration(12 * time.Second),
 		Fields:   []manifest.Change{{Path: "containers[web].image", Old: "a", New: "b"}},
 		Images:   []reconcile.ImageChange{{Text: "`app`, version `1` to `2`", Source: "github.com/acme/app"}},
-		Warnings: []state.Reason{{ID: reconcile.ReasonDowntime, Message: "shop/web is " + pauseNote + "; it is needed"}},
+		Warnings: []state.Reason{{ID: reconcile.ReasonDowntime, Message: "shop/web is " + pauseNote, Cause: state.Cause{Summary: "it is needed"}}},
 	})
 	p.Checkpoints = []string{"If shop/web fails, the data of shop/db is not restored."}
 	return p

@@ -159,11 +159,16 @@ func describePause(s reconcile.Step) string {
 	if i < 0 {
 		return ""
 	}
-	_, details, _ := strings.Cut(s.Warnings[i].Message, pauseNote)
+	note := pauseNote
 	if s.LastDown > 0 {
-		return fmt.Sprintf("%s, last time for %s%s", pauseNote, s.LastDown, details)
+		note += ", last time for " + s.LastDown.String()
 	}
-	return pauseNote + details
+	for _, detail := range []string{s.Warnings[i].Cause.Summary, s.Warnings[i].Next} {
+		if detail != "" {
+			note += "; " + detail
+		}
+	}
+	return note
 }
 
 // isPause reports whether a warning of the step is about such a pause, and involves no other service.

@@ -12,8 +12,6 @@ import (
 
 // This file finds the concerns that only follow from another one, so that people are told each cause once.
 
-const reasonBackupFailed = "backup.failed"
-
 func (c Concern) isRestatedBy(notice Concern) bool {
 	return c.Kind == ConcernService && notice.Kind == ConcernFeature && notice.Reason == c.Reason &&
 		notice.Subject == c.Subject && notice.Severity.AtLeast(c.Severity)
@@ -271,7 +269,7 @@ func addRepositoryCauses(all []Concern) []Concern {
 	for i := range all {
 		if c := &all[i]; c.Repository != "" {
 			c.follows = "repository " + c.Repository
-			if quoted[c.follows].Reason != reasonBackupFailed {
+			if quoted[c.follows].Reason != state.ReasonBackupFailed {
 				quoted[c.follows] = *c
 			}
 		}

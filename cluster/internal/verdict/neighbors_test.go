@@ -47,7 +47,7 @@ func TestStallCoversOnlyTheSitesThatFailedBeforeIt(t *testing.T) {
 func TestReaderOfOneStackGetsItsOwnBackupConcern(t *testing.T) {
 	e := Evidence{Stacks: []reconcile.StackStatus{{Name: "a", Ready: true}, {Name: "b", Ready: true}}}
 	for _, s := range e.Stacks {
-		e.Notices = append(e.Notices, Notice{Stack: s.Name, Service: "db", Reason: state.Reason{ID: reasonBackupFailed}, Repository: "nas"})
+		e.Notices = append(e.Notices, Notice{Stack: s.Name, Service: "db", Reason: state.Reason{ID: state.ReasonBackupFailed}, Repository: "nas"})
 	}
 	all := Concerns(e)
 	if got := Causes(all); len(got) != 1 || got[0].Subject != "repository nas" || !slices.Equal(got[0].Affects, []string{"a/db", "b/db"}) {

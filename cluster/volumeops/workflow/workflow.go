@@ -40,7 +40,7 @@ const (
 	ReasonHeld      = "volume.held"
 	ReasonSucceeded = "volume.succeeded"
 	ReasonFailed    = "volume.failed"
-	ReasonBackup    = "backup.failed"
+	ReasonBackup    = state.ReasonBackupFailed
 	ReasonOverdue   = "backup.overdue"
 	ReasonSuspect   = "backup.suspect"
 	ReasonRetention = "backup.retention-failed"

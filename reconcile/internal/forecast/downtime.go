@@ -79,7 +79,7 @@ func describeClients(v *state.View, step plan.Step) string {
 			clients = append(clients, key)
 		}
 	}
-	return describeList("; it is the database of ", clients, "more client")
+	return describeList("it is the database of ", clients, "more client")
 }
 
 // side is a changed service with the task that serves in its place, which is nil if there is none.

@@ -51,7 +51,10 @@ func ForUsers(v *state.View, in accept.Intake, now plan.Now, simulate Simulator)
 		}
 		if spec != nil && s.Service != "" && stopsEveryTask(v, s, spec, spec.Service(s.Service)) {
 			why := plan.Reasonf(ReasonDowntime, "%s/%s is down until its new tasks are ready", s.Stack, s.Service)
-			why.Message += describeClients(v, s)
+			if clients := describeClients(v, s); clients != "" {
+				why.Message += "; " + clients
+				why.Cause.Summary = clients
+			}
 			if advice := adviseInPlace(v, s, spec.Service(s.Service)); advice != "" {
 				why = why.Advise("%s", advice)
 			}
