@@ -19,7 +19,7 @@ var withoutRows = slices.Concat(
 	// Warnings of a plan.
 	strings.Fields(`plan.client-hidden plan.downtime plan.image-changed plan.image-missing plan.image-unchecked
 		plan.loosened plan.loss plan.merge-unchecked plan.out-of-sync plan.uncompared policy.limits policy.test-failed
-		port.moves`),
+		plan.head-commit port.moves`),
 	// Events, and why a task was created or stopped.
 	strings.Fields(`address.moved autoscale.changed autoscale.woken copy.evicted copy.kept job.history job.replaced
 		job.scheduled job.tick network.ipv6-failed node.returned overlay.restored person policy.changed policy.loosened
