@@ -48,6 +48,7 @@ func replayWithNotices(t *testing.T, frames []sim.Frame, notices []api.Notice, s
 		to := destinations.Set("ops", destination{NotifySettings: settings, Since: time.Now()})
 		for i, next := range frames {
 			time.Sleep(time.Until(next.Time) + time.Millisecond)
+			synctest.Wait() // a pass that is due at the same instant sees the last frame
 			c.locked(func() { frame = next })
 			if i == 0 || next.View != frames[i-1].View { // an entry of the log wakes the dispatcher
 				if _, err := c.Propose(ctx, state.Command{Items: []state.Item{{to}}}); err != nil {
