@@ -117,7 +117,7 @@ func (r *recording) addOccurrence(subject string, o *occurrence) {
 	e.Latest = e.Began
 	e.Seconds = int(o.length.Seconds())
 	if e.Delivery = r.deliveryOf(&e, o.at); o.concern != nil || hasFired(e.Delivery) {
-		r.entries = slices.Insert(r.entries, 0, e)
+		r.entries = append([]journal.Entry{e}, r.entries...)
 	}
 }
 
@@ -160,7 +160,7 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 		e.Latest = began
 		e.Ended = time.Time{}
 	default:
-		r.entries = slices.Insert(r.entries, 0, next)
+		r.entries = append([]journal.Entry{next}, r.entries...)
 		e = &r.entries[0]
 		e.ID = e.Stack + "/" + shortHash(fmt.Sprint(a.key, next.Severity, began.UnixNano()))
 		e.Began = began

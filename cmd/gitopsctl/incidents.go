@@ -71,7 +71,7 @@ func (c *cli) writeIncident(ctx context.Context, label string, f *api.Incident, 
 		out.Details(report.Detail{Label: "lasted", Text: length + ", " + end + report.Margin(manifest.Duration(margin))})
 	}
 	out.Details(report.Details(api.Concern{Title: f.Title, Cause: f.Cause, Commit: f.Commit})...)
-	out.Details(report.Detail{Label: "alert", Text: string(f.Delivery)})
+	out.Details(report.Detail{Label: "alert", Text: f.Delivery})
 	_, service, _ := strings.Cut(f.Subject, "/")
 	if !withLogs || f.Task+service == "" {
 		return

@@ -2,13 +2,17 @@ package state
 
 import "github.com/gitopsd/gitopsd/reconcile/catalog"
 
-// The types of package catalog.
-type (
-	Traits      = catalog.Row
-	Fault       = catalog.Fault
-	Resolver    = catalog.Resolver
-	ReasonClass = catalog.Class
-)
+// Traits are the properties of a reason ID.
+type Traits = catalog.Row
+
+// Fault says what is to blame for a reason.
+type Fault = catalog.Fault
+
+// Resolver says who or what ends a wait.
+type Resolver = catalog.Resolver
+
+// ReasonClass is a set of rules that apply to a reason.
+type ReasonClass = catalog.Class
 
 // The faults, resolvers and classes that package catalog describes.
 const (

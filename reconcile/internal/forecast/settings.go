@@ -19,11 +19,11 @@ import (
 // ReasonLoosened is the warning of a step that loosens a guard.
 const ReasonLoosened = "plan.loosened"
 
-// These mark a step whose effect is not known, as the API does for secrets.
-const (
-	actUnknown       plan.Action = "unknown"
-	reasonUncompared             = "plan.uncompared"
-)
+// actUnknown marks a step whose effect is not known, as the API does for secrets.
+const actUnknown plan.Action = "unknown"
+
+// reasonUncompared is the reason of such a step.
+const reasonUncompared = "plan.uncompared"
 
 const deletesVolumes = "pruning deletes volumes with their data"
 
