@@ -17,26 +17,11 @@ import (
 // This file is the gate of policy for operations. What is deployed keeps running: it is healed, follows its schedules
 // and returns after a volume operation. Whatever else an operation starts is found in the state that it would produce.
 
-// keepDeployed are the operations that may replace tasks, but only to keep what is deployed running.
-var keepDeployed = []api.OperationKind{
-	api.OpNodeDrain, api.OpNodeResume, api.OpNodeLabel, api.OpNodeRemove, api.OpNodeConfirmGone, api.OpVolumeForget,
-	api.BackUpVolumes.Kind, api.RestoreVolumes.Kind, api.RecoverVolumes.Kind, api.ImportVolumes.Kind,
-	api.MoveVolume.Kind, api.CancelVolumeOperation.Kind, api.ChooseVolume.Kind, api.AcceptVolume.Kind,
-	api.ResetVolume.Kind, api.FailOver.Kind, api.RecoverCopy.Kind,
-}
-
-// starters has the operations whose starts show in no service: joined services, single containers and rehearsals.
-var starters = map[api.OperationKind]func(v *state.View, op api.Operation) []policy.Item{
-	api.Start.Kind:           startsJoined,
-	api.CallDocker.Kind:      startsThroughDocker,
-	api.RehearseRestore.Kind: startsRehearsal,
-}
-
 // passGate returns an error of kind Denied if policy does not allow what the changes of an operation would start.
 // Otherwise it returns the pins of the digests that policy has evaluated.
 func (n *Node) passGate(ctx context.Context, op api.Operation, items []state.Item) (pins state.Item, err error) {
 	endsPreview := op.Kind == api.OpSourceRemove && api.IsPreviewSource(op.Source)
-	if len(items) == 0 || endsPreview || slices.Contains(keepDeployed, op.Kind) {
+	if len(items) == 0 || endsPreview || op.Kind.Has(api.KeepsDeployed) {
 		return nil, nil
 	}
 	before := n.View()
@@ -80,16 +65,21 @@ func (n *Node) handleGated(ctx context.Context, op api.Operation, handle handler
 	return res, err
 }
 
-// checkLaterStarts evaluates what an operation starts although its own changes do not show it.
+// checkLaterStarts evaluates what an operation starts although its own changes do not show it, such as joined services,
+// single containers and rehearsals.
 func (n *Node) checkLaterStarts(ctx context.Context, op api.Operation) error {
-	if op.Kind == api.RollBackWithData.Kind {
+	switch op.Kind {
+	case api.RollBackWithData.Kind:
 		return n.checkDataRollback(ctx, op)
+	case api.Start.Kind:
+		return n.permit(ctx, op.Stack, startsJoined(n.View(), op))
+	case api.CallDocker.Kind:
+		return n.permit(ctx, op.Stack, startsThroughDocker(op))
+	case api.RehearseRestore.Kind:
+		return n.permit(ctx, op.Stack, startsRehearsal(n.View(), op))
 	}
-	if slices.Contains(followGit, op.Kind) {
+	if op.Kind.Has(api.FollowsGit) {
 		return n.checkWantedPaths(ctx, op)
-	}
-	if starts := starters[op.Kind]; starts != nil {
-		return n.permit(ctx, op.Stack, starts(n.View(), op))
 	}
 	return nil
 }
@@ -139,7 +129,7 @@ func startsJoined(v *state.View, op api.Operation) []policy.Item {
 
 // startsThroughDocker includes a stop. A program that stops a container for its backup cannot read a warning, and would
 // leave it down.
-func startsThroughDocker(_ *state.View, op api.Operation) []policy.Item {
+func startsThroughDocker(op api.Operation) []policy.Item {
 	call, _ := api.CallDocker.Payload(op) // it has been validated
 	if !slices.Contains([]string{"stop", "start", "restart"}, call.Verb) {
 		return nil

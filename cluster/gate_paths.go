@@ -14,9 +14,6 @@ import (
 
 // An operation can deploy a release long after its nodes have looked at its host paths. This file makes them look again.
 
-// followGit are the operations that deploy the release that Git wants.
-var followGit = []api.OperationKind{api.OpResume, api.OpUnpin, api.OpRetry}
-
 // checkWantedPaths is checkPaths for the accepted release of the operation's stack.
 func (n *Node) checkWantedPaths(ctx context.Context, op api.Operation) error {
 	v := n.View()

@@ -20,9 +20,8 @@ func (n *Node) mayOperateLocally(ctx context.Context, op api.Operation) bool {
 	v := n.View()
 	stack, _ := v.Stacks.Get(op.Stack)
 	isOwn := stack.Value.Applied != nil && v.ListedNode(&stack.Value) == v.NodeName(n.cfg.ID)
-	isLocalKind := slices.Contains([]api.OperationKind{api.OpRestart, api.Stop.Kind, api.Start.Kind}, op.Kind)
 	needsLeader := op.Fresh || op.Force && op.Kind != api.Start.Kind || v.Format < state.LeaderlessFormat
-	return isOwn && isLocalKind && !needsLeader && api.CallerOf(ctx).IsLocal()
+	return isOwn && op.Kind.Has(api.RunsLocally) && !needsLeader && api.CallerOf(ctx).IsLocal()
 }
 
 // operateOnOwnStack prefers the leader, which follows the update policy and keeps the audit trail.

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -12,16 +11,9 @@ import (
 // restoreWait is how long an operation waits for a restored cluster to resume by itself.
 const restoreWait = 15 * time.Second
 
-// allowedWhilePaused lists the operations that may be needed to finish a restore. The effects of
-// the others could be overwritten by the state of a surviving node.
-var allowedWhilePaused = []api.OperationKind{
-	api.OpRestoreApprove, api.OpSync, api.OpApprove, api.OpSourceAdd, api.OpNodeConfirmGone, api.OpNodeRemove,
-	api.OpAccessCreate, api.OpAccessRemove, api.SetSource.Kind,
-}
-
 // awaitRestore fails if the cluster stays paused after a restore and the operation cannot run yet.
 func (n *Node) awaitRestore(ctx context.Context, kind api.OperationKind) error {
-	if slices.Contains(allowedWhilePaused, kind) {
+	if kind.Has(api.RunsWhilePaused) {
 		return nil
 	}
 	deadline := time.NewTimer(restoreWait)

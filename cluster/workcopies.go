@@ -13,15 +13,16 @@ import (
 
 // refreshWritesFor asks the nodes for their latest writes before an operation that could leave them behind.
 func (n *Node) refreshWritesFor(ctx context.Context, op api.Operation) {
-	v := n.View()
-	switch op.Kind {
-	case api.OpNodeDrain, api.OpNodeLabel, api.OpNodeRemove:
-		node, _ := api.FindNode(v, op.Node) // the operation reports an unknown node
-		n.refreshWrites(ctx, func(t *state.Task) bool { return t.Node == node })
-	case api.MoveVolume.Kind:
-		vol, _ := v.Volumes.Get(op.Volume)
-		n.refreshWrites(ctx, func(t *state.Task) bool { return t.Node == vol.Value.Node })
+	if !op.Kind.Has(api.MovesTasks) {
+		return
 	}
+	v := n.View()
+	node, _ := api.FindNode(v, op.Node) // the operation reports an unknown node
+	if op.Kind == api.MoveVolume.Kind {
+		vol, _ := v.Volumes.Get(op.Volume)
+		node = vol.Value.Node
+	}
+	n.refreshWrites(ctx, func(t *state.Task) bool { return t.Node == node })
 }
 
 // refreshWritesOf does the same before a revision of a source is planned or accepted.

@@ -174,7 +174,8 @@ func TestEveryOperationHasItsRole(t *testing.T) {
 	s := NewServer(config(f))
 	whole := Operation{ID: "1", Stack: "shop", Source: "home", Node: "n1", Volume: "n1/volume/shop_db", Token: "x", What: RotateGossip, Labels: map[string]string{"a": "b"},
 		SourceSpec: &SourceSpec{Name: "x", URL: "/r.git"}, Secret: &SecretValue{Name: "pw", Value: []byte("v")}, Access: &AccessSpec{Name: "ann", Role: RoleViewer, Hash: strings.Repeat("a", hashLength)}}
-	for _, o := range operations {
+	for _, kind := range OperationKinds() {
+		o, _ := kind.definition()
 		op := whole
 		op.Kind = o.kind
 		if o.kind == OpSync || o.kind == OpApprove {

@@ -18,7 +18,7 @@ var (
 	AddressAdd    = newAction("address.add", RoleAdmin, clusterScope, validateAddress)
 	AddressRemove = newAction[AddressRef]("address.remove", RoleAdmin, clusterScope, nil)
 	AddressMove   = newAction("address.move", RoleAdmin, clusterScope,
-		func(op Operation, _ AddressRef) error { return requireNode(op) })
+		checkFields[AddressRef](requireNode))
 	AddressSet  = newAction("address.set", RoleAdmin, clusterScope, validateAddressSettings)
 	AddressShow = newEndpoint[struct{}, AddressStatus]("GET /v1/addresses", RoleViewer, clusterScope,
 		"Show the floating addresses, the DNS records of routes and their settings")

@@ -10,7 +10,7 @@ import (
 var (
 	// RecoverCopy puts the data of a copy in place, and sets aside what it replaces. The copy may be that of a removed
 	// stack whose name another team has now, so it needs an admin.
-	RecoverCopy = newAction("volume.recover-copy", RoleAdmin, clusterScope, validateCopyRef)
+	RecoverCopy = newAction("volume.recover-copy", RoleAdmin, clusterScope, validateCopyRef, KeepsDeployed)
 	DiscardCopy = newAction("volume.discard-copy", RoleAdmin, clusterScope, validateCopyRef)
 
 	ListCopies = newEndpoint[StackQuery, []DataCopy](

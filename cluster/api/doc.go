@@ -17,8 +17,10 @@
 //
 // # Extending the API
 //
-// Add a write as a row in operations.go and a handler in the Backend. Add an endpoint from another
-// package through [Config.Routes]. Then run the tests with -update to regenerate the references.
+// Every write is an [Action]. Its one declaration has the kind, the lowest role, the scope, the
+// validation and each [Trait]. Declare a new one beside its payload type, and handle it in a feature
+// with feature.On; do not add fields to [Operation]. A read is an [Endpoint], which a feature serves
+// through [Config.Routes]. Then run the tests with -update to regenerate the references.
 //
 // # Responses
 //

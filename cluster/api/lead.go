@@ -1,4 +1,4 @@
 package api
 
 // LeadNode makes the server of Operation.Node the leader.
-var LeadNode = newAction("node.lead", RoleAdmin, clusterScope, func(op Operation, _ struct{}) error { return requireNode(op) })
+var LeadNode = newAction("node.lead", RoleAdmin, clusterScope, checkFields[struct{}](requireNode))

@@ -278,7 +278,11 @@ func TestReferenceOpenAPI(t *testing.T) {
 		endpoints = append(endpoints, documentEndpoint(t, e))
 	}
 	for _, a := range actions {
-		kinds[string(a.kind)] = object{"role": a.least, "stackScoped": a.scoped, "payload": s.of(a.payload)}
+		kind := object{"role": a.least, "stackScoped": a.scoped}
+		if a.payload != nil {
+			kind["payload"] = s.of(a.payload)
+		}
+		kinds[string(a.kind)] = kind
 		routes = append(routes, fmt.Sprintf("operation %s role=%s scoped=%t", a.kind, a.least, a.scoped))
 	}
 	for _, rt := range table {
@@ -295,10 +299,6 @@ func TestReferenceOpenAPI(t *testing.T) {
 		}
 		paths[path].(object)[strings.ToLower(method)] = endpoints[i].describe(s, rt)
 		routes = append(routes, fmt.Sprintf("%s role=%s scoped=%t", rt.pattern, rt.least, rt.scoped))
-	}
-	for _, o := range operations {
-		kinds[string(o.kind)] = object{"role": o.least, "stackScoped": o.scoped}
-		routes = append(routes, fmt.Sprintf("operation %s role=%s scoped=%t", o.kind, o.least, o.scoped))
 	}
 	s.of(reflect.TypeFor[LogQuery]())
 	for name, schema := range s {

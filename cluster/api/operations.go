@@ -15,81 +15,59 @@ const (
 	clusterScope = false // refused to such callers
 )
 
-// validators check the fields of an operation, in order.
-type validators []func(Operation) error
-
-// operation defines who may request one kind of write, and what a valid request is.
-type operation struct {
-	kind       OperationKind
-	least      Role
-	scoped     bool
-	validators validators
-}
-
-// operations defines every write. An approval has cluster scope because it covers a whole source.
-var operations = []operation{
-	{OpSync, RoleOperator, stackScope, validators{validateSync}},
-	{OpSuspend, RoleOperator, stackScope, validators{requireStack}},
-	{OpResume, RoleOperator, stackScope, validators{requireStack}},
-	{OpApprove, RoleOperator, clusterScope, validators{validateApprove}},
-	{OpRollback, RoleOperator, stackScope, validators{requireStack}},
-	{OpUnpin, RoleOperator, stackScope, validators{requireStack}},
-	{OpRestart, RoleOperator, stackScope, validators{requireStack}},
-	{OpPromote, RoleOperator, stackScope, validators{requireStack}},
-	{OpPause, RoleOperator, stackScope, validators{requireStack}},
-	{OpAbort, RoleOperator, stackScope, validators{requireStack}},
-	{OpRetry, RoleOperator, stackScope, validators{requireStack}},
-	{OpRefresh, RoleOperator, stackScope, validators{requireStack}},
-	{OpJobRun, RoleOperator, stackScope, validators{requireService}},
-	{OpExec, RoleOperator, stackScope, validators{requireTask}},
-	{OpRun, RoleOperator, stackScope, validators{requireService, validateRun}},
-	{OpRunEnd, RoleOperator, stackScope, validators{requireTask}},
-	{OpSourceAdd, RoleAdmin, clusterScope, validators{validateSourceAdd}},
-	{OpSourceRemove, RoleAdmin, clusterScope, validators{requireSource}},
-	{OpSecretSet, RoleAdmin, clusterScope, validators{requireSecret}},
-	{OpSecretRemove, RoleAdmin, clusterScope, validators{requireSecret}},
-	{OpSecretRevert, RoleAdmin, clusterScope, validators{requireSecret}},
-	{OpRegistryLogin, RoleAdmin, clusterScope, validators{requireRegistry, validateLogin}},
-	{OpRegistryLogout, RoleAdmin, clusterScope, validators{requireRegistry}},
-	{OpVolumeForget, RoleAdmin, clusterScope, validators{requireVolume}},
-	{OpVolumeRemove, RoleAdmin, clusterScope, validators{requireVolume}},
-	{OpNodeDrain, RoleAdmin, clusterScope, validators{requireNode, validateDrainDeadline}},
-	{OpNodePause, RoleAdmin, clusterScope, validators{requireNode}},
-	{OpNodeResume, RoleAdmin, clusterScope, validators{requireNode}},
-	{OpNodeLabel, RoleAdmin, clusterScope, validators{requireNode, checkLabels}},
-	{OpNodeRemove, RoleAdmin, clusterScope, validators{requireNode}},
-	{OpNodeConfirmGone, RoleAdmin, clusterScope, validators{requireNode}},
-	{OpTokenCreate, RoleAdmin, clusterScope, validators{validateTokenCreate}},
-	{OpTokenRemove, RoleAdmin, clusterScope, validators{requireToken}},
-	{OpRotate, RoleAdmin, clusterScope, validators{validateRotate}},
-	{OpAccessCreate, RoleAdmin, clusterScope, validators{validateAccessCreate}},
-	{OpAccessRemove, RoleAdmin, clusterScope, validators{requireToken}},
-	{OpNetworkEnable, RoleAdmin, clusterScope, validators{validateNetwork}},
-	{OpNetworkDisable, RoleAdmin, clusterScope, validators{validateNetwork}},
-	{OpRestoreApprove, RoleAdmin, clusterScope, nil},
+// builtinActions are the writes that every [Backend] handles. Features declare theirs beside their payloads.
+// An approval has cluster scope because it covers a whole source.
+var builtinActions = []Action[noPayload]{
+	newAction(OpSync, RoleOperator, stackScope, onlyFields(validateSync), RunsWhilePaused),
+	newAction(OpSuspend, RoleOperator, stackScope, onlyFields(requireStack)),
+	newAction(OpResume, RoleOperator, stackScope, onlyFields(requireStack), FollowsGit, forceApproves),
+	newAction(OpApprove, RoleOperator, clusterScope, onlyFields(validateApprove), RunsWhilePaused),
+	newAction(OpRollback, RoleOperator, stackScope, onlyFields(requireStack), forceApproves),
+	newAction(OpUnpin, RoleOperator, stackScope, onlyFields(requireStack), FollowsGit, forceApproves),
+	newAction(OpRestart, RoleOperator, stackScope, onlyFields(requireStack), RunsLocally),
+	newAction(OpPromote, RoleOperator, stackScope, onlyFields(requireStack)),
+	newAction(OpPause, RoleOperator, stackScope, onlyFields(requireStack)),
+	newAction(OpAbort, RoleOperator, stackScope, onlyFields(requireStack)),
+	newAction(OpRetry, RoleOperator, stackScope, onlyFields(requireStack), FollowsGit, forceApproves),
+	newAction(OpRefresh, RoleOperator, stackScope, onlyFields(requireStack)),
+	newAction(OpJobRun, RoleOperator, stackScope, onlyFields(requireService)),
+	newAction(OpExec, RoleOperator, stackScope, onlyFields(requireTask), runsCommand),
+	newAction(OpRun, RoleOperator, stackScope, onlyFields(requireService, validateRun), runsCommand),
+	newAction(OpRunEnd, RoleOperator, stackScope, onlyFields(requireTask), runsCommand),
+	newAction(OpSourceAdd, RoleAdmin, clusterScope, onlyFields(validateSourceAdd), RunsWhilePaused),
+	newAction(OpSourceRemove, RoleAdmin, clusterScope, onlyFields(requireSource)),
+	newAction(OpSecretSet, RoleAdmin, clusterScope, onlyFields(requireSecret), takesSource, takesStack),
+	newAction(OpSecretRemove, RoleAdmin, clusterScope, onlyFields(requireSecret)),
+	newAction(OpSecretRevert, RoleAdmin, clusterScope, onlyFields(requireSecret)),
+	newAction(OpRegistryLogin, RoleAdmin, clusterScope,
+		onlyFields(requireRegistry, validateLogin), takesSource, takesStack),
+	newAction(OpRegistryLogout, RoleAdmin, clusterScope, onlyFields(requireRegistry), takesSource, takesStack),
+	newAction(OpVolumeForget, RoleAdmin, clusterScope, onlyFields(requireVolume), KeepsDeployed),
+	newAction(OpVolumeRemove, RoleAdmin, clusterScope, onlyFields(requireVolume)),
+	newAction(OpNodeDrain, RoleAdmin, clusterScope,
+		onlyFields(requireNode, validateDrainDeadline), KeepsDeployed, MovesTasks),
+	newAction(OpNodePause, RoleAdmin, clusterScope, onlyFields(requireNode)),
+	newAction(OpNodeResume, RoleAdmin, clusterScope, onlyFields(requireNode), KeepsDeployed),
+	newAction(OpNodeLabel, RoleAdmin, clusterScope, onlyFields(requireNode, checkLabels), KeepsDeployed, MovesTasks),
+	newAction(OpNodeRemove, RoleAdmin, clusterScope, onlyFields(requireNode), KeepsDeployed, RunsWhilePaused, MovesTasks),
+	newAction(OpNodeConfirmGone, RoleAdmin, clusterScope, onlyFields(requireNode), KeepsDeployed, RunsWhilePaused),
+	newAction(OpTokenCreate, RoleAdmin, clusterScope, onlyFields(validateTokenCreate)),
+	newAction(OpTokenRemove, RoleAdmin, clusterScope, onlyFields(requireToken)),
+	newAction(OpRotate, RoleAdmin, clusterScope, onlyFields(validateRotate)),
+	newAction(OpAccessCreate, RoleAdmin, clusterScope, onlyFields(validateAccessCreate), RunsWhilePaused),
+	newAction(OpAccessRemove, RoleAdmin, clusterScope, onlyFields(requireToken), RunsWhilePaused),
+	newAction(OpNetworkEnable, RoleAdmin, clusterScope, onlyFields(validateNetwork)),
+	newAction(OpNetworkDisable, RoleAdmin, clusterScope, onlyFields(validateNetwork)),
+	newAction(OpRestoreApprove, RoleAdmin, clusterScope, onlyFields(), RunsWhilePaused),
 }
 
 // OperationKinds lists the kinds of operation that every [Backend] handles. See also [Action].
 func OperationKinds() []OperationKind {
-	kinds := make([]OperationKind, len(operations))
-	for i, o := range operations {
-		kinds[i] = o.kind
+	kinds := make([]OperationKind, len(builtinActions))
+	for i, a := range builtinActions {
+		kinds[i] = a.Kind
 	}
 	return kinds
-}
-
-func (k OperationKind) definition() (operation, error) {
-	for _, a := range actions {
-		if a.kind == k {
-			return a.operation, nil
-		}
-	}
-	i := slices.IndexFunc(operations, func(o operation) bool { return o.kind == k })
-	if i < 0 {
-		return operation{}, Invalidf("unknown operation %q (valid operations: %v)",
-			clip.Marked(string(k), 100), OperationKinds())
-	}
-	return operations[i], nil
 }
 
 // authorize returns an error unless the caller may request the operation on the stack.
@@ -104,11 +82,9 @@ func (k OperationKind) authorize(c Caller, stack string) error {
 // authorize is [OperationKind.authorize], except that a caller may also sync its own source, and that a forced deployment
 // or run is an approval.
 func (op Operation) authorize(c Caller) error {
-	if isRollback := op.Kind == OpRollback || op.Kind == RollBackWithData.Kind; isRollback && op.Force {
-		return c.authorize("rollback --force", RoleOperator, clusterScope)
-	}
-	if followsGit := op.Kind == OpResume || op.Kind == OpUnpin || op.Kind == OpRetry; followsGit && op.Force {
-		return c.authorize(string(op.Kind)+" --force", RoleOperator, clusterScope)
+	if op.Force && op.Kind.Has(forceApproves) {
+		command := strings.TrimPrefix(string(op.Kind), "volume.") // rollback is the command for volume.rollback too
+		return c.authorize(command+" --force", RoleOperator, clusterScope)
 	}
 	if op.Kind == OpRun && op.Force {
 		return c.authorize("run --force", RoleAdmin, clusterScope)
@@ -133,10 +109,8 @@ func (op Operation) Check() error {
 	case len(op.Reason) > maxReason:
 		return Invalidf("%s: the reason has %d bytes; the limit is %d", op.Kind, len(op.Reason), maxReason)
 	}
-	for _, validate := range o.validators {
-		if err := validate(op); err != nil {
-			return err
-		}
+	if err := o.validate(op); err != nil {
+		return err
 	}
 	return validateScope(op)
 }

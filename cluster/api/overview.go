@@ -51,17 +51,17 @@ type Identity struct {
 }
 
 func identityOf(c Caller, cluster string) Identity {
-	id := Identity{Name: c.Name, Role: c.Role, Stacks: c.Stacks, Operations: []OperationKind{}, Cluster: cluster}
-	all := slices.Clone(operations)
+	kinds := OperationKinds()
 	for _, a := range actions {
-		all = append(all, a.operation)
-	}
-	for _, o := range all {
-		if c.authorize(string(o.kind), o.least, o.scoped) == nil {
-			id.Operations = append(id.Operations, o.kind)
+		if a.payload != nil {
+			kinds = append(kinds, a.kind)
 		}
 	}
-	return id
+	kinds = slices.DeleteFunc(kinds, func(k OperationKind) bool {
+		a, _ := k.definition()
+		return c.authorize(string(k), a.least, a.scoped) != nil
+	})
+	return Identity{Name: c.Name, Role: c.Role, Stacks: c.Stacks, Operations: kinds, Cluster: cluster}
 }
 
 // Overview is a [Status] whose size does not depend on the number of services and tasks.

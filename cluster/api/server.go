@@ -422,13 +422,12 @@ func (s *Server) authorizeAndOperate(ctx context.Context, op *Operation) (any, e
 	if err := op.authorize(c); err != nil {
 		return nil, err
 	}
-	mayPrecedeTarget := op.Kind == Stop.Kind || op.Kind == Start.Kind // their handlers check it
-	if op.Stack != "" && !mayPrecedeTarget {
+	if op.Stack != "" && !op.Kind.Has(precedesTarget) {
 		e, ok := v.Stacks.Get(op.Stack)
 		if !ok && op.Kind != OpSync { // the sync may add it
 			return nil, c.noStack(v, op.Stack)
 		}
-		isCommand := op.Kind == OpRun || op.Kind == OpRunEnd || op.Kind == OpExec // its service may be behind a profile
+		isCommand := op.Kind.Has(runsCommand)
 		if host := converge.FindHost(v, op.Stack, op.Service); host != nil && !isCommand {
 			if op.Kind != OpRestart { // other operations on a joined service apply to its whole task
 				op.Service = host.Name

@@ -6,7 +6,7 @@ var SetSource = newAction("source.set", RoleAdmin, clusterScope, func(op Operati
 		return Invalidf("name a source and at least one setting, such as --token-file or --branch")
 	}
 	return nil
-})
+}, RunsWhilePaused)
 
 // SourceChange is the payload of [SetSource].
 type SourceChange struct {

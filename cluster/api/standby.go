@@ -8,7 +8,7 @@ import (
 
 // Operations on standby copies. They need the admin role, because services of several stacks can share the data.
 var (
-	FailOver         = newAction[StandbyRef]("standby.failover", RoleAdmin, clusterScope, nil)
+	FailOver         = newAction[StandbyRef]("standby.failover", RoleAdmin, clusterScope, nil, KeepsDeployed)
 	DiscardStandby   = newAction[StandbyRef]("standby.discard", RoleAdmin, clusterScope, nil)
 	DismissUndoneJob = newAction[UndoneJobRef]("standby.dismiss", RoleAdmin, clusterScope, nil)
 )

@@ -16,13 +16,11 @@ const ReasonStopped = verdict.ReasonStopped
 
 var (
 	// Stop keeps Operation.Stack, or only its Service, stopped. With Force, the stack need not exist yet.
-	Stop = newAction("stop", RoleOperator, stackScope, validateStop)
+	Stop = newAction("stop", RoleOperator, stackScope, validateStop, RunsLocally, precedesTarget)
 	// Start reverts [Stop].
-	Start = newAction("start", RoleOperator, stackScope, validateStop)
+	Start = newAction("start", RoleOperator, stackScope, validateStop, RunsLocally, precedesTarget)
 	// RecordAccess adds a copy or port-forward session of Operation.Task to the audit trail.
-	RecordAccess = newAction("task.access", RoleOperator, stackScope, func(op Operation, _ struct{}) error {
-		return requireTask(op)
-	})
+	RecordAccess = newAction("task.access", RoleOperator, stackScope, checkFields[struct{}](requireTask))
 
 	// ListProcesses lists the processes in all containers of a task.
 	ListProcesses = newEndpoint[TaskQuery, []Process]("GET /v1/processes", RoleViewer, stackScope,

@@ -64,9 +64,7 @@ func validateScope(op Operation) error {
 	if op.Scope == (team.Scope{}) && !op.Rescope {
 		return nil
 	}
-	byStack := []OperationKind{OpSecretSet, OpRegistryLogin, OpRegistryLogout}
-	bySource := []OperationKind{CreateSOPSKey.Kind, ImportSOPSKeys.Kind, RemoveSOPSKey.Kind}
-	if !slices.Contains(byStack, op.Kind) && (op.Scope.Stack != "" || !slices.Contains(bySource, op.Kind)) {
+	if !op.Kind.Has(takesSource) || op.Scope.Stack != "" && !op.Kind.Has(takesStack) {
 		return Invalidf("%s does not take this scope", op.Kind)
 	}
 	for _, name := range []string{op.Scope.Source, op.Scope.Stack} {

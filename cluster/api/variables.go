@@ -24,11 +24,11 @@ var (
 		"List stored variables and SOPS recipients")
 
 	// CreateSOPSKey generates an age key unless the cluster has one.
-	CreateSOPSKey = newAction[struct{}]("sops.create", RoleAdmin, clusterScope, nil)
+	CreateSOPSKey = newAction[struct{}]("sops.create", RoleAdmin, clusterScope, nil, takesSource)
 	// ImportSOPSKeys adds the keys of an age identity file.
-	ImportSOPSKeys = newAction[SOPSKeys]("sops.import", RoleAdmin, clusterScope, nil)
+	ImportSOPSKeys = newAction[SOPSKeys]("sops.import", RoleAdmin, clusterScope, nil, takesSource)
 	// RemoveSOPSKey deletes the key of a recipient.
-	RemoveSOPSKey = newAction[SOPSRecipient]("sops.remove", RoleAdmin, clusterScope, nil)
+	RemoveSOPSKey = newAction[SOPSRecipient]("sops.remove", RoleAdmin, clusterScope, nil, takesSource)
 )
 
 // VariableRemoval selects the variables to remove.

@@ -18,25 +18,26 @@ var (
 	AddRepository    = newAction("repository.add", RoleAdmin, clusterScope, validateRepository)
 	RemoveRepository = newAction[RepositoryName]("repository.remove", RoleAdmin, clusterScope, nil)
 
-	BackUpVolumes  = newAction("volume.backup", RoleOperator, stackScope, requireVolumeStack[VolumeSelection])
+	BackUpVolumes = newAction("volume.backup", RoleOperator, stackScope,
+		checkFields[VolumeSelection](requireStack), KeepsDeployed)
 	VerifyVolumes  = newAction("volume.verify", RoleOperator, stackScope, validateOwnSnapshots)
-	RestoreVolumes = newAction("volume.restore", RoleOperator, stackScope, validateOwnSnapshots)
+	RestoreVolumes = newAction("volume.restore", RoleOperator, stackScope, validateOwnSnapshots, KeepsDeployed)
 	// RestorePath writes one file or directory of a snapshot beside the live data. It stops no service.
 	RestorePath = newAction("volume.restore-path", RoleOperator, stackScope, validatePathSelection)
 	// RehearseRestore restores snapshots into scratch volumes and checks an isolated task on them.
 	RehearseRestore = newAction("volume.rehearse", RoleOperator, stackScope, validateRehearsal)
 	// RecoverVolumes restores the volumes of a lost node on Operation.Node, or on any node that fits.
 	// With Operation.Force, volumes that must move with them but have no snapshot start empty.
-	RecoverVolumes = newAction("volume.recover", RoleAdmin, clusterScope, validateSnapshots)
+	RecoverVolumes = newAction("volume.recover", RoleAdmin, clusterScope, validateSnapshots, KeepsDeployed)
 	// ImportVolumes restores snapshots of another stack, source or repository.
-	ImportVolumes    = newAction("volume.import", RoleAdmin, clusterScope, validateSnapshots)
-	RollBackWithData = newAction("volume.rollback", RoleOperator, stackScope, requireVolumeStack[VolumeOperationRef])
+	ImportVolumes    = newAction("volume.import", RoleAdmin, clusterScope, validateSnapshots, KeepsDeployed)
+	RollBackWithData = newAction("volume.rollback", RoleOperator, stackScope,
+		checkFields[VolumeOperationRef](requireStack), forceApproves)
 	// MoveVolume moves Operation.Volume to Operation.Node, or to any node that fits.
-	MoveVolume = newAction("volume.move", RoleAdmin, clusterScope, func(op Operation, _ VolumeMove) error {
-		return requireVolume(op)
-	})
+	MoveVolume = newAction("volume.move", RoleAdmin, clusterScope,
+		checkFields[VolumeMove](requireVolume), KeepsDeployed, MovesTasks)
 	// CancelVolumeOperation with Operation.Force also gives up putting back the data from before a failed restore.
-	CancelVolumeOperation = newAction[VolumeOperationRef]("volume.cancel", RoleOperator, stackScope, nil)
+	CancelVolumeOperation = newAction[VolumeOperationRef]("volume.cancel", RoleOperator, stackScope, nil, KeepsDeployed)
 	DiscardOldData        = newAction[VolumeOperationRef]("volume.discard", RoleAdmin, clusterScope, nil)
 )
 
@@ -149,8 +150,6 @@ func (r RepositorySpec) Check() error {
 }
 
 func validateRepository(_ Operation, r RepositorySpec) error { return r.Check() }
-
-func requireVolumeStack[P any](op Operation, _ P) error { return requireStack(op) }
 
 // NoBackupHint is the fix for a request about data that no backup policy covers.
 const NoBackupHint = "the service needs `x-gitops: backup`, and a named volume, a data directory, or a dump " +

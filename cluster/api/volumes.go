@@ -12,14 +12,12 @@ import (
 )
 
 // ChooseVolume makes Operation.Volume the real one among the copies of a volume.
-var ChooseVolume = newAction("volume.choose", RoleAdmin, clusterScope, func(op Operation, _ struct{}) error {
-	return requireVolume(op)
-})
+var ChooseVolume = newAction("volume.choose", RoleAdmin, clusterScope,
+	checkFields[struct{}](requireVolume), KeepsDeployed)
 
 // AcceptVolume lets Operation.Volume, whose data is missing, continue with whatever is at its path.
-var AcceptVolume = newAction("volume.accept", RoleAdmin, clusterScope, func(op Operation, _ struct{}) error {
-	return requireVolume(op)
-})
+var AcceptVolume = newAction("volume.accept", RoleAdmin, clusterScope,
+	checkFields[struct{}](requireVolume), KeepsDeployed)
 
 // ReasonLastCopy refuses an operation that needs [Operation.DropCopy]. The error's only name is the value for it.
 const ReasonLastCopy = "volume.last-copy"

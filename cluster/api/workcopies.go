@@ -1,9 +1,7 @@
 package api
 
 // ResetVolume gives the committed files in Operation.Volume, a written repository mount, their content from Git again.
-var ResetVolume = newAction("volume.reset", RoleAdmin, clusterScope, func(op Operation, _ struct{}) error {
-	return requireVolume(op)
-})
+var ResetVolume = newAction("volume.reset", RoleAdmin, clusterScope, checkFields[struct{}](requireVolume), KeepsDeployed)
 
 // Routes about writable repository mounts.
 var (
