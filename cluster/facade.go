@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
 	"github.com/gitopsd/gitopsd/cluster/internal/membership"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
 	"github.com/gitopsd/gitopsd/cluster/internal/replication"
 	"github.com/gitopsd/gitopsd/cluster/store"
@@ -128,32 +129,23 @@ func (n *Node) Content(ctx context.Context, digest string) (io.ReadCloser, int64
 
 // PlanBundle previews a bundle that the caller rendered. See [api.Planner].
 func (n *Node) PlanBundle(ctx context.Context, b *manifest.Bundle) (api.Preview, error) {
-	if c, err := n.remotePlanner(ctx); err != nil {
-		return api.Preview{}, err
-	} else if c != nil {
-		return c.PlanBundle(ctx, b)
-	}
-	return n.reviewer.PlanBundle(ctx, b)
+	return peer.Call(ctx, n.peers.Leader(ctx, n).Long(), peer.Method((*api.Client).PlanBundle), b, n.reviewer.PlanBundle)
 }
 
 // PlanRevision previews a ref of a source. See [api.Planner].
 func (n *Node) PlanRevision(ctx context.Context, source, ref string) (api.Preview, error) {
-	if c, err := n.remotePlanner(ctx); err != nil {
-		return api.Preview{}, err
-	} else if c != nil {
+	remote := func(ctx context.Context, c *api.Client, ref string) (api.Preview, error) {
 		return c.PlanRevision(ctx, source, ref)
 	}
-	return n.reviewer.PlanRevision(ctx, source, ref)
+	local := func(ctx context.Context, ref string) (api.Preview, error) {
+		return n.reviewer.PlanRevision(ctx, source, ref)
+	}
+	return peer.Call(ctx, n.peers.Leader(ctx, n).Long(), remote, ref, local)
 }
 
 // TestSource checks access to a source step by step. See [api.Planner].
 func (n *Node) TestSource(ctx context.Context, s api.SourceSpec) (api.SourceReport, error) {
-	if c, err := n.remotePlanner(ctx); err != nil {
-		return api.SourceReport{}, err
-	} else if c != nil {
-		return c.TestSource(ctx, s)
-	}
-	return n.reviewer.TestSource(ctx, s)
+	return peer.Call(ctx, n.peers.Leader(ctx, n).Long(), peer.Method((*api.Client).TestSource), s, n.reviewer.TestSource)
 }
 
 // AuthorizeNode checks whether another node may call an API route. See [api.NodeAuthorizer].

@@ -41,16 +41,6 @@ func (n *Node) dialLeader() (*api.Client, error) {
 	return c, nil
 }
 
-// remotePlanner returns a client for the leader, which holds the checkouts and the policy. It
-// returns nil if the request is served locally.
-func (n *Node) remotePlanner(ctx context.Context) (*api.Client, error) {
-	id, _, known := n.cfg.Store.Leader()
-	if !known || id == n.cfg.ID || !n.peers.CanForward(ctx) {
-		return nil, nil
-	}
-	return n.member.Client(id)
-}
-
 // forwardOperation sends an operation to the leader. It gives up when the leader changes, because a
 // hung leader never responds.
 func (n *Node) forwardOperation(ctx context.Context, op api.Operation) (api.Result, error) {

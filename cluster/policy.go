@@ -5,6 +5,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -20,15 +21,9 @@ func (n *Node) policyFeature() feature.Feature {
 }
 
 // describePolicy asks the leader, which alone loads the policy source.
-func (n *Node) describePolicy(ctx context.Context, r api.Reader, _ struct{}) (info api.PolicyInfo, err error) {
-	leader, err := n.remotePlanner(ctx)
-	switch {
-	case err != nil:
-	case leader != nil:
-		info, err = api.GetPolicy.Call(ctx, leader, struct{}{})
-	default:
-		info, err = n.reviewer.Describe()
-	}
+func (n *Node) describePolicy(ctx context.Context, r api.Reader, _ struct{}) (api.PolicyInfo, error) {
+	local := func(context.Context, struct{}) (api.PolicyInfo, error) { return n.reviewer.Describe() }
+	info, err := peer.Call(ctx, n.peers.Leader(ctx, n), api.GetPolicy.Call, struct{}{}, local)
 	return r.VisiblePolicy(info), err
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/admission"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 )
 
 func (n *Node) pollFeature() feature.Feature {
@@ -15,14 +16,12 @@ func (n *Node) pollFeature() feature.Feature {
 
 // listPolls asks the leader, which alone polls.
 func (n *Node) listPolls(ctx context.Context, r api.Reader, _ struct{}) (map[string]time.Time, error) {
-	polls := map[string]time.Time{}
-	leader, err := n.remotePlanner(ctx)
-	switch pacer, isPaced := n.cfg.Sources.(admission.Pacer); {
-	case err != nil:
-	case leader != nil:
-		polls, err = api.ListPolls.Call(ctx, leader, struct{}{})
-	case isPaced:
-		polls = pacer.NextPolls()
+	local := func(context.Context, struct{}) (map[string]time.Time, error) {
+		if pacer, isPaced := n.cfg.Sources.(admission.Pacer); isPaced {
+			return pacer.NextPolls(), nil
+		}
+		return map[string]time.Time{}, nil
 	}
+	polls, err := peer.Call(ctx, n.peers.Leader(ctx, n), api.ListPolls.Call, struct{}{}, local)
 	return r.VisiblePolls(polls), err
 }

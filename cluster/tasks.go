@@ -7,7 +7,6 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
@@ -33,19 +32,15 @@ func (n *Node) Drift(ctx context.Context, stack string) ([]api.TaskDrift, error)
 			tasks[t.Node] = append(tasks[t.Node], t)
 		}
 	}
-	nodes := state.Keys(tasks)
-	found := make([][]api.TaskDrift, len(nodes))
-	var group sync.WaitGroup
-	for i, id := range nodes {
-		group.Go(func() {
-			var err error
-			if found[i], err = n.queryDrift(ctx, v, id, stack); err != nil {
-				found[i] = uncheckedTasks(v, tasks[id], err)
-			}
-		})
+	var found []api.TaskDrift
+	ask := func(id string) ([]api.TaskDrift, error) { return n.queryDrift(ctx, v, id, stack) }
+	for _, a := range peer.Each(v, state.Keys(tasks), ask) {
+		if a.Err != nil {
+			a.Value = uncheckedTasks(v, tasks[a.ID], a.Err)
+		}
+		found = append(found, a.Value...)
 	}
-	group.Wait()
-	return slices.Concat(found...), ctx.Err()
+	return found, ctx.Err()
 }
 
 // queryDrift returns the drift on one node.
@@ -198,11 +193,10 @@ func (n *Node) findContainer(ctx context.Context, task, name string) (worker.Con
 // Inspect returns the runtime's record of a task's container together with its cluster state. See
 // [api.Live].
 func (n *Node) Inspect(ctx context.Context, task string) (json.RawMessage, error) {
-	if remote, err := n.peers.ForTask(ctx, n.View(), task); err != nil {
-		return nil, err
-	} else if remote != nil {
-		return remote.Inspect(ctx, task)
-	}
+	return peer.Call(ctx, n.peers.NodeOf(ctx, n.View(), task), peer.Method((*api.Client).Inspect), task, n.inspectLocally)
+}
+
+func (n *Node) inspectLocally(ctx context.Context, task string) (json.RawMessage, error) {
 	c, err := n.findContainer(ctx, task, "")
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -71,28 +72,20 @@ func (s *server) Drain(ctx context.Context, id string) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxDrain)
 	defer cancel()
+	local := func(ctx context.Context, _ api.TaskQuery) (struct{}, error) {
+		return struct{}{}, s.awaitProxies(ctx, id)
+	}
 	var group sync.WaitGroup
 	for node := range nodes {
 		group.Go(func() {
 			poll(ctx, func() bool {
-				err := s.drainOn(ctx, node, id)
+				_, err := peer.Call(ctx, s.Peers.Node(node), api.AwaitProxyDrain.Call, api.TaskQuery{Task: id}, local)
 				return !errors.Is(err, api.ErrUnreachable) && !errors.Is(err, api.ErrGone) &&
 					api.KindOf(err) != api.Unknown
 			})
 		})
 	}
 	group.Wait()
-}
-
-func (s *server) drainOn(ctx context.Context, node, id string) error {
-	if node == s.ID {
-		return s.awaitProxies(ctx, id)
-	}
-	peer, err := s.Peers.Client(node)
-	if err == nil {
-		_, err = api.AwaitProxyDrain.Call(ctx, peer, api.TaskQuery{Task: id})
-	}
-	return err
 }
 
 func (s *server) serveDrain(ctx context.Context, _ api.Reader, q api.TaskQuery) (struct{}, error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -159,12 +160,7 @@ func (r *request) killContainer() error {
 	ctx, cancel := context.WithTimeout(r.Context(), ioTimeout)
 	defer cancel()
 	request := api.SignalRequest{Task: c.task.ID, Container: c.spec.Name, Signal: name}
-	remote, err := r.client.Peers.ForTask(ctx, r.view, c.task.ID)
-	if remote != nil {
-		_, err = api.SignalTask.Call(ctx, remote, request)
-	} else if err == nil {
-		_, err = r.client.serveSignal(ctx, api.Reader{}, request)
-	}
+	_, err = peer.Call(ctx, r.client.Peers.NodeOf(ctx, r.view, c.task.ID), api.SignalTask.Call, request, r.client.signalLocally)
 	if err == nil {
 		r.w.WriteHeader(http.StatusNoContent)
 	}
@@ -172,6 +168,10 @@ func (r *request) killContainer() error {
 }
 
 func (s *server) serveSignal(ctx context.Context, _ api.Reader, q api.SignalRequest) (struct{}, error) {
+	return s.signalLocally(ctx, q)
+}
+
+func (s *server) signalLocally(ctx context.Context, q api.SignalRequest) (struct{}, error) {
 	c, err := s.Worker.Container(ctx, q.Task, q.Container)
 	if err != nil || c.Phase != worker.Running {
 		return struct{}{}, api.Conflictf("container %.100s of task %.200s is not running", q.Container, q.Task)

@@ -55,6 +55,7 @@ func newWorld(t *testing.T, spec manifest.Service) *world {
 	w, key := &world{t: t, log: state.New(), now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}, must(seal.NewKey())
 	vault := secrets.New(w, secrets.Config{ID: "n1", Key: key})
 	host := feature.Host{State: w, ID: "n1", Secrets: vault, Logger: slog.New(slog.DiscardHandler)}
+	host.Peers.Self = host.ID
 	r := &router{Host: host, proxy: w, windows: map[windowKey]nodeSamples{}}
 	r.isUsed.Store(true)
 	w.issuer = &issuer{router: r, leader: w, ordering: map[string]bool{}, finished: make(chan orderResult, 1)}

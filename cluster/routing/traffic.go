@@ -2,7 +2,6 @@ package routing
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/analysis"
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
@@ -56,40 +56,24 @@ func (r *router) localTraffic(ctx context.Context, q api.StackQuery) (api.NodeTr
 func (r *router) gather(ctx context.Context, v *state.View, stack string) (nodes nodeSamples, errs []error) {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
-	var mu sync.Mutex
-	var calls sync.WaitGroup
-	nodes = nodeSamples{}
+	var ids []string
 	for id, e := range v.Nodes.All() {
-		if !r.isGathered(id, &e.Value) {
-			continue
+		if r.isGathered(id, &e.Value) {
+			ids = append(ids, id)
 		}
-		calls.Go(func() {
-			traffic, err := r.nodeTraffic(ctx, id, api.StackQuery{Stack: stack})
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				errs = append(errs, fmt.Errorf("read the traffic of node %s: %w", e.Value.Name, err))
-				return
-			}
-			nodes[id] = traffic
-		})
 	}
-	calls.Wait()
+	ask := func(id string) (api.NodeTraffic, error) {
+		return peer.Call(ctx, r.Peers.Node(id), api.IngressNode.Call, api.StackQuery{Stack: stack}, r.localTraffic)
+	}
+	nodes = nodeSamples{}
+	for _, a := range peer.Each(v, ids, ask) {
+		if a.Err != nil {
+			errs = append(errs, fmt.Errorf("read the traffic of node %s: %w", a.Name, a.Err))
+		} else {
+			nodes[a.ID] = a.Value
+		}
+	}
 	return nodes, errs
-}
-
-func (r *router) nodeTraffic(ctx context.Context, id string, q api.StackQuery) (api.NodeTraffic, error) {
-	if id == r.ID {
-		return r.localTraffic(ctx, q)
-	}
-	if r.Peers.IsStandalone() {
-		return api.NodeTraffic{}, errors.New("this node has no cluster port")
-	}
-	client, err := r.Peers.Client(id)
-	if err != nil {
-		return api.NodeTraffic{}, err
-	}
-	return api.IngressNode.Call(ctx, client, q)
 }
 
 // windowKey identifies one metric of one rollout step.

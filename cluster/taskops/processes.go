@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
@@ -17,12 +18,11 @@ func (h handlers) listProcesses(ctx context.Context, r api.Reader, q api.TaskQue
 	if err := r.CheckTask(q.Task); err != nil {
 		return nil, err
 	}
+	return peer.Call(ctx, h.Peers.NodeOf(ctx, h.View(), q.Task), api.ListProcesses.Call, q, h.localProcesses)
+}
+
+func (h handlers) localProcesses(ctx context.Context, q api.TaskQuery) ([]api.Process, error) {
 	v := h.View()
-	if remote, err := h.Peers.ForTask(ctx, v, q.Task); err != nil {
-		return nil, err
-	} else if remote != nil {
-		return api.ListProcesses.Call(ctx, remote, q)
-	}
 	task, _ := v.Tasks.Get(q.Task)
 	spec, _ := v.Specs.Get(task.Value.Spec)
 	out := []api.Process{}

@@ -464,7 +464,7 @@ func (s *testSite) expectWholeSnapshots() {
 	if s.policy == nil {
 		return
 	}
-	all, err := s.agents["n1"].readSnapshots(s.Context(), "n1", api.SnapshotQuery{Stack: "shop", Repository: "nas"})
+	all, err := s.agents["n1"].readSnapshots(s.Context(), api.SnapshotQuery{Stack: "shop", Repository: "nas"})
 	must(s.T, err)
 	op := s.lastOperation()
 	isMissing := op.Error == ""

@@ -12,6 +12,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/data/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -34,14 +35,12 @@ func (j *job) hasMemory() bool {
 func (j *job) requestValues(ctx context.Context, step api.GeneratedStep) (res api.GeneratedStepResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, credentialsTimeout)
 	defer cancel()
+	local := func(ctx context.Context, step api.GeneratedStep) (api.GeneratedStepResult, error) {
+		return j.stepValues(ctx, j.ID, step)
+	}
 	for step.Operation = j.op.ID; ; ctxtime.Sleep(ctx, reportRetry) { // the leader may change
-		if leader, _ := j.Fresh.Voters(); leader == j.ID {
-			res, err = j.stepValues(ctx, j.ID, step)
-		} else if client, dialErr := j.Peers.Client(leader); dialErr != nil {
-			err = dialErr
-		} else {
-			res, err = api.NodeGenerated.Call(ctx, client, step)
-		}
+		leader, _ := j.Fresh.Voters()
+		res, err = peer.Call(ctx, j.Peers.Node(leader), api.NodeGenerated.Call, step, local)
 		if err == nil {
 			return res, nil
 		} else if ctx.Err() != nil || api.KindOf(err) == api.Invalid {

@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/cmdline"
 	"github.com/gitopsd/gitopsd/cluster/internal/data/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -232,7 +233,7 @@ func (s *service) listSnapshots(ctx context.Context, r api.Reader, q api.Snapsho
 	case q.Repository != "" && !isAdmin && caller.Node == "":
 		return nil, api.Deniedf("", "choosing a repository needs the role admin")
 	case q.Repository != "":
-		return s.readSnapshots(ctx, s.ID, q)
+		return s.readSnapshots(ctx, q)
 	}
 	if _, err := r.Stacks(q.Stack); err != nil {
 		return nil, err
@@ -253,7 +254,7 @@ func (s *service) listSnapshots(ctx context.Context, r api.Reader, q api.Snapsho
 		if read[location] {
 			continue
 		}
-		found, err := s.readSnapshots(ctx, node, q)
+		found, err := peer.Call(ctx, s.Peers.Forward(ctx, node).Long(), api.ListSnapshots.Call, q, s.readSnapshots)
 		if err != nil {
 			return nil, err
 		}
@@ -264,15 +265,8 @@ func (s *service) listSnapshots(ctx context.Context, r api.Reader, q api.Snapsho
 	return slices.CompactFunc(all, func(a, b api.Snapshot) bool { return a.ID == b.ID }), nil
 }
 
-// readSnapshots lists the usable snapshots of a stack and of its volumes in one repository, as a node sees it.
-func (s *service) readSnapshots(ctx context.Context, node string, q api.SnapshotQuery) ([]api.Snapshot, error) {
-	if node != s.ID && s.Peers.CanForward(ctx) {
-		client, err := s.Peers.Client(node)
-		if err != nil {
-			return nil, err
-		}
-		return api.ListSnapshots.Call(ctx, client, q)
-	}
+// readSnapshots lists the usable snapshots of a stack and of its volumes in one repository, as this node sees it.
+func (s *service) readSnapshots(ctx context.Context, q api.SnapshotQuery) ([]api.Snapshot, error) {
 	select {
 	case s.queries <- struct{}{}:
 		defer func() { <-s.queries }()

@@ -3,13 +3,13 @@ package diskspace
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 
@@ -108,27 +108,17 @@ func gather[In, Out any](ctx context.Context, n *node, r api.Reader, ref string,
 	if err != nil {
 		return nil, err
 	}
-	ask := func(target api.NodeInfo) (out Out, err error) {
-		if target.ID == n.ID {
-			return local(ctx)
-		} else if target.Gone != nil || n.Peers.IsStandalone() {
-			return out, errors.New("the node is not reachable")
-		}
-		client, err := n.Peers.Client(target.ID)
-		if err != nil {
-			return out, err
-		}
-		results, err := endpoint.Call(ctx, client, in)
-		return append(results, out)[0], err
-	}
-	results := make([]Out, len(nodes))
-	var group sync.WaitGroup
+	ids := make([]string, len(nodes))
 	for i, target := range nodes {
-		group.Go(func() {
-			out, err := ask(target)
-			results[i] = finish(target.Name, out, err)
-		})
+		ids[i] = target.ID
 	}
-	group.Wait()
+	here := func() ([]Out, error) {
+		out, err := local(ctx)
+		return []Out{out}, err
+	}
+	results := []Out{}
+	for _, a := range peer.Ask(ctx, n.Peers, n.View(), ids, endpoint, in, here) {
+		results = append(results, finish(a.Name, append(a.Value, *new(Out))[0], a.Err))
+	}
 	return results, nil
 }

@@ -53,11 +53,11 @@ func New(s control.State, cfg Config) *Meter { return &Meter{State: s, cfg: cfg}
 // Measure probes one task on its node. The request only names a metric; its definition comes from
 // the local replica, so a peer cannot make this node run arbitrary probes.
 func (mt *Meter) Measure(ctx context.Context, req api.MeasureRequest) (api.Measurement, error) {
-	if remote, err := mt.cfg.Peers.ForTask(ctx, mt.View(), req.Task); err != nil {
-		return api.Measurement{}, err
-	} else if remote != nil {
-		return remote.Measure(ctx, req)
-	}
+	node := mt.cfg.Peers.NodeOf(ctx, mt.View(), req.Task).Long() // the metric has a timeout
+	return peer.Call(ctx, node, peer.Method((*api.Client).Measure), req, mt.measureLocally)
+}
+
+func (mt *Meter) measureLocally(ctx context.Context, req api.MeasureRequest) (api.Measurement, error) {
 	if req.Scales != "" {
 		return mt.measureLoad(ctx, req)
 	}

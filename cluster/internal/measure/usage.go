@@ -11,6 +11,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/autoscale"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -160,11 +161,7 @@ func (mt *Meter) Usage(ctx context.Context, stack string) ([]api.ContainerUse, e
 	}
 	mt.usage.mu.Unlock()
 	for _, id := range mt.cfg.Peers.WithTasks(ctx, view, func(t state.Task) bool { return t.Stack == stack }) {
-		c, err := mt.cfg.Peers.Client(id)
-		if err != nil {
-			return nil, err
-		}
-		remote, err := c.Usage(ctx, stack)
+		remote, err := peer.Call(ctx, mt.cfg.Peers.Node(id), peer.Method((*api.Client).Usage), stack, nil) // never this node
 		if err != nil {
 			return nil, fmt.Errorf("query node %s: %w", id, err)
 		}

@@ -2,7 +2,6 @@ package peer
 
 import (
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -25,26 +24,28 @@ func Ask[In, Out any](
 	if api.CallerOf(ctx).Node != "" {
 		nodes = []string{s.Self}
 	}
+	return Each(v, nodes, func(id string) (out Out, err error) {
+		if id != s.Self && s.isAbsent(v, id) {
+			return out, ErrAbsent
+		}
+		return Call(ctx, s.Node(id), endpoint.Call, in, func(context.Context, In) (Out, error) { return local() })
+	})
+}
+
+// Each calls ask for all nodes concurrently, and returns the answers in the order of the nodes.
+func Each[Out any](v *state.View, nodes []string, ask func(id string) (Out, error)) []Answer[Out] {
 	answers := make([]Answer[Out], len(nodes))
 	var group sync.WaitGroup
 	for i, id := range nodes {
-		node, known := v.Nodes.Get(id)
-		a := &answers[i]
-		a.ID, a.Name = id, node.Value.Name
-		group.Go(func() {
-			switch {
-			case id == s.Self:
-				a.Value, a.Err = local()
-			case !known || node.Value.Gone != nil || s.IsStandalone():
-				a.Err = errors.New("the node is not reachable")
-			default:
-				var client *api.Client
-				if client, a.Err = s.Client(id); a.Err == nil {
-					a.Value, a.Err = endpoint.Call(ctx, client, in)
-				}
-			}
-		})
+		node, _ := v.Nodes.Get(id)
+		answers[i] = Answer[Out]{ID: id, Name: node.Value.Name}
+		group.Go(func() { answers[i].Value, answers[i].Err = ask(id) })
 	}
 	group.Wait()
 	return answers
+}
+
+func (s Set) isAbsent(v *state.View, id string) bool {
+	node, isKnown := v.Nodes.Get(id)
+	return !isKnown || node.Value.Gone != nil || s.IsStandalone()
 }

@@ -19,7 +19,7 @@ var ErrAbsent = errors.New("the node is not reachable")
 // Await sends a request to a peer, and waits for as long as the peer responds to probes. The work may thus take much
 // longer than [StallTimeout], which only limits silence.
 func (s Set) Await(ctx context.Context, v *state.View, node string, send func(context.Context, *api.Client) error) error {
-	if e, isKnown := v.Nodes.Get(node); !isKnown || e.Value.Gone != nil || s.IsStandalone() {
+	if s.isAbsent(v, node) {
 		return ErrAbsent
 	}
 	client, err := s.Client(node)

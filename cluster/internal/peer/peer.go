@@ -1,4 +1,4 @@
-// Package peer selects the other nodes that a request must be sent to.
+// Package peer serves a request on this node or sends it to others: [Call] to one node, and [Ask] to several.
 //
 // A request travels one hop at most: a node that serves another node never fans out itself.
 package peer
@@ -50,18 +50,10 @@ func (s Set) WithTasks(ctx context.Context, v *state.View, matches func(state.Ta
 
 // ForLeader returns a client for the leader, or nil if the request is served locally.
 func (s Set) ForLeader(ctx context.Context, fresh api.Fresh) (*api.Client, error) {
-	leader, _ := fresh.Voters()
-	if leader == "" || leader == s.Self || !s.CanForward(ctx) {
-		return nil, nil
-	}
-	return s.Client(leader)
+	return s.Leader(ctx, fresh).Client()
 }
 
 // ForTask returns a client for the node of a task, or nil if the request is served locally.
 func (s Set) ForTask(ctx context.Context, v *state.View, task string) (*api.Client, error) {
-	t, ok := v.Tasks.Get(task)
-	if !ok || t.Value.Node == s.Self || !s.CanForward(ctx) {
-		return nil, nil
-	}
-	return s.Client(t.Value.Node)
+	return s.NodeOf(ctx, v, task).Client()
 }

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -18,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
 	"github.com/gitopsd/gitopsd/cluster/internal/data/hostpath"
 	"github.com/gitopsd/gitopsd/cluster/internal/data/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -46,30 +46,26 @@ func Ask(
 	}
 	changes := reconcile.MountChanges(v, b, stacks)
 	findings := map[reconcile.MountChange]reconcile.MountFinding{}
-	var mu sync.Mutex
-	var group sync.WaitGroup
-	for node, own := range byNode(v, changes) {
-		group.Go(func() {
-			answers, err := askNode(ctx, host, node, api.MountChanges{Source: b.Source, Changes: own[:min(len(own), maxChanges)]})
-			if err != nil {
-				host.Logger.Warn("failed to inspect changed mounts", "node", v.NodeName(node), "err", err)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			for i, change := range own {
-				var found reconcile.MountFinding
-				if i < len(answers) {
-					found = answers[i]
-				}
-				found.InUse = clip.Marked(found.InUse, maxPath)
-				found.NewerFile = clip.Marked(found.NewerFile, maxPath)
-				if other, isKnown := findings[change]; !isKnown || isWorse(found, other) {
-					findings[change] = found
-				}
-			}
-		})
+	own := byNode(v, changes)
+	ask := func(node string) ([]reconcile.MountFinding, error) {
+		return askNode(ctx, host, node, api.MountChanges{Source: b.Source, Changes: own[node][:min(len(own[node]), maxChanges)]})
 	}
-	group.Wait()
+	for _, a := range peer.Each(v, state.Keys(own), ask) {
+		if a.Err != nil {
+			host.Logger.Warn("failed to inspect changed mounts", "node", v.NodeName(a.ID), "err", a.Err)
+		}
+		for i, change := range own[a.ID] {
+			var found reconcile.MountFinding
+			if i < len(a.Value) {
+				found = a.Value[i]
+			}
+			found.InUse = clip.Marked(found.InUse, maxPath)
+			found.NewerFile = clip.Marked(found.NewerFile, maxPath)
+			if other, isKnown := findings[change]; !isKnown || isWorse(found, other) {
+				findings[change] = found
+			}
+		}
+	}
 	return findings
 }
 
@@ -107,16 +103,16 @@ func byNode(v *state.View, changes []reconcile.MountChange) map[string][]reconci
 }
 
 func askNode(ctx context.Context, host feature.Host, node string, in api.MountChanges) ([]reconcile.MountFinding, error) {
-	if node == host.ID {
-		return inspect(ctx, host, in)
-	}
-	if host.Peers.IsStandalone() || reconcile.IsNodeLost(host.View(), node) {
+	if node != host.ID && (host.Peers.IsStandalone() || reconcile.IsNodeLost(host.View(), node)) {
 		return nil, nil
 	}
-	client, err := host.Peers.Client(node)
-	if err != nil {
-		return nil, err
+	local := func(ctx context.Context, in api.MountChanges) ([]reconcile.MountFinding, error) {
+		return inspect(ctx, host, in)
 	}
+	return peer.Call(ctx, host.Peers.Node(node), requestFindings, in, local)
+}
+
+func requestFindings(ctx context.Context, client *api.Client, in api.MountChanges) ([]reconcile.MountFinding, error) {
 	findings, err := api.NodeMountFindings.Call(ctx, client, in)
 	if err == nil {
 		return findings, nil

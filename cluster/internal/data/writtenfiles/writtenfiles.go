@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -60,30 +60,23 @@ func Refresh(ctx context.Context, host feature.Host, matches func(*state.Task) b
 			nodes[t.Node] = true
 		}
 	}
-	errs := make([]error, len(nodes))
-	var group sync.WaitGroup
-	for i, node := range state.Keys(nodes) {
-		group.Go(func() {
-			if _, err := (recorder{host}).ask(ctx, node, api.WorkCopyRequest{}); err != nil {
-				errs[i] = fmt.Errorf("ask %s for its written repository mounts: %w", v.NodeName(node), err)
-			}
-		})
+	var errs []error
+	ask := func(node string) (api.Result, error) { return recorder{host}.ask(ctx, node, api.WorkCopyRequest{}) }
+	for _, a := range peer.Each(v, state.Keys(nodes), ask) {
+		if a.Err != nil {
+			errs = append(errs, fmt.Errorf("ask %s for its written repository mounts: %w", v.NodeName(a.ID), a.Err))
+		}
 	}
-	group.Wait()
 	return errors.Join(errs...)
 }
 
 func (r recorder) ask(ctx context.Context, node string, req api.WorkCopyRequest) (api.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	if node == r.ID || r.Peers.IsStandalone() {
-		return r.serve(ctx, req)
+	if r.Peers.IsStandalone() {
+		node = r.ID
 	}
-	client, err := r.Peers.Client(node)
-	if err != nil {
-		return api.Result{}, err
-	}
-	res, err := api.NodeWorkCopies.Call(ctx, client, req)
+	res, err := peer.Call(ctx, r.Peers.Node(node), api.NodeWorkCopies.Call, req, r.serve)
 	control.Await(ctx, r, res.Index)
 	return res, err
 }
