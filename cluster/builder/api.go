@@ -57,12 +57,12 @@ func (b *builder) streamLog(ctx context.Context, reader api.Reader, q api.BuildL
 	q.Stack, q.ID = builds[at].Stack, builds[at].ID
 	name := q.Stack + "/" + q.ID
 	e, _ := reconcile.Builds.Get(b.View(), name)
-	if e.Value.Node == b.ID || !b.Peers.CanForward(ctx) {
-		return b.copyLog(ctx, name, q.Follow == "true", w)
-	}
-	client, err := b.Peers.Client(e.Value.Node)
+	client, err := b.Peers.Forward(ctx, e.Value.Node).Client()
 	if err != nil {
 		return err
+	}
+	if client == nil {
+		return b.copyLog(ctx, name, q.Follow == "true", w)
 	}
 	body, err := api.BuildLog.Open(ctx, client, q)
 	if err != nil {

@@ -32,31 +32,25 @@ func (s *sharedPlans) serve(ctx context.Context, r api.Reader, q api.PullRequest
 	if _, err := r.History(q.Stack); err != nil { // checks that the stack exists and is in scope
 		return api.PullRequestPlan{}, err
 	}
-	plan, err := s.find(ctx, q)
+	ctx, cancel := context.WithTimeout(ctx, peer.StallTimeout)
+	defer cancel()
+	found, err := peer.Call(ctx, s.host.Peers.Leader(ctx, s.host.Fresh), api.GetPullRequestPlan.Call, q, s.find)
 	if err != nil {
 		return api.PullRequestPlan{}, err
 	}
-	plan = r.PlanOfStack(plan, q.Stack)
+	plan := r.PlanOfStack(found.Plan, q.Stack)
 	var text strings.Builder
 	report.Text{Out: &text, Color: true, Width: math.MaxInt32}.Plan(plan)
 	return api.PullRequestPlan{Plan: plan, Text: text.String()}, nil
 }
 
-func (s *sharedPlans) find(ctx context.Context, q api.PullRequestQuery) (api.Preview, error) {
-	ctx, cancel := context.WithTimeout(ctx, peer.StallTimeout)
-	defer cancel()
-	if leader, err := s.host.Peers.ForLeader(ctx, s.host.Fresh); err != nil {
-		return api.Preview{}, err
-	} else if leader != nil {
-		found, err := api.GetPullRequestPlan.Call(ctx, leader, q)
-		return found.Plan, err
-	}
+func (s *sharedPlans) find(_ context.Context, q api.PullRequestQuery) (api.PullRequestPlan, error) {
 	stack, _ := s.host.View().Stacks.Get(q.Stack)
 	name := stack.Value.Source + "#" + q.Number
 	e, _ := records.Get(s.host.View(), name)
 	stored, _ := s.byName.Load(name)
 	if plan, ok := stored.(api.Preview); ok && slices.Contains(e.Value.Stacks, q.Stack) {
-		return plan, nil
+		return api.PullRequestPlan{Plan: plan}, nil
 	}
-	return api.Preview{}, api.Conflictf("this pull request has no plan for %s at present", q.Stack)
+	return api.PullRequestPlan{}, api.Conflictf("this pull request has no plan for %s at present", q.Stack)
 }

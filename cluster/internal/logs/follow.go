@@ -113,10 +113,7 @@ func (rd *Reader) followPeer(ctx context.Context, id string, q api.LogQuery, lin
 		return line(l)
 	}
 	for {
-		c, err := rd.cfg.Peers.Client(id)
-		if err == nil {
-			err = c.Logs(ctx, q, each)
-		}
+		err := rd.readPeer(ctx, id, q, each)
 		switch _, known := rd.View().Nodes.Get(id); {
 		case err == nil || ctx.Err() != nil || !known:
 			return ctx.Err()

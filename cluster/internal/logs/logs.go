@@ -120,6 +120,15 @@ func (rd *Reader) peersFor(ctx context.Context, v *state.View, q api.LogQuery) [
 	})
 }
 
+// readPeer streams logs from another node.
+func (rd *Reader) readPeer(ctx context.Context, id string, q api.LogQuery, line func(api.LogLine) error) error {
+	c, err := rd.cfg.Peers.Client(id)
+	if err != nil {
+		return err
+	}
+	return c.Logs(ctx, q, line)
+}
+
 var errElsewhere = errors.New("another node has this log")
 
 // readRemovedTask reads the retained log of a removed task. Its node is no longer recorded, so all
@@ -148,15 +157,12 @@ func (rd *Reader) readRemovedTask(
 		}
 		asked++
 		asking.Go(func() {
-			c, err := rd.cfg.Peers.Client(id)
-			if err == nil {
-				err = c.Logs(ctx, q, func(l api.LogLine) error {
-					if !claim(id) {
-						return errElsewhere
-					}
-					return line(l)
-				})
-			}
+			err := rd.readPeer(ctx, id, q, func(l api.LogLine) error {
+				if !claim(id) {
+					return errElsewhere
+				}
+				return line(l)
+			})
 			answers <- answer{id, err}
 		})
 	}

@@ -67,10 +67,7 @@ func (rd *Reader) readMerged(
 	}
 	for _, id := range slices.Concat(others, former) {
 		open(time.Time{}, func(line func(api.LogLine) error) error {
-			c, err := rd.cfg.Peers.Client(id)
-			if err == nil {
-				err = c.Logs(ctx, q, line)
-			}
+			err := rd.readPeer(ctx, id, q, line)
 			if api.KindOf(err) == api.NotFound || slices.Contains(former, id) {
 				return nil // the peer has no logs yet
 			}

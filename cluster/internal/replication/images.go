@@ -83,31 +83,27 @@ func (h holder) content(ctx context.Context, digest string) (content io.ReadClos
 func (im *Images) findHolders(ctx context.Context, ref, platform string) []holder {
 	ctx, cancel := context.WithTimeout(ctx, imageQueryTimeout)
 	defer cancel()
-	answers := make(chan holder)
-	asked := 0
-	for id, e := range im.View().Nodes.All() {
+	v := im.View()
+	var ids []string
+	for id, e := range v.Nodes.All() {
 		isUp := e.Value.Gone == nil && !e.Value.Joining()
 		// A restricted worker must not supply code to other nodes.
-		if id == im.cfg.ID || !isUp || e.Value.Restricted {
-			continue
+		if id != im.cfg.ID && isUp && !e.Value.Restricted {
+			ids = append(ids, id)
 		}
-		c, err := im.cfg.Peers.Client(id)
-		if err != nil {
-			continue
+	}
+	ask := func(id string) (h holder, err error) {
+		node := &v.Nodes.Ref(id).Value
+		h = holder{id: id, name: node.Name, worker: node.Role == state.RoleWorker}
+		if h.client, err = im.cfg.Peers.Client(id); err == nil {
+			h.digest, err = h.client.Image(ctx, ref, platform)
 		}
-		asked++
-		go func() {
-			digest, err := c.Image(ctx, ref, platform)
-			if err != nil {
-				digest = ""
-			}
-			answers <- holder{id, e.Value.Name, digest, e.Value.Role == state.RoleWorker, c}
-		}()
+		return h, err
 	}
 	var have []holder
-	for range asked {
-		if h := <-answers; blob.Valid(h.digest) {
-			have = append(have, h)
+	for _, a := range peer.Each(v, ids, ask) {
+		if a.Err == nil && blob.Valid(a.Value.digest) {
+			have = append(have, a.Value)
 		}
 	}
 	slices.SortFunc(have, func(a, b holder) int { return im.rank(a.id) - im.rank(b.id) })

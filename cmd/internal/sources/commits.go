@@ -19,31 +19,19 @@ const fetchPoll = 100 * time.Millisecond
 
 // CommitsRoute serves [api.ListCommits] from the leader's copy of the repository.
 func (s *Sources) CommitsRoute(host feature.Host) api.Route {
-	return api.ListCommits.Handle(func(ctx context.Context, r api.Reader, q api.StackQuery) ([]api.CommitInfo, error) {
-		history, err := r.History(q.Stack)
-		if err != nil {
-			return nil, err
-		}
-		ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
-		defer cancel()
-		if leader, err := host.Peers.ForLeader(ctx, host.Fresh); err != nil {
-			return nil, err
-		} else if leader != nil {
-			return api.ListCommits.Call(ctx, leader, q)
-		}
+	serve := func(ctx context.Context, _ api.StackQuery, source state.Source, history api.StackHistory) ([]api.CommitInfo, error) {
 		var ids []string
 		for _, outcome := range history.Outcomes {
 			ids = append(ids, outcome.Revision.Commit)
 		}
-		stack, _ := host.View().Stacks.Get(q.Stack)
-		source, _ := host.View().Sources.Get(stack.Value.Source)
-		summaries, err := s.store.Summaries(ctx, fetchedSpec(source.Value), ids)
+		summaries, err := s.store.Summaries(ctx, fetchedSpec(source), ids)
 		commits := make([]api.CommitInfo, len(summaries))
 		for i, summary := range summaries {
 			commits[i] = api.CommitInfo(summary)
 		}
 		return commits, err
-	})
+	}
+	return leaderRoute(host, api.ListCommits, func(q api.StackQuery) string { return q.Stack }, serve)
 }
 
 // DescribeCommit returns the subject, author and web address of a commit, as far as they are known.

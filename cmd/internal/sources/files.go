@@ -66,26 +66,14 @@ func mountedPaths(stack *manifest.Stack) (paths []string) {
 
 // FilesRoute serves [api.GetStackFiles] from the leader's copy of the repository.
 func (s *Sources) FilesRoute(host feature.Host) api.Route {
-	serve := func(ctx context.Context, r api.Reader, q api.StackFileQuery) (api.StackFiles, error) {
-		if _, err := r.History(q.Stack); err != nil { // checks that the stack exists and is in scope
-			return api.StackFiles{}, err
-		}
-		ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
-		defer cancel()
-		if leader, err := host.Peers.ForLeader(ctx, host.Fresh); err != nil {
-			return api.StackFiles{}, err
-		} else if leader != nil {
-			return api.GetStackFiles.Call(ctx, leader, q)
-		}
-		stack, _ := host.View().Stacks.Get(q.Stack)
-		source, _ := host.View().Sources.Get(stack.Value.Source)
-		files, err := s.readFiles(ctx, source.Value, q)
+	serve := func(ctx context.Context, q api.StackFileQuery, source state.Source, _ api.StackHistory) (api.StackFiles, error) {
+		files, err := s.readFiles(ctx, source, q)
 		if files.File.Path != "" {
-			addLinks(&files, &source.Value, linksOf(host, source.Value))
+			addLinks(&files, &source, linksOf(host, source))
 		}
 		return files, err
 	}
-	return api.GetStackFiles.Handle(serve)
+	return leaderRoute(host, api.GetStackFiles, func(q api.StackFileQuery) string { return q.Stack }, serve)
 }
 
 // addLinks offers no editor for a tag, nor for a withheld file: an edit would break an encrypted one.

@@ -39,34 +39,22 @@ func (s *Sources) rememberOrigins(b *manifest.Bundle, submodules []string) {
 
 // OriginRoute serves [api.GetServiceOrigin] from the leader's renderings.
 func (s *Sources) OriginRoute(host feature.Host) api.Route {
-	serve := func(ctx context.Context, r api.Reader, q api.ServiceQuery) (origin api.ServiceOrigin, err error) {
-		if _, err := r.History(q.Stack); err != nil { // checks that the stack exists and is in scope
-			return origin, err
-		}
-		if leader, err := host.Peers.ForLeader(ctx, host.Fresh); err != nil {
-			return origin, err
-		} else if leader != nil {
-			ctx, cancel := context.WithTimeout(ctx, commitsTimeout)
-			defer cancel()
-			return api.GetServiceOrigin.Call(ctx, leader, q)
-		}
-		stack, _ := host.View().Stacks.Get(q.Stack)
-		source, _ := host.View().Sources.Get(stack.Value.Source)
+	serve := func(_ context.Context, q api.ServiceQuery, source state.Source, _ api.StackHistory) (api.ServiceOrigin, error) {
 		s.mu.Lock()
-		known := s.origins[source.Value.Name][q.Stack]
+		known := s.origins[source.Name][q.Stack]
 		s.mu.Unlock()
 		pos, ok := known.positions[q.Service]
 		if !ok {
-			return origin, nil
+			return api.ServiceOrigin{}, nil
 		}
-		origin = api.ServiceOrigin{Pos: pos, Commit: known.commit}
+		origin := api.ServiceOrigin{Pos: pos, Commit: known.commit}
 		// A forge has no page for a file of a submodule.
 		if !slices.ContainsFunc(known.submodules, func(dir string) bool { return strings.HasPrefix(pos.File, dir+"/") }) {
-			origin.URL = linksOf(host, source.Value).File(known.commit, pos.File, pos.Line)
+			origin.URL = linksOf(host, source).File(known.commit, pos.File, pos.Line)
 		}
 		return origin, nil
 	}
-	return api.GetServiceOrigin.Handle(serve)
+	return leaderRoute(host, api.GetServiceOrigin, func(q api.ServiceQuery) string { return q.Stack }, serve)
 }
 
 func linksOf(host feature.Host, source state.Source) forge.Links {
