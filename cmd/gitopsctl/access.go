@@ -41,13 +41,10 @@ Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl access create ci --role viewer --ttl 2160h > token\n" +
 			"  gitopsctl access create dev --role operator --stack shop --stack blog",
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			spec.Name, spec.Role, spec.TTL = args[0], api.Role(role), manifest.Duration(ttl)
-			return c.createAccess(cmd.Context(), spec)
-		},
+			return c.createAccess(ctx, spec)
+		}),
 	}
 	cmd.Flags().StringVar(&role, "role", string(api.RoleViewer), "`role` of the token: viewer, operator or admin")
 	cmd.Flags().StringArrayVar(&spec.Stacks, "stack", nil, "limit the token to this `stack` (repeatable)")
@@ -121,12 +118,9 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl access rm ci",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.accessNames),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.Operation{Kind: api.OpAccessRemove, Token: args[0]})
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.operate(ctx, api.Operation{Kind: api.OpAccessRemove, Token: args[0]})
+		}),
 	}
 }
 

@@ -33,10 +33,10 @@ serves all routes and published ports. It must be unused and outside the range o
 Exit codes: 0 success, 2 error, 4 no node can take the address, 5 timeout.`,
 		Example: "  gitopsctl address add 192.0.2.10\n  gitopsctl address add 2001:db8::10 --routed",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			spec.Address = args[0]
-			return c.changeAddress(cmd.Context(), api.AddressAdd.With(api.Operation{}, spec), args[0])
-		},
+			return c.changeAddress(ctx, api.AddressAdd.With(api.Operation{}, spec), args[0])
+		}),
 	}
 	cmd.Flags().StringVar(&spec.Interface, "interface", "",
 		"`name` of the interface on every node (default: the one whose subnet has the address)")
@@ -52,18 +52,15 @@ func (c *cli) addressMoveCmd() *cobra.Command {
 Exit codes: 0 success, 2 error, 4 the node did not take the address, 5 timeout.`,
 		Example: "  gitopsctl address move 192.0.2.10 n2",
 		Args:    cobra.ExactArgs(2),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			op := api.AddressMove.With(api.Operation{Node: args[1]}, api.AddressRef{Address: args[0]})
-			return c.changeAddress(cmd.Context(), op, args[0])
-		},
+			return c.changeAddress(ctx, op, args[0])
+		}),
 	}
 }
 
 // changeAddress sends an operation and waits until a node holds the address: op.Node, if that is set.
 func (c *cli) changeAddress(parent context.Context, op api.Operation, address string) error {
-	if err := c.only(); err != nil {
-		return err
-	}
 	ctx, cancel := c.limit(parent, waitLimit)
 	defer cancel()
 	res, err := c.write(ctx, op)
@@ -111,12 +108,9 @@ func (c *cli) addressRemoveCmd() *cobra.Command {
 		Long:    "Remove a floating address. Its connections end.\n\nExit codes: 0 success, 2 error.",
 		Example: "  gitopsctl address rm 192.0.2.10",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.AddressRemove.With(api.Operation{}, api.AddressRef{Address: args[0]}))
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.operate(ctx, api.AddressRemove.With(api.Operation{}, api.AddressRef{Address: args[0]}))
+		}),
 	}
 }
 
@@ -170,18 +164,15 @@ func addressFlags(s *api.AddressSettings) *pflag.FlagSet {
 
 // withSettings returns a command body that first reads the settings of a feature.
 func withSettings[T any](c *cli, show api.Endpoint[struct{}, T], run func(context.Context, T) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, _ []string) error {
-		if err := c.only(); err != nil {
-			return err
-		}
-		ctx, cancel := c.limit(cmd.Context(), readLimit)
+	return c.running(func(ctx context.Context, _ []string) error {
+		limited, cancel := c.limit(ctx, readLimit)
 		defer cancel()
-		status, err := show.Call(ctx, c.daemon(), struct{}{})
+		status, err := show.Call(limited, c.daemon(), struct{}{})
 		if err != nil {
 			return err
 		}
-		return run(cmd.Context(), status)
-	}
+		return run(ctx, status)
+	})
 }
 
 func (c *cli) addressSetCmd() *cobra.Command {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"slices"
 
@@ -41,17 +42,14 @@ Exit codes: 0 success, 2 error.`,
 		ValidArgsFunction: c.complete(oneOf(func(st api.Status) []string {
 			return append(sourceNames(st), stackNames(st)...)
 		})),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			if restore {
 				op.Kind = api.OpRestoreApprove
-				return c.operate(cmd.Context(), op)
+				return c.operate(ctx, op)
 			}
-			ctx, cancel := c.limit(cmd.Context(), readLimit)
+			limited, cancel := c.limit(ctx, readLimit)
 			defer cancel()
-			st, err := c.daemon().Status(ctx, "")
+			st, err := c.daemon().Status(limited, "")
 			if err != nil {
 				return err
 			}
@@ -65,8 +63,8 @@ Exit codes: 0 success, 2 error.`,
 			default:
 				return api.NotFoundf("source or stack", name, append(sourceNames(st), stackNames(st)...))
 			}
-			return c.operate(cmd.Context(), op)
-		},
+			return c.operate(ctx, op)
+		}),
 	}
 	cmd.Flags().StringVar(&op.Revision, "revision", "", "approve only this `commit` (hash or prefix)")
 	cmd.Flags().BoolVar(&restore, "restore", false, "resume scheduling after gitopsd restore --same-cluster")

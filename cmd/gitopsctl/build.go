@@ -49,11 +49,7 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl build logs shop/api --follow",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			ctx := cmd.Context()
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			if !follow {
 				limited, cancel := c.limit(ctx, readLimit)
 				defer cancel()
@@ -62,7 +58,7 @@ Exit codes: 0 success, 2 error.`,
 			q.Stack, q.Service, _ = strings.Cut(args[0], "/")
 			q.Follow = strconv.FormatBool(follow)
 			return c.printBuildLog(ctx, q)
-		},
+		}),
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing until the build ends")
 	cmd.Flags().StringVar(&q.ID, "id", "", "`ID` of an earlier build")
@@ -105,11 +101,8 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl build retry shop",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.RetryBuilds.With(api.Operation{Stack: args[0]}, struct{}{}))
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.operate(ctx, api.RetryBuilds.With(api.Operation{Stack: args[0]}, struct{}{}))
+		}),
 	}
 }

@@ -28,12 +28,9 @@ Exit codes: 0 no site fails, 1 a site fails or its certificate is an error, 2 er
 			"  gitopsctl check shop --accept",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.checkSites(cmd.Context(), strings.Join(args, ""), options)
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.checkSites(ctx, strings.Join(args, ""), options)
+		}),
 	}
 	cmd.Flags().BoolVar(&options.Accept, "accept", false, "declare the failing answers to be intended")
 	return cmd

@@ -34,18 +34,15 @@ Exit codes: 0 no difference, 1 differences found, 2 none found but something is 
 		Example:           "  gitopsctl diff shop",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.diff(cmd.Context(), strings.Join(args, ""), onlyReachable)
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.diff(ctx, strings.Join(args, ""), onlyReachable)
+		}, "name"),
 	}
 	cmd.Flags().BoolVar(&onlyReachable, "reachable", false, "leave out what is unchecked because a node is absent")
 	return cmd
 }
 
 func (c *cli) diff(ctx context.Context, stack string, onlyReachable bool) error {
-	if err := c.only("name"); err != nil {
-		return err
-	}
 	ctx, cancel := c.limit(ctx, writeLimit) // a held revision is fetched and rendered
 	defer cancel()
 	drifts, err := c.daemon().Drift(ctx, stack)

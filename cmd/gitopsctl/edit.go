@@ -56,15 +56,12 @@ other uncommitted changes. If the commit fails, the edit is undone.
 
 Exit codes: 0 success, 2 error.`
 	cmd.Args = cobra.MinimumNArgs(1)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := c.only(); err != nil {
-			return err
-		}
+	cmd.RunE = c.running(func(ctx context.Context, args []string) error {
 		subject := ""
 		if commit {
 			subject = verb + " " + strings.Join(args, ", ")
 		}
-		files, id, err := editCheckout(cmd.Context(), &o, args, edit, subject)
+		files, id, err := editCheckout(ctx, &o, args, edit, subject)
 		if err != nil {
 			return err
 		}
@@ -80,7 +77,7 @@ Exit codes: 0 success, 2 error.`
 			fmt.Fprintf(c.out, "committed %s: %s\n", id, cleanLine(subject))
 		}
 		return nil
-	}
+	})
 	o.flags(cmd.Flags())
 	cmd.Flags().StringVar(&o.path, "path", ".", "`directory` that contains the stacks, or a Compose file")
 	cmd.Flags().BoolVar(&commit, "commit", false, "commit the edit, and nothing else, with Git")

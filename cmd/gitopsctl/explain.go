@@ -39,9 +39,9 @@ Exit codes: 0 success, 2 error.`,
 			}
 			return ids, cobra.ShellCompDirectiveNoFileComp
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.explain(cmd.Context(), o, strings.Join(args, ""))
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.explain(ctx, o, strings.Join(args, ""))
+		}, "name"),
 	}
 	cmd.Flags().StringVar(&o.source, "policy", "", "also read custom rules from this policy `directory`")
 	return cmd
@@ -66,9 +66,6 @@ func (o *policyOptions) entries(ctx context.Context) ([]explain.Entry, error) {
 }
 
 func (c *cli) explain(ctx context.Context, o policyOptions, id string) error {
-	if err := c.only("name"); err != nil {
-		return err
-	}
 	all, err := o.entries(ctx)
 	if err != nil {
 		return err

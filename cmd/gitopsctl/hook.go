@@ -118,11 +118,8 @@ func (c *cli) hookRemoveCmd() *cobra.Command {
 		Long:    "Remove the hook. It receives no final message.\n\nExit codes: 0 success, 2 error.",
 		Example: "  gitopsctl hook rm",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.HookRemove.With(api.Operation{}, struct{}{}))
-		},
+		RunE: c.running(func(ctx context.Context, _ []string) error {
+			return c.operate(ctx, api.HookRemove.With(api.Operation{}, struct{}{}))
+		}),
 	}
 }

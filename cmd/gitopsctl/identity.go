@@ -25,13 +25,10 @@ rotate it.
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl identity set https://id.example.org --listen :7490",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			spec.Issuer = args[0]
-			return c.operate(cmd.Context(), api.IdentitySet.With(api.Operation{}, spec))
-		},
+			return c.operate(ctx, api.IdentitySet.With(api.Operation{}, spec))
+		}),
 	}
 	cmd.Flags().StringVar(&spec.Listen, "listen", "", "`address` on which the servers serve OIDC discovery")
 	cmd.Flags().BoolVar(&spec.RotateKey, "rotate-key", false, "sign with a new key; the previous one stays published")
@@ -66,11 +63,8 @@ func (c *cli) identityRemoveCmd() *cobra.Command {
 		Long:    "Remove the issuer and its keys, once no task has a token.\n\nExit codes: 0 success, 2 error.",
 		Example: "  gitopsctl identity rm",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.IdentityRemove.With(api.Operation{}, struct{}{}))
-		},
+		RunE: c.running(func(ctx context.Context, _ []string) error {
+			return c.operate(ctx, api.IdentityRemove.With(api.Operation{}, struct{}{}))
+		}),
 	}
 }

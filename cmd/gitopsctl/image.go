@@ -89,18 +89,15 @@ func (c *cli) imagePruneCmd() *cobra.Command {
 Images in use always stay. The command needs no leader, so it works on a full disk.` + nodeExitCodes,
 		Example: "  gitopsctl image prune --history --dry-run",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only("wide"); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, _ []string) error {
 			if req.Imported && !req.DryRun && !yes {
 				const question = "imported images that are not in use will be removed, and cannot be fetched again"
-				if err := c.ask(cmd.Context(), question, "--yes"); err != nil {
+				if err := c.ask(ctx, question, "--yes"); err != nil {
 					return err
 				}
 			}
-			return c.pruneImages(cmd.Context(), req)
-		},
+			return c.pruneImages(ctx, req)
+		}, "wide"),
 	}
 	f := cmd.Flags()
 	f.StringVar(&req.Node, "node", "", "only this `NODE`")

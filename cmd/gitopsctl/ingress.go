@@ -198,12 +198,9 @@ func (c *cli) ingressRenewCmd() *cobra.Command {
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl ingress renew shop.example.org",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			renewal := api.CertificateRenewal{Host: args[0]}
-			return c.operate(cmd.Context(), api.IngressRenew.With(api.Operation{}, renewal))
-		},
+			return c.operate(ctx, api.IngressRenew.With(api.Operation{}, renewal))
+		}),
 	}
 }

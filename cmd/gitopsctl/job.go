@@ -267,10 +267,10 @@ Exit codes with --wait: 0 succeeded, 1 failed, 2 error, 5 timeout (the run conti
 		Example:           "  gitopsctl job run shop/backup --wait",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(onlyJobs)),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			o.Stack, o.Service, _ = strings.Cut(args[0], "/")
-			return c.jobRun(cmd.Context(), o)
-		},
+			return c.jobRun(ctx, o)
+		}),
 	}
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until the run finishes")
 	cmd.Flags().StringVar(&o.Reason, "reason", "", "record this `text` in the audit trail")
@@ -278,9 +278,6 @@ Exit codes with --wait: 0 succeeded, 1 failed, 2 error, 5 timeout (the run conti
 }
 
 func (c *cli) jobRun(ctx context.Context, o jobRunOptions) error {
-	if err := c.only(); err != nil {
-		return err
-	}
 	limited, cancel := c.limit(ctx, 0)
 	defer cancel()
 	o.ID = cmp.Or(c.request, api.NewRequestID()) // its runs are found by it

@@ -178,13 +178,10 @@ func (c *cli) nodeOperation(op *api.Operation, use, short, long, example string)
 		Example:           example,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.nodeNames),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			op.Node = args[0]
-			return c.operate(cmd.Context(), *op)
-		},
+			return c.operate(ctx, *op)
+		}),
 	}
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	return cmd
@@ -205,18 +202,15 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl node drain n3 --wait && gitopsctl node rm n3",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.nodeNames),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			op.Node = args[0]
 			if !yes {
-				if err := c.confirmNodeRemoval(cmd.Context(), op.Node); err != nil {
+				if err := c.confirmNodeRemoval(ctx, op.Node); err != nil {
 					return err
 				}
 			}
-			return c.operate(cmd.Context(), op)
-		},
+			return c.operate(ctx, op)
+		}),
 	}
 	cmd.Flags().BoolVar(&op.Force, "force", false, "remove the node even if it holds data or runs tasks")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
@@ -260,10 +254,7 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl node label n3 disk=ssd zone=a rack-",
 		Args:              cobra.MinimumNArgs(2),
 		ValidArgsFunction: c.completeFirst(c.nodeNames),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			op := api.Operation{Kind: api.OpNodeLabel, Node: args[0], Labels: map[string]string{}}
 			for _, a := range args[1:] {
 				name, value, set := strings.Cut(a, "=")
@@ -277,8 +268,8 @@ Exit codes: 0 success, 2 error.`,
 					return api.Invalidf("invalid label %q: use NAME=VALUE to set one, or NAME- to remove one", a)
 				}
 			}
-			return c.operate(cmd.Context(), op)
-		},
+			return c.operate(ctx, op)
+		}),
 	}
 }
 

@@ -108,11 +108,8 @@ func (c *cli) notifyActionCmd(verb, summary string, action api.Action[api.Notify
 		Use: verb + " NAME", Short: summary, Long: summary + ".\n\nExit codes: 0 success, 2 error.",
 		Example: "  gitopsctl notify " + verb + " chat",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), action.With(api.Operation{}, api.NotifyName{Name: args[0]}))
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.operate(ctx, action.With(api.Operation{}, api.NotifyName{Name: args[0]}))
+		}),
 	}
 }

@@ -35,17 +35,23 @@ func (c *cli) only(forms ...string) error {
 		c.output, strings.Join(append(forms, "json", "yaml"), ", "))
 }
 
-// reading returns the RunE of a command that only reads. It accepts the output forms as only does, and applies the
-// time limit of reads.
-func (c *cli) reading(run func(context.Context, []string) error, forms ...string) func(*cobra.Command, []string) error {
+// running returns the RunE of a command. It accepts the output forms as only does.
+func (c *cli) running(run func(context.Context, []string) error, forms ...string) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := c.only(forms...); err != nil {
 			return err
 		}
-		ctx, cancel := c.limit(cmd.Context(), readLimit)
+		return run(cmd.Context(), args)
+	}
+}
+
+// reading is running for a command that only reads. It applies the time limit of reads.
+func (c *cli) reading(run func(context.Context, []string) error, forms ...string) func(*cobra.Command, []string) error {
+	return c.running(func(ctx context.Context, args []string) error {
+		ctx, cancel := c.limit(ctx, readLimit)
 		defer cancel()
 		return run(ctx, args)
-	}
+	}, forms...)
 }
 
 // printData writes a value as JSON or YAML.

@@ -41,10 +41,10 @@ Exit codes: 0 no errors, 1 errors found, 2 policy could not be evaluated.`,
 		Example: `  gitopsctl policy check .
   gitopsctl policy check . --policy ../policy --set restricted`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			o.render.path = args[0]
-			return c.policyCheck(cmd.Context(), o)
-		},
+			return c.policyCheck(ctx, o)
+		}),
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.source, "policy", "", "policy source `directory` with policy.yaml, exemptions.yaml and custom rules")
@@ -93,9 +93,6 @@ func (o *policyOptions) engine(ctx context.Context) (*policy.Engine, error) {
 }
 
 func (c *cli) policyCheck(ctx context.Context, o policyOptions) error {
-	if err := c.only(); err != nil {
-		return err
-	}
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
 	o.prints = printedLines{c}
@@ -160,11 +157,8 @@ rationale and fix.
 Exit codes: 0 success, 2 error.`,
 		Example: `  gitopsctl policy rules -o wide`,
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only("wide", "name"); err != nil {
-				return err
-			}
-			engine, err := o.engine(cmd.Context())
+		RunE: c.running(func(ctx context.Context, _ []string) error {
+			engine, err := o.engine(ctx)
 			if err != nil {
 				return err
 			}
@@ -174,7 +168,7 @@ Exit codes: 0 success, 2 error.`,
 				t.add(r.ID, text(r.ID), text(r.Set), text(r.Title), text(r.WayOut))
 			}
 			return c.print(t, list(rules))
-		},
+		}, "wide", "name"),
 	}
 	cmd.Flags().StringVar(&o.source, "policy", "", "policy source `directory` with custom rules")
 	return cmd

@@ -32,14 +32,11 @@ With -o json, the output is a list of {"name", "file", "line", "outcome", "messa
 Exit codes: 0 all tests pass, 1 a test fails, 2 the policy has an error or no tests.`,
 		Example: "  gitopsctl policy test .",
 		Args:    cobra.ExactArgs(1),
-		RunE:    func(cmd *cobra.Command, args []string) error { return c.policyTest(cmd.Context(), args[0]) },
+		RunE:    c.running(func(ctx context.Context, args []string) error { return c.policyTest(ctx, args[0]) }),
 	}
 }
 
 func (c *cli) policyTest(ctx context.Context, dir string) error {
-	if err := c.only(); err != nil {
-		return err
-	}
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
 	engine, err := (&policyOptions{source: dir}).engine(ctx)

@@ -28,19 +28,14 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl recommend shop/web",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: c.complete(oneOf(serviceNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: c.reading(func(ctx context.Context, args []string) error {
 			stack, service, _ := strings.Cut(strings.Join(args, ""), "/")
-			return c.recommend(cmd.Context(), stack, service)
-		},
+			return c.recommend(ctx, stack, service)
+		}, "name"),
 	}
 }
 
 func (c *cli) recommend(ctx context.Context, stack, service string) error {
-	if err := c.only("name"); err != nil {
-		return err
-	}
-	ctx, cancel := c.limit(ctx, readLimit)
-	defer cancel()
 	all, err := c.daemon().Usage(ctx, stack)
 	if err != nil {
 		return err

@@ -30,17 +30,14 @@ An update that this registry has denied is retried once.
 Exit codes: 0 success, 2 error.`,
 		Example: "  printf %s \"$TOKEN\" | gitopsctl registry login registry.example.com --username robot",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			value, err := c.readSecret(cmd.Context(), "the password for "+args[0])
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			value, err := c.readSecret(ctx, "the password for "+args[0])
 			if err != nil {
 				return err
 			}
 			op.Secret = &api.SecretValue{Name: args[0], Value: bytes.TrimRight(value, "\r\n")}
-			return c.operate(cmd.Context(), op)
-		},
+			return c.operate(ctx, op)
+		}),
 	}
 	addScopeFlags(cmd, &op.Scope, "login")
 	cmd.Flags().StringVarP(&op.User, "username", "u", "", "user `name`; without it, the input is an identity token")
@@ -67,13 +64,10 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl registry logout registry.example.com",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.registryNames),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			op.Secret = &api.SecretValue{Name: args[0]}
-			return c.operate(cmd.Context(), op)
-		},
+			return c.operate(ctx, op)
+		}),
 	}
 	addScopeFlags(cmd, &op.Scope, "login")
 	return cmd

@@ -27,10 +27,10 @@ Exit codes: 0 no errors, 1 errors found, 2 the files could not be read.`,
 		Example: `  gitopsctl render .
   gitopsctl render . blog --var TAG=1.4 -o json`,
 		Args: cobra.RangeArgs(1, 2),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			o.path = args[0]
-			return c.render(cmd.Context(), o, strings.Join(args[1:], ""))
-		},
+			return c.render(ctx, o, strings.Join(args[1:], ""))
+		}),
 	}
 	o.flags(cmd.Flags())
 	o.ignoredEnvFlag(cmd.Flags())
@@ -38,9 +38,6 @@ Exit codes: 0 no errors, 1 errors found, 2 the files could not be read.`,
 }
 
 func (c *cli) render(ctx context.Context, o renderOptions, stack string) error {
-	if err := c.only(); err != nil {
-		return err
-	}
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
 	b, err := o.load(ctx)

@@ -31,13 +31,10 @@ in a stack that you rolled back, the stack follows Git again.
 			"  gitopsctl retry shop/web",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(serviceNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			op.Stack, op.Service, _ = strings.Cut(args[0], "/")
-			return c.deploy(cmd.Context(), op, wait)
-		},
+			return c.deploy(ctx, op, wait)
+		}),
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait for the outcome")
 	return withOlderPaths(&op, cmd)

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
@@ -31,19 +33,16 @@ old version then does not work, it says so, the restored data stays, and --wait 
 			"  gitopsctl rollback shop 2f6c1a9 --reason 'checkout is broken'",
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			op.Stack = args[0]
 			if len(args) > 1 {
 				op.Revision = args[1]
 			}
 			if withData {
-				return c.rollBackWithData(cmd.Context(), op, yes, partial, wait)
+				return c.rollBackWithData(ctx, op, yes, partial, wait)
 			}
-			return c.deploy(cmd.Context(), op, wait)
-		},
+			return c.deploy(ctx, op, wait)
+		}),
 	}
 	cmd.Flags().StringVar(&op.Reason, "reason", "", "record this `text` in the audit trail")
 	cmd.Flags().BoolVar(&op.Force, "force", false, "go ahead although the change would need approval as a commit")

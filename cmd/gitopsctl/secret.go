@@ -37,18 +37,15 @@ Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl secret set db_password < password.txt\n" +
 			"  gitopsctl secret set shop_api_key --source shop < key.txt",
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			value, err := c.readSecret(cmd.Context(), args[0])
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			value, err := c.readSecret(ctx, args[0])
 			if err != nil {
 				return err
 			}
 			c.warnAboutNewline(value)
 			op.Secret = &api.SecretValue{Name: args[0], Value: value}
-			return c.operate(cmd.Context(), op)
-		},
+			return c.operate(ctx, op)
+		}),
 	}
 	addScopeFlags(cmd, &op.Scope, "secret")
 	cmd.Flags().BoolVar(&op.Rescope, "rescope", false, "replace the scope that the secret has")
@@ -117,12 +114,9 @@ is set again.
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl secret rm db_password",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.Operation{Kind: api.OpSecretRemove, Secret: &api.SecretValue{Name: args[0]}})
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.operate(ctx, api.Operation{Kind: api.OpSecretRemove, Secret: &api.SecretValue{Name: args[0]}})
+		}),
 	}
 }
 
@@ -135,11 +129,8 @@ rolled back. The value is kept for as long as that deployment is in the stack's 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl secret revert db_password",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.Operation{Kind: api.OpSecretRevert, Secret: &api.SecretValue{Name: args[0]}})
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.operate(ctx, api.Operation{Kind: api.OpSecretRevert, Secret: &api.SecretValue{Name: args[0]}})
+		}),
 	}
 }

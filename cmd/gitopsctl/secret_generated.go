@@ -44,13 +44,10 @@ func (c *cli) generatedListCmd() *cobra.Command {
 func (c *cli) withGeneratedKeys(cmd *cobra.Command, run func(context.Context, api.GeneratedKeys) error) *cobra.Command {
 	var in api.GeneratedKeys
 	cmd.Flags().StringVar(&in.Source, "source", "", "`name` of the source, for a stack that is not deployed yet")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := c.only(); err != nil {
-			return err
-		}
+	cmd.RunE = c.running(func(ctx context.Context, args []string) error {
 		in.Stack, in.Secret, in.Keys = args[0], args[1], args[2:]
-		return run(cmd.Context(), in)
-	}
+		return run(ctx, in)
+	})
 	return cmd
 }
 

@@ -28,11 +28,8 @@ requires the admin role. With --source, do the same for the keys that only that 
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl sops recipient",
 		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			recipients, err := c.sopsRecipients(cmd.Context(), scope)
+		RunE: c.running(func(ctx context.Context, _ []string) error {
+			recipients, err := c.sopsRecipients(ctx, scope)
 			if err != nil {
 				return err
 			}
@@ -43,7 +40,7 @@ Exit codes: 0 success, 2 error.`,
 				fmt.Fprintln(c.out, cleanLine(recipient))
 			}
 			return nil
-		},
+		}),
 	}
 	cmd.Flags().StringVar(&scope.Source, "source", "", "the keys are only for this `source`")
 	return cmd
@@ -82,17 +79,14 @@ func (c *cli) sopsImportCmd() *cobra.Command {
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl sops import keys.txt",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			data, err := c.readValueFile(cmd.Context(), args[0])
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			data, err := c.readValueFile(ctx, args[0])
 			if err != nil {
 				return err
 			}
 			keys := api.SOPSKeys{Identities: string(data)}
-			return c.operate(cmd.Context(), api.ImportSOPSKeys.With(api.Operation{Scope: scope}, keys))
-		},
+			return c.operate(ctx, api.ImportSOPSKeys.With(api.Operation{Scope: scope}, keys))
+		}),
 	}
 	cmd.Flags().StringVar(&scope.Source, "source", "", "the keys are only for this `source`")
 	return cmd
@@ -109,19 +103,16 @@ can be recovered only from a cluster backup.
 Exit codes: 0 success, 2 error.`,
 		Example: `  gitopsctl sops rm "$OLD_RECIPIENT" --yes`,
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			if !yes {
 				const question = "Files that are encrypted only for this key become unreadable. Delete it?"
-				if err := c.ask(cmd.Context(), question, "--yes"); err != nil {
+				if err := c.ask(ctx, question, "--yes"); err != nil {
 					return err
 				}
 			}
 			key := api.SOPSRecipient{Recipient: args[0]}
-			return c.operate(cmd.Context(), api.RemoveSOPSKey.With(api.Operation{Scope: scope}, key))
-		},
+			return c.operate(ctx, api.RemoveSOPSKey.With(api.Operation{Scope: scope}, key))
+		}),
 	}
 	cmd.Flags().StringVar(&scope.Source, "source", "", "delete a key of this `source`")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")

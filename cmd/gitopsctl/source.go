@@ -171,11 +171,8 @@ Exit codes: 0 success, 1 a step failed, 2 error.`,
   gitopsctl source test https://git.example.com/acme/apps.git --token-file token`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(sourceNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			if err := o.fill(cmd.Context(), c.in); err != nil {
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			if err := o.fill(ctx, c.in); err != nil {
 				return err
 			}
 			if strings.ContainsAny(args[0], "/:") {
@@ -183,7 +180,7 @@ Exit codes: 0 success, 1 a step failed, 2 error.`,
 			} else {
 				o.spec.Name = args[0]
 			}
-			rep, err := c.testSource(cmd.Context(), o.spec)
+			rep, err := c.testSource(ctx, o.spec)
 			if err != nil {
 				return err
 			}
@@ -194,7 +191,7 @@ Exit codes: 0 success, 1 a step failed, 2 error.`,
 				return exit(exitDifferent)
 			}
 			return nil
-		},
+		}),
 	}
 	o.flags(cmd.Flags())
 	return cmd
@@ -230,17 +227,14 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl source rm apps",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(sourceNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			if !yes {
-				if err := c.askSourceRemove(cmd.Context(), args[0]); err != nil {
+				if err := c.askSourceRemove(ctx, args[0]); err != nil {
 					return err
 				}
 			}
-			return c.operate(cmd.Context(), api.Operation{Kind: api.OpSourceRemove, Source: args[0]})
-		},
+			return c.operate(ctx, api.Operation{Kind: api.OpSourceRemove, Source: args[0]})
+		}),
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 
 	"github.com/spf13/cobra"
@@ -28,11 +29,8 @@ Exit codes: 0 success, 2 error.`,
   gitopsctl source set apps --branch production --path prod`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(sourceNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			if err := o.fill(cmd.Context(), c.in); err != nil {
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			if err := o.fill(ctx, c.in); err != nil {
 				return err
 			}
 			if o.token != "" && o.spec.Token == "" {
@@ -44,8 +42,8 @@ Exit codes: 0 success, 2 error.`,
 					change.Settings = append(change.Settings, f.Name)
 				}
 			})
-			return c.operate(cmd.Context(), api.SetSource.With(api.Operation{Source: args[0]}, change))
-		},
+			return c.operate(ctx, api.SetSource.With(api.Operation{Source: args[0]}, change))
+		}),
 	}
 	cmd.Flags().AddFlagSet(settings)
 	return cmd

@@ -99,13 +99,10 @@ are then replaced. A path that has lost a key keeps its last values, unless --dr
 Exit codes: 0 success, 2 error, such as a path that could not be read.`,
 		Example: "  gitopsctl store refresh vault --rotate",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			request.Name = args[0]
-			return c.operate(cmd.Context(), api.StoreRefresh.With(api.Operation{}, request))
-		},
+			return c.operate(ctx, api.StoreRefresh.With(api.Operation{}, request))
+		}),
 	}
 	cmd.Flags().BoolVar(&request.Rotate, "rotate", false, "also replace all leased credentials")
 	cmd.Flags().StringArrayVar(&request.DropKeys, "drop-key", nil,
@@ -119,11 +116,8 @@ func (c *cli) storeRemoveCmd() *cobra.Command {
 		Long:    "Remove a store that no stack reads.\n\nExit codes: 0 success, 2 error.",
 		Example: "  gitopsctl store rm vault",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.StoreRemove.With(api.Operation{}, api.StoreRequest{Name: args[0]}))
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.operate(ctx, api.StoreRemove.With(api.Operation{}, api.StoreRequest{Name: args[0]}))
+		}),
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -42,10 +43,7 @@ func (c *cli) stackOperation(op *api.Operation, use, short, long, example string
 		Example:           example,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(names)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			op.Stack = strings.Join(args, "")
 			if services {
 				op.Stack, op.Service, _ = strings.Cut(op.Stack, "/")
@@ -53,7 +51,7 @@ func (c *cli) stackOperation(op *api.Operation, use, short, long, example string
 			if len(args) > 0 && op.Stack == "" { // an unset shell variable must not select all stacks
 				return api.Invalidf("%s needs a stack name, but the argument has none", op.Kind)
 			}
-			return c.operate(cmd.Context(), *op)
-		},
+			return c.operate(ctx, *op)
+		}),
 	}
 }

@@ -40,11 +40,8 @@ Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl token create --role worker --restricted --install\n" +
 			"  gitopsctl token create --role server --ttl 10m",
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			res, err := c.write(cmd.Context(), api.Operation{
+		RunE: c.running(func(ctx context.Context, _ []string) error {
+			res, err := c.write(ctx, api.Operation{
 				Kind: api.OpTokenCreate, Role: state.Role(role), TTL: manifest.Duration(ttl), Restricted: restricted,
 			})
 			if err != nil {
@@ -58,14 +55,14 @@ Exit codes: 0 success, 2 error.`,
 				verb = "install"
 			}
 			fmt.Fprintf(c.out, "gitopsd %s --join %s --token %s%s%s\n", verb, cleanLine(res.Address),
-				cleanLine(string(res.Secret)), overlayFlags(res.Overlay), c.clusterFlag(cmd.Context()))
+				cleanLine(string(res.Secret)), overlayFlags(res.Overlay), c.clusterFlag(ctx))
 			c.note("Run this as root on the new machine to join it as a %s. The token works once and expires at %s.",
 				role, c.now().Add(ttl).UTC().Format(time.RFC3339))
 			if state.Role(role) == state.RoleServer {
-				c.noteServers(cmd.Context())
+				c.noteServers(ctx)
 			}
 			return nil
-		},
+		}),
 	}
 	cmd.Flags().StringVar(&role, "role", string(state.RoleWorker), "`role` of the new node: server or worker")
 	cmd.Flags().BoolVar(&restricted, "restricted", false, "limit the worker to its own tasks and to reading status")
@@ -131,12 +128,9 @@ Exit codes: 0 success, 2 error.`,
 		Example:           "  gitopsctl token rm abcd2345",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.completeFirst(c.tokenIDs),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.Operation{Kind: api.OpTokenRemove, Token: args[0]})
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.operate(ctx, api.Operation{Kind: api.OpTokenRemove, Token: args[0]})
+		}),
 	}
 }
 
@@ -170,12 +164,9 @@ Exit codes: 0 success, 2 error.`,
 			"  gitopsctl rotate authority --now",
 		Args:      cobra.ExactArgs(1),
 		ValidArgs: whats,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.Operation{Kind: api.OpRotate, What: args[0], Force: now})
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.operate(ctx, api.Operation{Kind: api.OpRotate, What: args[0], Force: now})
+		}),
 	}
 	cmd.Flags().BoolVar(&now, "now", false, "stop trusting the old CA immediately")
 	return cmd

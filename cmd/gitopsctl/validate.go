@@ -25,10 +25,10 @@ Exit codes: 0 no errors, 1 errors found, 2 the files could not be read.`,
 		Example: `  gitopsctl validate .
   gitopsctl validate shop/compose.yaml --var TAG=1.4 --profile debug`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: c.running(func(ctx context.Context, args []string) error {
 			o.path = args[0]
-			return c.validate(cmd.Context(), o)
-		},
+			return c.validate(ctx, o)
+		}),
 	}
 	o.flags(cmd.Flags())
 	o.ignoredEnvFlag(cmd.Flags())
@@ -36,9 +36,6 @@ Exit codes: 0 no errors, 1 errors found, 2 the files could not be read.`,
 }
 
 func (c *cli) validate(ctx context.Context, o renderOptions) error {
-	if err := c.only(); err != nil {
-		return err
-	}
 	ctx, cancel := c.limit(ctx, 0)
 	defer cancel()
 	b, err := o.loadForEachCluster(ctx)

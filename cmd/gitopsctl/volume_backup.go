@@ -105,11 +105,8 @@ one that no longer exists.` + backupTargetHelp,
 		Example:           "  gitopsctl volume snapshots shop -o wide",
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.complete(oneOf(stackNames)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only("wide", "name"); err != nil {
-				return err
-			}
-			all, err := c.findSnapshots(cmd.Context(), args[0], repository)
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			all, err := c.findSnapshots(ctx, args[0], repository)
 			if err != nil {
 				return err
 			}
@@ -127,7 +124,7 @@ one that no longer exists.` + backupTargetHelp,
 				c.note("some snapshots are of another cluster, such as %s; -o wide shows which", cleanLine(all[i].Cluster))
 			}
 			return c.print(&t, list(all))
-		},
+		}, "wide", "name"),
 	}
 	cmd.Flags().StringVar(&repository, "repository", "", "read the repository of this `name`; TARGET is then a stack")
 	return cmd

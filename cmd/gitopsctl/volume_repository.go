@@ -163,12 +163,9 @@ func (c *cli) repositoryRemoveCmd() *cobra.Command {
 Exit codes: 0 success, 2 error.`,
 		Example: "  gitopsctl volume repository rm nas",
 		Args:    cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := c.only(); err != nil {
-				return err
-			}
-			return c.operate(cmd.Context(), api.RemoveRepository.With(op, api.RepositoryName{Name: args[0]}))
-		},
+		RunE: c.running(func(ctx context.Context, args []string) error {
+			return c.operate(ctx, api.RemoveRepository.With(op, api.RepositoryName{Name: args[0]}))
+		}),
 	}
 	cmd.Flags().BoolVar(&op.Force, "force", false, "remove it even if a stack uses it")
 	return cmd
