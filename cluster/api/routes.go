@@ -55,7 +55,7 @@ func (s *Server) table() []route {
 			s.metrics.ServeHTTP(w, r)
 			return nil
 		}},
-		{"POST /v1/operations", RoleOperator, stackScope, post(s, maxBody, s.operate)}, // see also operations
+		{"POST /v1/operations", RoleOperator, stackScope, post(s, maxBody, s.operate)}, // see also Action
 		{"POST /v1/plan", RoleViewer, stackScope, post(s, maxBundle, s.planBundle)},
 		{"POST /v1/plan/revision", RoleViewer, stackScope, post(s, maxBody, s.planRevision)},
 		{"POST /v1/sources/test", RoleAdmin, clusterScope, post(s, maxBody, s.testSource)},
