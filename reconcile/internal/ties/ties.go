@@ -65,15 +65,17 @@ func (c *Checker) Check(s *state.Stack, isLettingGo bool) Verdict {
 		return Verdict{MayRelease: true, MayEnd: true}
 	}
 	var v Verdict
-	others := s.Ties.Follows
-	if !isLettingGo && !s.Ties.IsReleased {
-		others = c.partnersOf(s)
+	others := c.partnersOf(s)
+	self := ""
+	if isLettingGo {
+		others = s.Ties.Follows
+		self = s.Name // a stack that waits for this one must not lead back to those that it no longer awaits
 	}
 	for _, name := range others {
 		c.add(&v, s, name)
 	}
 	if v.Culprit == "" && v.Pending == "" {
-		v.Pending = c.findWorse(others, ready, "")
+		v.Pending = c.findWorse(others, ready, self)
 	}
 	v.MayRelease = v.Culprit == "" && v.Pending == ""
 	v.MayEnd = v.MayRelease
@@ -130,8 +132,8 @@ func (c *Checker) followsUnavailable(s *state.Stack) bool {
 
 // partnersOf returns the stacks that can hold one.
 func (c *Checker) partnersOf(s *state.Stack) []string {
-	if s.Ties == nil {
-		return nil
+	if s.Ties == nil || s.Ties.IsReleased {
+		return lookup.Ties(s).Follows
 	}
 	awaited := slices.DeleteFunc(slices.Clone(s.Ties.Awaits), func(name string) bool { return c.isOff(s, name) })
 	return append(awaited, s.Ties.Follows...)
