@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -24,41 +25,36 @@ func RunJobs[T any](ctx context.Context, s State, records state.Records[T], due 
 	}
 	var group sync.WaitGroup
 	defer group.Wait()
-	jobs, ended := map[string]running{}, make(chan string)
-	for seen := uint64(0); ; {
-		v := s.View()
-		if records.Changed(v, seen) {
-			for _, j := range jobs {
-				if !j.IsCurrent(v) {
-					j.stop()
-				}
-			}
-			for id, j := range due(v) {
-				if _, isRunning := jobs[id]; isRunning {
-					continue
-				}
-				jobCtx, stop := context.WithCancel(ctx)
-				jobs[id] = running{j, stop}
-				group.Go(func() {
-					defer stop()
-					j.Run(jobCtx)
-					select {
-					case ended <- id:
-					case <-ctx.Done():
-					}
-				})
-			}
-		}
-		seen = v.Index
-		select {
-		case <-ctx.Done():
+	jobs := map[string]running{}
+	var seen uint64
+	work := periodic.OnChange(string(records)+"-jobs", s)
+	work.Calls = make(periodic.Calls)
+	work.Do(ctx, func(v *state.View) {
+		isChanged := records.Changed(v, seen)
+		if seen = v.Index; !isChanged {
 			return
-		case <-s.Changed(v.Index):
-		case id := <-ended:
-			delete(jobs, id)
-			seen = 0
 		}
-	}
+		for _, j := range jobs {
+			if !j.IsCurrent(v) {
+				j.stop()
+			}
+		}
+		for id, j := range due(v) {
+			if _, isRunning := jobs[id]; isRunning {
+				continue
+			}
+			jobCtx, stop := context.WithCancel(ctx)
+			jobs[id] = running{j, stop}
+			group.Go(func() {
+				defer stop()
+				j.Run(jobCtx)
+				work.Calls.Post(ctx, func() {
+					delete(jobs, id)
+					seen = 0
+				})
+			})
+		}
+	})
 }
 
 // Until waits for a condition, and reports whether it came true before ctx ended.

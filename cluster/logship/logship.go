@@ -19,6 +19,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -49,35 +50,33 @@ func New(host feature.Host) feature.Feature {
 
 func (s *shipper) run(ctx context.Context, _ control.State) error {
 	s.resume(ctx)
-	status := time.After(statusInterval) // nil while there is nothing to report
-	for seen := uint64(0); ; {
-		view := s.View()
-		tasks, complete := view.Since(seen, "tasks")
+	var seen uint64
+	status := time.Now().Add(statusInterval) // zero while there is nothing to report
+	err := periodic.OnChange("log-shipping", s).Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
+		if !status.IsZero() && !time.Now().Before(status) {
+			s.forgetFinished()
+			status = time.Time{}
+			if !s.reportFailures(ctx) {
+				status = time.Now().Add(statusInterval)
+			}
+		}
+		tasks, complete := v.Since(seen, "tasks")
 		if seen == 0 || !complete {
-			tasks = control.Keys(view.Tasks)
+			tasks = control.Keys(v.Tasks)
 		}
 		for _, id := range tasks {
-			s.followTask(ctx, view, id)
+			s.followTask(ctx, v, id)
 		}
-		seen = view.Index
-		if status == nil && len(s.streams) > 0 {
-			status = time.After(statusInterval)
+		seen = v.Index
+		if status.IsZero() && len(s.streams) > 0 {
+			status = time.Now().Add(statusInterval)
 		}
-		select {
-		case <-ctx.Done():
-			for st := range maps.Values(s.streams) {
-				<-st.done
-			}
-			return nil
-		case <-s.Changed(seen):
-		case <-status:
-			s.forgetFinished()
-			status = nil
-			if !s.reportFailures(ctx) {
-				status = time.After(statusInterval)
-			}
-		}
+		return periodic.Left(time.Now(), status), nil
+	})
+	for _, st := range s.streams {
+		<-st.done
 	}
+	return err
 }
 
 // resume starts the streams of the previous run, including those whose task is gone.

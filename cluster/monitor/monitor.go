@@ -9,6 +9,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -40,30 +41,22 @@ func New(host feature.Host, listener string) feature.Feature {
 // announceListener returns once the node's record matches its flags.
 func (m *monitor) announceListener(ctx context.Context, _ control.State) error {
 	records := listenerRecords.OnNode(m.ID)
-	for {
-		view := m.View()
-		stored, _ := records.Get(view, listenerName)
-		if stored.Value == m.listener {
-			return nil
-		}
-		changed, retry := m.Changed(view.Index), (<-chan time.Time)(nil)
-		if view.Format >= state.RecordsFormat && view.Nodes.Ref(m.ID) != nil {
-			change := records.Put(listenerName, stored.Version, m.listener)
-			if m.listener == "" {
-				change = records.Delete(listenerName, stored.Version)
-			}
-			_, err := m.Propose(ctx, state.Command{Actor: "node/" + m.ID, Items: []state.Item{{change}}})
-			if err == nil {
-				return nil
-			}
-			m.Logger.Debug("failed to announce the metrics listener; retrying", "err", err)
-			changed, retry = nil, time.After(announceRetry)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-retry:
-		}
+	var stored state.Entry[string]
+	canFinish := func(v *state.View) bool {
+		stored, _ = records.Get(v, listenerName)
+		return stored.Value == m.listener || v.Format >= state.RecordsFormat && v.Nodes.Has(m.ID)
 	}
+	for ctx.Err() == nil && control.Until(ctx, m, canFinish) && stored.Value != m.listener {
+		change := records.Put(listenerName, stored.Version, m.listener)
+		if m.listener == "" {
+			change = records.Delete(listenerName, stored.Version)
+		}
+		_, err := m.Propose(ctx, state.Command{Actor: "node/" + m.ID, Items: []state.Item{{change}}})
+		if err == nil {
+			break
+		}
+		m.Logger.Debug("failed to announce the metrics listener; retrying", "err", err)
+		ctxtime.Sleep(ctx, announceRetry)
+	}
+	return nil
 }

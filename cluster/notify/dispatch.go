@@ -70,7 +70,7 @@ func (d *dispatcher) run(ctx context.Context) error {
 			return err
 		}
 		if len(names) == 0 {
-			d.awaitDestination(ctx, v)
+			control.Until(ctx, d, func(v *state.View) bool { return len(destinationNames(v)) > 0 })
 			continue
 		}
 		wait := idleInterval
@@ -82,16 +82,6 @@ func (d *dispatcher) run(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func (d *dispatcher) awaitDestination(ctx context.Context, v *state.View) {
-	for ; len(destinationNames(v)) == 0; v = d.View() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-d.Changed(v.Index):
-		}
-	}
 }
 
 // awaitWork records finished deliveries until the next pass is due.

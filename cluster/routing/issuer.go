@@ -15,6 +15,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/certs"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -145,6 +146,7 @@ type issuer struct {
 	index    routes.Index
 	ordering map[string]bool // by host
 	finished chan orderResult
+	wake     periodic.Signal // set after each send on finished
 	orders   sync.WaitGroup
 }
 
@@ -159,30 +161,20 @@ func (r *router) runIssuer(ctx context.Context, leader control.Leader) error {
 	defer is.orders.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var wake <-chan time.Time
-	for seen := uint64(0); ; {
-		view := leader.View()
-		if control.TablesChanged(view, seen, "services", "stacks", "secrets", "records", "nodes") {
-			sleep, err := is.reconcile(ctx, view)
-			if err != nil {
-				return err
-			}
-			wake = time.After(sleep)
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-leader.Changed(view.Index):
-			seen = view.Index
-		case <-wake:
-			seen = 0
-		case result := <-is.finished:
+	is.wake = periodic.NewSignal()
+	work := periodic.OnChange("certificates", leader, "services", "stacks", "secrets", "records", "nodes")
+	work.Event = is.wake.Event
+	return work.Run(ctx, func(ctx context.Context, _ *state.View) (time.Duration, error) {
+		for len(is.finished) > 0 {
+			result := <-is.finished
 			delete(is.ordering, result.request.host)
 			if err := is.store(ctx, result); err != nil {
-				return err
+				return 0, err
 			}
 		}
-	}
+		sleep, err := is.reconcile(ctx, leader.View())
+		return max(sleep, periodic.AtOnce), err
+	})
 }
 
 // reconcile starts what is due, and returns the time until the next renewal or retry.

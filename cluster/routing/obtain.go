@@ -114,6 +114,7 @@ func (is *issuer) startOrder(ctx context.Context, req *request, challenges []str
 	is.orders.Go(func() {
 		bundle, err := order.Obtain(ctx)
 		is.finished <- orderResult{req, bundle, err}
+		is.wake.Set()
 	})
 	return nil
 }

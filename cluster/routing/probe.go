@@ -69,35 +69,32 @@ func dialPort(ctx context.Context, addr netip.AddrPort) error {
 
 func (r *router) runProbes(ctx context.Context, _ control.State) error {
 	p := prober{router: r, dial: dialPort, listeners: r.Worker.Listeners}
-	var wake <-chan time.Time
 	var ports *[]taskPort
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case ports = <-r.localPorts:
+	work := periodic.Work{Name: "route-probes", Event: r.portsOffered.Event}
+	return work.Run(ctx, func(ctx context.Context, _ *state.View) (interval time.Duration, _ error) {
+		offered := r.offered.Load()
+		if offered == nil {
+			return 0, nil
+		}
+		if offered != ports {
+			ports = offered
 			p.follow(*ports)
-		case <-wake:
 		}
 		isStored := p.report(ctx, p.probe(ctx))
 		if isStored {
 			r.probed.Store(ports)
 		}
-		wake = nil
 		if !isStored || len(p.ports) > 0 {
-			wake = time.After(periodic.Until(checkInterval))
+			interval = checkInterval
 		}
-	}
+		return interval, nil
+	})
 }
 
-// offerPorts replaces the ports that the prober has not received yet. Only the node's loop calls it.
+// offerPorts replaces the ports that the prober follows.
 func (r *router) offerPorts(ports []taskPort) {
-	select {
-	case <-r.localPorts:
-	default:
-	}
 	r.offered.Store(&ports)
-	r.localPorts <- &ports
+	r.portsOffered.Set()
 }
 
 // follow sets the ports to probe. Those that remain keep their state.

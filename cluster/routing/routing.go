@@ -13,6 +13,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -54,11 +55,11 @@ type router struct {
 	defaultDirectory string
 	frontend         Frontend // nil without a web UI
 
-	applied    atomic.Uint64 // Raft index of the proxy's table
-	isUsed     atomic.Bool
-	isHealthy  atomic.Bool
-	localPorts chan *[]taskPort // from the node's loop to the prober
-	// offered is the newest list sent on localPorts, and probed the newest whose faults are stored.
+	applied      atomic.Uint64 // Raft index of the proxy's table
+	isUsed       atomic.Bool
+	isHealthy    atomic.Bool
+	portsOffered periodic.Signal // wakes the prober
+	// offered is the newest list for the prober, and probed the newest whose faults are stored.
 	offered, probed atomic.Pointer[[]taskPort]
 
 	mu      sync.Mutex
@@ -73,7 +74,7 @@ func New(host feature.Host, proxy Proxy, defaultDirectory string) feature.Featur
 // NewWithUI is like [New], and also serves the web UI while the settings name a host for it.
 func NewWithUI(host feature.Host, proxy Proxy, defaultDirectory string, ui Frontend) feature.Feature {
 	r := &router{Host: host, proxy: proxy, defaultDirectory: defaultDirectory, windows: map[windowKey]nodeSamples{}}
-	r.localPorts, r.frontend = make(chan *[]taskPort, 1), ui
+	r.portsOffered, r.frontend = periodic.NewSignal(), ui
 	host.Meter.UseTraffic(r.evaluate)
 	host.Meter.UseTrafficSamples(r.sample)
 	return feature.Feature{

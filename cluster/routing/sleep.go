@@ -40,40 +40,25 @@ func sleepers(v *state.View, index *routes.Index) []string {
 	return slices.DeleteFunc(index.Services(v), func(key string) bool { return sleepPolicy(v, key) == nil })
 }
 
-// awaitChange blocks until one of the tables has changed since a view, or until due fires. It returns false if ctx ends.
-func awaitChange(ctx context.Context, s control.State, since *state.View, due <-chan time.Time, tables ...string) bool {
-	for v := since; v.Index == since.Index || !control.TablesChanged(v, since.Index, tables...); v = s.View() {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-due:
-			return true
-		case <-s.Changed(v.Index):
-		}
-	}
-	return ctx.Err() == nil
-}
-
 func (r *router) runWakeRequests(ctx context.Context, _ control.State) error {
 	proxy, ok := r.proxy.(waitingProxy)
+	if !ok {
+		return nil
+	}
 	var index routes.Index
-	for ok && ctx.Err() == nil {
-		v := r.View()
+	work := periodic.OnChange("wake-requests", r, "services", "nodes")
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (interval time.Duration, err error) {
 		var awaited []string
-		var err error
-		isUsed := len(sleepers(v, &index)) > 0
-		if isUsed {
-			awaited, err = proxy.Awaited(ctx)
+		if len(sleepers(v, &index)) > 0 {
+			awaited, err = proxy.Awaited(ctx) // it blocks
+			interval = periodic.AtOnce
 		}
 		if err = errors.Join(err, r.requestWake(ctx, awaited)); err != nil {
 			r.Logger.Debug("failed to pass on the requests for sleeping services", "err", err)
-			awaitChange(ctx, r.State, r.View(), time.After(checkInterval/4), "services")
-		} else if !isUsed {
-			awaitChange(ctx, r.State, v, nil, "services", "nodes")
+			interval = checkInterval / 4
 		}
-	}
-	<-ctx.Done()
-	return nil
+		return interval, nil
+	})
 }
 
 // requestWake stores which of the awaited services are asleep.
@@ -121,20 +106,18 @@ func propose(ctx context.Context, leader control.Leader, plan func(*state.View) 
 
 func (r *router) runWaker(ctx context.Context, leader control.Leader) error {
 	var index routes.Index
-	for {
-		v := leader.View()
+	work := periodic.OnChange("wake-ups", leader, "services", "records")
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
 		for _, key := range index.Services(v) {
 			if svc := &v.Services.Ref(key).Value; svc.Asleep == "" || (svc.IsAsleep() && !isAwaited(v, key)) {
 				continue
 			}
 			if err := propose(ctx, leader, func(v *state.View) reconcile.Plan { return reconcile.Wake(v, key) }); err != nil {
-				return err
+				return 0, err
 			}
 		}
-		if !awaitChange(ctx, leader, v, nil, "services", "records") {
-			return nil
-		}
-	}
+		return 0, nil
+	})
 }
 
 // sleeper puts idle services to sleep during one term.

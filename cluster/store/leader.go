@@ -12,6 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // leadership is this server's leadership for one term.
@@ -78,25 +80,21 @@ func (s *Store) timeFile() string { return filepath.Join(s.opts.Dir, "time") }
 // of the idle time exists. The file holds nanoseconds since 1970 in 8 bytes that are overwritten in place, so a crash
 // leaves the old value or the new one. If the write fails, log time resumes from an earlier point.
 func (s *Store) runSaveTimeLoop(ctx context.Context) {
-	tick := time.NewTicker(saveTimeInterval)
-	defer tick.Stop()
 	var saved time.Time
-	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
-		}
+	save := func(*state.View) {
 		stamp := s.View().At // read before the idle time, which an entry between the two reads resets
 		if stamp.IsZero() {
-			continue
+			return
 		}
 		now := stamp.Add(s.fsm.idleClock.length())
 		if isDue := now.Sub(saved) >= min(saved.Sub(stamp), maxSaveTimeInterval); !isDue && ctx.Err() == nil {
-			continue
+			return
 		}
 		saved = now
 		_ = overwrite(s.timeFile(), binary.BigEndian.AppendUint64(nil, uint64(now.UnixNano())))
 	}
+	periodic.Work{Name: "log-time", Interval: saveTimeInterval, Delay: saveTimeInterval}.Do(ctx, save)
+	save(nil)
 }
 
 // savedTime returns the log time that runSaveTimeLoop saved last, or zero if the file is missing or invalid.

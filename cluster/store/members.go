@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
 // Server is a member of the Raft configuration.
@@ -345,8 +347,9 @@ func (s *Store) isVoter(id raft.ServerID) bool {
 // runTimeoutLoop lengthens the heartbeat and election timeouts while this server is a nonvoter, because nonvoters
 // receive fewer heartbeats. See pacedTransport.
 func (s *Store) runTimeoutLoop(ctx context.Context, r *raft.Raft) {
-	for {
-		changed := s.fsm.changed(s.View().Index) // also closed by a configuration entry
+	// The channel is also closed by a configuration entry, which does not change the view.
+	changed := func() <-chan struct{} { return s.fsm.changed(s.View().Index) }
+	periodic.Work{Name: "raft-timeouts", Event: changed}.Do(ctx, func(*state.View) {
 		timeouts := r.ReloadableConfig()
 		want := timeouts
 		want.HeartbeatTimeout, want.ElectionTimeout = s.conf.HeartbeatTimeout, s.conf.ElectionTimeout
@@ -362,12 +365,7 @@ func (s *Store) runTimeoutLoop(ctx context.Context, r *raft.Raft) {
 				s.opts.Logger.Error("failed to change the Raft heartbeat timeout", "error", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		}
-	}
+	})
 }
 
 // AppendEntriesPipeline implements raft.Transport.

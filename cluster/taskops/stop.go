@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -144,13 +145,8 @@ func endLocalStops(v *state.View, stack, service string) (changes []state.Change
 
 // runHoldCleanup deletes the hold of a stack when the stack is removed.
 func runHoldCleanup(ctx context.Context, leader control.Leader) error {
-	for index := leader.View().Index; ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-leader.Changed(index):
-		}
-		v := leader.View()
+	index := leader.View().Index
+	return periodic.Follow(ctx, leader, func(v *state.View, _ uint64) error {
 		changed, _ := v.Since(index, "stacks")
 		var items []state.Item
 		for _, stack := range changed {
@@ -163,9 +159,7 @@ func runHoldCleanup(ctx context.Context, leader control.Leader) error {
 				}
 			}
 		}
-		if err := control.ProposeAll(ctx, leader, "leader", items); err != nil {
-			return err
-		}
 		index = v.Index
-	}
+		return control.ProposeAll(ctx, leader, "leader", items)
+	})
 }

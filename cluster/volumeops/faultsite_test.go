@@ -283,9 +283,7 @@ func (s *testSite) advance(elapsed time.Duration) {
 	now := s.Now().Log.Add(elapsed)
 	s.now.Store(&reconcile.Now{Log: now, Wall: now})
 	s.apply(reconcile.Decide(s.View(), s.Now()).Items...)
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	if _, err := s.agents["n1"].step(s.Context(), s, []string{"shop"}, timer); err != nil {
+	if _, err := s.agents["n1"].step(s.Context(), s, []string{"shop"}); err != nil {
 		s.Errorf("the leader has failed: %v", err)
 	}
 	for _, e := range s.View().Tasks.All() {

@@ -19,6 +19,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/data/restic"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -143,41 +144,38 @@ func (w *watcher) observe(v *state.View) bool {
 
 func (s *service) runLeader(ctx context.Context, l control.Leader) error {
 	var w watcher
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-	for due := false; ; {
-		if v := l.View(); (w.observe(v) || due) && (len(w.stacks) > 0 || v.Records.Len() > 0) {
-			var err error
-			if due, err = s.step(ctx, l, state.Keys(w.stacks), timer); err != nil {
-				return err
-			}
+	var next nextStep
+	work := periodic.OnChange("data-operations", l)
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (_ time.Duration, err error) {
+		if !next.wake.IsZero() && !l.Now().Log.Before(next.wake) {
+			next = nextStep{isDue: true}
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-l.Changed(w.seen):
-		case <-timer.C:
-			due = true
+		if (w.observe(v) || next.isDue) && (len(w.stacks) > 0 || v.Records.Len() > 0) {
+			next, err = s.step(ctx, l, state.Keys(w.stacks))
 		}
-	}
+		return periodic.Left(l.Now().Log, next.wake), err
+	})
 }
 
-// step proposes the next changes, sets the timer, and reports whether there were any.
-func (s *service) step(ctx context.Context, l control.Leader, stacks []string, timer *time.Timer) (bool, error) {
-	var changed bool
+// nextStep says when the leader steps again, apart from the changes that the watcher observes.
+type nextStep struct {
+	isDue bool      // with the next entry of the log
+	wake  time.Time // log time; zero = never
+}
+
+// step proposes the next changes.
+func (s *service) step(ctx context.Context, l control.Leader, stacks []string) (nextStep, error) {
+	var next nextStep
 	err := l.Do(ctx, func() error {
 		v, now := l.View(), l.Now()
 		items, wake := workflow.Step(v, now, s.ID, stacks)
-		if timer.Stop(); !wake.IsZero() {
-			timer.Reset(wake.Sub(now.Log))
-		}
-		changed = len(items) > 0
+		next = nextStep{isDue: len(items) > 0, wake: wake}
 		return l.ProposePlan(ctx, &reconcile.Plan{Items: items}, v)
 	})
 	if err != nil {
-		return false, err
+		return nextStep{}, err
 	}
-	return changed, s.rollBackStacks(ctx, l)
+	return next, s.rollBackStacks(ctx, l)
 }
 
 // rollBackStacks pins stacks whose data has been swapped. The holds were checked before the stop, so it forces the

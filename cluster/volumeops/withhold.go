@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -20,22 +21,20 @@ const (
 
 // runWithholding follows the admission of watched tasks. Their first rules are in place before they start.
 func (k *keeper) runWithholding(ctx context.Context, _ control.State) error {
-	for ctx.Err() == nil {
-		v, changedLocally := k.Worker.OwnView(k.View())
-		var renewal <-chan time.Time
+	work := periodic.OnChange("withholding", k)
+	work.Event = func() <-chan struct{} {
+		_, changedLocally := k.Worker.OwnView(k.View())
+		return changedLocally
+	}
+	return work.Run(ctx, func(_ context.Context, v *state.View) (renewal time.Duration, _ error) {
+		v, _ = k.Worker.OwnView(v)
 		for _, w := range k.watches.Range {
 			if k.withhold(v, w.(*watch)) {
-				renewal = time.After(withholdRenewal)
+				renewal = withholdRenewal
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-k.Changed(v.Index):
-		case <-changedLocally:
-		case <-renewal:
-		}
-	}
-	return nil
+		return renewal, nil
+	})
 }
 
 // withhold updates the rules of a task, and reports whether it has any. Once an outsider has reached it, they serve no purpose.

@@ -240,27 +240,6 @@ func (s *service) setSettings(ctx context.Context, r feature.Request, u api.Addr
 	return r.Commit(ctx, "the address settings are updated", settingsRecord.Put(singleton, old.Version, next))
 }
 
-// watch calls step after each change of the state, and after the delay that step returns unless that is zero.
-func watch(ctx context.Context, s control.State, step func(*state.View) (time.Duration, error)) error {
-	for ctx.Err() == nil {
-		v := s.View()
-		delay, err := step(v)
-		if err != nil {
-			return err
-		}
-		var due <-chan time.Time
-		if delay > 0 {
-			due = time.After(delay)
-		}
-		select {
-		case <-ctx.Done():
-		case <-s.Changed(v.Index):
-		case <-due:
-		}
-	}
-	return nil
-}
-
 func commit(ctx context.Context, s control.State, changes ...state.Change) error {
 	_, err := s.Propose(ctx, state.Command{Actor: "address", Items: []state.Item{changes}})
 	return err

@@ -10,6 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -89,7 +90,8 @@ func (s *service) amendNode(v *state.View, c *feature.NodeChange) error {
 
 // runDepartures is the controller that begins delayed drains and enforces deadlines.
 func (s *service) runDepartures(ctx context.Context, leader control.Leader) error {
-	return watch(ctx, leader, func(v *state.View) (delay time.Duration, _ error) {
+	work := periodic.OnChange("departures", leader)
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (delay time.Duration, _ error) {
 		for id := range departures.All(v) {
 			delay = tick
 			err := leader.Do(ctx, func() error {

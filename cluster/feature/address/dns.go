@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/certs"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/routing"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
@@ -138,7 +139,8 @@ func (s *service) runDNS(ctx context.Context, leader control.Leader) error {
 	var done []byte
 	var due time.Time
 	var seen uint64
-	return watch(ctx, leader, func(v *state.View) (time.Duration, error) {
+	work := periodic.OnChange("address-records", leader)
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
 		settings := settingsOf(v).Value
 		if len(settings.DNSZones) == 0 {
 			done = nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -23,7 +24,8 @@ func (s *service) runHealth(ctx context.Context, _ control.State) error {
 	var listenErr error
 	stop := func() {}
 	defer func() { stop() }()
-	return watch(ctx, s.State, func(v *state.View) (time.Duration, error) {
+	work := periodic.OnChange("address-health", s.State)
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
 		if wanted := settingsOf(v).Value.HealthPort; wanted != port || listenErr != nil {
 			stop()
 			port = wanted

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -151,7 +152,8 @@ func (l lease) advance(nodes map[string]candidate, now time.Time, index uint64) 
 
 // runLeases is the controller that assigns the addresses.
 func (s *service) runLeases(ctx context.Context, leader control.Leader) error {
-	return watch(ctx, leader, func(v *state.View) (delay time.Duration, _ error) {
+	work := periodic.OnChange("address-leases", leader)
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (delay time.Duration, _ error) {
 		now := leader.Now()
 		for addr, e := range leases.All(v) {
 			next := e.Value.advance(candidatesOf(v, addr), now.Log, v.Index)

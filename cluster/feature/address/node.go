@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/network/floating"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -84,7 +85,8 @@ func (s *service) runNode(ctx context.Context, _ control.State) error {
 	defer n.extendForRestart()
 	var seen uint64
 	var steppedAt time.Time
-	return watch(ctx, s.State, func(v *state.View) (time.Duration, error) {
+	work := periodic.OnChange("addresses", s.State)
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
 		if leases.Changed(v, seen) || len(n.slots) > 0 && time.Since(steppedAt) >= tick {
 			steppedAt = time.Now()
 			n.step(ctx)

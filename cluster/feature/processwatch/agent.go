@@ -73,10 +73,10 @@ func (a *agent) run(ctx context.Context) error {
 			ctxtime.Sleep(ctx, storeInterval)
 			continue
 		}
-		select {
-		case <-ctx.Done():
-		case <-a.Changed(a.index):
-		}
+		control.Until(ctx, a, func(*state.View) bool {
+			a.readRules()
+			return len(a.rules) > 0 || len(a.changes()) > 0
+		})
 	}
 	return nil
 }

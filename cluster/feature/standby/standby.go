@@ -16,6 +16,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/feature/standby/plan"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/cluster/volumeops"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -59,11 +60,9 @@ func New(host feature.Host, dataRoot string) feature.Feature {
 }
 
 func runLeader(ctx context.Context, l control.Leader) error {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	stacks, isActive := map[string]bool{}, false
-	for seen := uint64(0); ; {
-		v := l.View()
+	var seen uint64
+	return periodic.OnChange("standbys", l).Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
 		changed, complete := v.Since(seen, "stacks")
 		if !complete || seen == 0 {
 			changed, stacks = control.Keys(v.Stacks), map[string]bool{}
@@ -73,22 +72,18 @@ func runLeader(ctx context.Context, l control.Leader) error {
 				stacks[stack] = true
 			}
 		}
-		isActive = isActive || len(stacks) > 0 || hasStandbys(v)
 		seen = v.Index
-		if isActive {
-			if err := step(ctx, l, seen, stacks, timer); err != nil {
-				return err
-			}
-			isActive = hasStandbys(v) // one more step collects the last reports
-			ctxtime.Sleep(ctx, stepSpacing)
+		if !isActive && len(stacks) == 0 && !hasStandbys(v) {
+			return 0, nil
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-l.Changed(seen):
-		case <-timer.C:
+		var wake time.Time
+		if err := step(ctx, l, seen, stacks, &wake); err != nil {
+			return 0, err
 		}
-	}
+		isActive = hasStandbys(v) // one more step collects the last reports
+		ctxtime.Sleep(ctx, stepSpacing)
+		return periodic.Left(l.Now().Log, wake), nil
+	})
 }
 
 func hasStandbys(v *state.View) bool {
@@ -98,8 +93,8 @@ func hasStandbys(v *state.View) bool {
 	return false
 }
 
-// step proposes the next changes and sets the timer. stacks are those with a policy at the log index seen.
-func step(ctx context.Context, l control.Leader, seen uint64, stacks map[string]bool, timer *time.Timer) error {
+// step proposes the next changes and sets the log time of the next step. stacks have a policy at the index seen.
+func step(ctx context.Context, l control.Leader, seen uint64, stacks map[string]bool, next *time.Time) error {
 	names := state.Keys(stacks)
 	return l.Do(ctx, func() error {
 		v, now := l.View(), l.Now()
@@ -109,9 +104,7 @@ func step(ctx context.Context, l control.Leader, seen uint64, stacks map[string]
 		}
 		all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(names, later))))
 		items, wake := plan.Step(v, now, slices.DeleteFunc(all, func(name string) bool { return !plan.HasPolicy(v, name) }))
-		if timer.Stop(); !wake.IsZero() {
-			timer.Reset(wake.Sub(now.Log))
-		}
+		*next = wake
 		return l.ProposePlan(ctx, &reconcile.Plan{Items: items}, v)
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -60,44 +61,28 @@ type jobLookup struct {
 // RunJobImageChecks is the controller that keeps the warnings current. It has a timer only while an image is in doubt.
 func (rv *Reviewer) RunJobImageChecks(ctx context.Context, leader control.Leader) error {
 	lookups := map[jobImage]jobLookup{}
-	for ctx.Err() == nil {
-		v := rv.View()
-		if v.Format >= jobImagesFormat && rv.cfg.Images != nil {
-			images := unpulledJobImages(v)
-			lookups = rv.lookUpJobImages(ctx, images, lookups)
-			err := control.ProposeAll(ctx, leader, "leader", jobImageChanges(v, images, lookups))
-			if err != nil && !errors.Is(err, control.ErrConflict) {
-				return err
+	var last *state.View
+	work := periodic.OnChange("job-images", rv)
+	work.WakesOn = func(v *state.View, seen uint64) bool {
+		return control.TablesChanged(v, seen, "services", "secrets") || v.Format != last.Format
+	}
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
+		if last = v; v.Format < jobImagesFormat || rv.cfg.Images == nil {
+			return 0, nil
+		}
+		images := unpulledJobImages(v)
+		lookups = rv.lookUpJobImages(ctx, images, lookups)
+		err := control.ProposeAll(ctx, leader, "leader", jobImageChanges(v, images, lookups))
+		if err != nil && !errors.Is(err, control.ErrConflict) {
+			return 0, err
+		}
+		for _, l := range lookups {
+			if l.warning != nil {
+				return lateImageInterval, nil
 			}
 		}
-		rv.awaitJobChange(ctx, v, lookups)
-	}
-	return nil
-}
-
-// awaitJobChange returns when services or logins have changed since a view, or a lookup may be due.
-func (rv *Reviewer) awaitJobChange(ctx context.Context, v *state.View, lookups map[jobImage]jobLookup) {
-	var due <-chan time.Time
-	for _, l := range lookups {
-		if l.warning != nil {
-			due = time.After(lateImageInterval)
-			break
-		}
-	}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-due:
-			return
-		case <-rv.Changed(v.Index):
-		}
-		next := rv.View()
-		if control.TablesChanged(next, v.Index, "services", "secrets") || next.Format != v.Format {
-			return
-		}
-		v = next
-	}
+		return 0, nil
+	})
 }
 
 func unpulledJobImages(v *state.View) (images []jobImage) {

@@ -46,7 +46,7 @@ func (c *controller) startAnalyses(ctx context.Context, g *errgroup.Group, view 
 					c.cfg.Logger.Warn("failed to record a measurement", "service", key, "err", err)
 					err = nil
 				}
-				c.post(ctx, func() { delete(c.busy, m) })
+				c.results.Post(ctx, func() { delete(c.busy, m) })
 				return err
 			})
 		}

@@ -71,7 +71,7 @@ func (c *controller) startScaling(ctx context.Context, g *errgroup.Group, view *
 				c.cfg.Logger.Warn("failed to scale service", "service", key, "err", err)
 				err = nil
 			}
-			c.post(ctx, func() { s.busy = false })
+			c.results.Post(ctx, func() { s.busy = false })
 			return err
 		})
 	}

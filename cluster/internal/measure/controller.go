@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -19,7 +20,7 @@ type controller struct {
 	steps   map[string]bool      // services in an analysis step
 	busy    map[measurement]bool // measurements in progress
 	scaled  map[string]*scaling  // autoscaled services
-	results chan func()          // callbacks of finished measurements
+	results periodic.Calls       // callbacks of finished measurements
 }
 
 // RunLeader is the controller that takes rollout and autoscaling measurements when they are due.
@@ -30,7 +31,7 @@ func (mt *Meter) RunLeader(ctx context.Context, leader control.Leader) error {
 		steps:   map[string]bool{},
 		busy:    map[measurement]bool{},
 		scaled:  map[string]*scaling{},
-		results: make(chan func()),
+		results: make(periodic.Calls),
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return c.loop(ctx, g) })
@@ -38,24 +39,13 @@ func (mt *Meter) RunLeader(ctx context.Context, leader control.Leader) error {
 }
 
 func (c *controller) loop(ctx context.Context, g *errgroup.Group) error {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		view := c.View()
-		c.scanServices(view)
-		timer.Stop()
-		if wake := earliest(c.startAnalyses(ctx, g, view), c.startScaling(ctx, g, view)); !wake.IsZero() {
-			timer.Reset(max(wake.Sub(c.Now().Log), time.Millisecond))
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-c.Changed(view.Index):
-		case <-timer.C:
-		case f := <-c.results:
-			f()
-		}
-	}
+	work := periodic.OnChange("measurements", c)
+	work.Calls = c.results
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
+		c.scanServices(v)
+		wake := earliest(c.startAnalyses(ctx, g, v), c.startScaling(ctx, g, v))
+		return periodic.Left(c.Now().Log, wake), nil
+	})
 }
 
 // earliest returns the earlier of two times, where zero means never.
@@ -64,14 +54,6 @@ func earliest(a, b time.Time) time.Time {
 		return b
 	}
 	return a
-}
-
-// post hands a callback to the controller's loop.
-func (c *controller) post(ctx context.Context, f func()) {
-	select {
-	case c.results <- f:
-	case <-ctx.Done():
-	}
 }
 
 // scanServices updates the sets of analyzed and autoscaled services.

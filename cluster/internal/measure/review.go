@@ -41,7 +41,7 @@ func (c *controller) startReview(ctx context.Context, g *errgroup.Group, view *s
 		if err := c.recordReview(ctx, m, update); err != nil && ctx.Err() == nil {
 			c.cfg.Logger.Warn("failed to record a measurement", "service", key, "err", err)
 		}
-		c.post(ctx, func() { delete(c.busy, m) })
+		c.results.Post(ctx, func() { delete(c.busy, m) })
 		return nil
 	})
 	return time.Time{}

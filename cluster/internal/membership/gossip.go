@@ -12,6 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/gossip"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/trust"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -26,62 +27,63 @@ const leaderlessGossipDelay = time.Second
 func (m *Manager) watchState(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	var (
-		seen       uint64
 		peersIndex uint64 // index up to which nodes were passed to the gossip
 		roots      string
 		installed  Keyring
 		sealed     []byte // sealed form of the installed keyring
 	)
-	caughtUp, leaderless, early := m.caughtUp, time.After(leaderlessGossipDelay), false
-	for {
-		view := m.View()
-		if control.TablesChanged(view, seen, "clusters", "nodes", "removed", "secrets") {
-			if c, ok := view.Clusters.Get("cluster"); ok && c.Value.Roots != roots {
-				r, err := trust.ParseRoots([]byte(c.Value.Roots))
-				if err != nil {
-					m.cfg.Logger.Error("failed to parse root certificates", "err", err)
-				} else if err = m.Port().UseRoots(r); err != nil && m.IsCaughtUp() {
-					m.cfg.Logger.Warn("failed to install root certificates", "err", err)
-				}
-				// A new node that replays the log may see roots older than its certificate; retry
-				// those.
-				if err == nil || m.IsCaughtUp() {
-					roots = c.Value.Roots
-				}
-			}
-			m.Port().Revoke(removedIDs(view), nil)
-			// Peers would reject outdated keys from a replica that is still catching up.
-			keysAreUsable := m.IsCaughtUp() || early
-			if e, _ := view.Secrets.Get(secrets.GossipKeys); keysAreUsable && !bytes.Equal(e.Value.Sealed, sealed) {
-				if next, err := m.OpenKeyring(view); err == nil {
-					if m.Gossip() == nil {
-						if err := m.startGossip(ctx, g, next.Keys); err != nil {
-							return err
-						}
-					} else if err := next.install(m.Gossip(), installed); err != nil {
-						m.cfg.Logger.Error("failed to install gossip keys", "err", err)
-					}
-					installed, sealed, early = next, e.Value.Sealed, false
-				}
-			}
-			if m.Gossip() != nil {
-				m.updateGossipPeers(view, peersIndex)
-				peersIndex = view.Index
-			}
-			seen = view.Index
+	leaderless, early := time.Now().Add(leaderlessGossipDelay), false
+	work := periodic.OnChange("cluster-keys", m, "clusters", "nodes", "removed", "secrets")
+	work.Event = func() <-chan struct{} {
+		if m.IsCaughtUp() { // the coming pass sees it
+			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return g.Wait()
-		case <-caughtUp:
-			caughtUp, seen = nil, 0
-		case <-leaderless:
-			if _, _, hasLeader := m.cfg.Store.Leader(); !hasLeader && m.Gossip() == nil {
-				early, seen = true, 0
-			}
-		case <-m.Changed(view.Index):
-		}
+		return m.caughtUp
 	}
+	err := work.Run(ctx, func(ctx context.Context, view *state.View) (time.Duration, error) {
+		if !leaderless.IsZero() && !time.Now().Before(leaderless) {
+			leaderless = time.Time{}
+			_, _, hasLeader := m.cfg.Store.Leader()
+			early = !hasLeader && m.Gossip() == nil
+		}
+		if c, ok := view.Clusters.Get("cluster"); ok && c.Value.Roots != roots {
+			r, err := trust.ParseRoots([]byte(c.Value.Roots))
+			if err != nil {
+				m.cfg.Logger.Error("failed to parse root certificates", "err", err)
+			} else if err = m.Port().UseRoots(r); err != nil && m.IsCaughtUp() {
+				m.cfg.Logger.Warn("failed to install root certificates", "err", err)
+			}
+			// A new node that replays the log may see roots older than its certificate; retry
+			// those.
+			if err == nil || m.IsCaughtUp() {
+				roots = c.Value.Roots
+			}
+		}
+		m.Port().Revoke(removedIDs(view), nil)
+		// Peers would reject outdated keys from a replica that is still catching up.
+		keysAreUsable := m.IsCaughtUp() || early
+		if e, _ := view.Secrets.Get(secrets.GossipKeys); keysAreUsable && !bytes.Equal(e.Value.Sealed, sealed) {
+			if next, err := m.OpenKeyring(view); err == nil {
+				if m.Gossip() == nil {
+					if err := m.startGossip(ctx, g, next.Keys); err != nil {
+						return 0, err
+					}
+				} else if err := next.install(m.Gossip(), installed); err != nil {
+					m.cfg.Logger.Error("failed to install gossip keys", "err", err)
+				}
+				installed, sealed, early = next, e.Value.Sealed, false
+			}
+		}
+		if m.Gossip() != nil {
+			m.updateGossipPeers(view, peersIndex)
+			peersIndex = view.Index
+		}
+		return periodic.Left(time.Now(), leaderless), nil
+	})
+	if err != nil {
+		return err
+	}
+	return g.Wait()
 }
 
 func removedIDs(v *state.View) []string { return control.Keys(v.Removed) }

@@ -11,6 +11,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/gossip"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
 	"github.com/gitopsd/gitopsd/cluster/store"
 	"github.com/gitopsd/gitopsd/cluster/trust"
@@ -66,8 +67,8 @@ func (l *Leader) Bootstrap(ctx context.Context) error {
 
 // RunRaftConfig is the controller that keeps the Raft configuration in line with the node table.
 func (l *Leader) RunRaftConfig(ctx context.Context, _ control.Leader) error {
-	for {
-		view := l.View()
+	work := periodic.OnChange("raft-configuration", l)
+	return work.Run(ctx, func(ctx context.Context, view *state.View) (time.Duration, error) {
 		var next configChange
 		members, err := l.cfg.Store.Servers()
 		if l.isHandingOver.Load() {
@@ -76,22 +77,16 @@ func (l *Leader) RunRaftConfig(ctx context.Context, _ control.Leader) error {
 			var change bool
 			if next, change = nextConfigChange(view, members, l.cfg.Store.Unreached(), l.cfg.ID, l.Now().Log); change {
 				if err = l.applyConfigChange(ctx, next); err == nil {
-					continue
+					return periodic.AtOnce, nil
 				}
 				l.cfg.Logger.Warn("failed to update the Raft configuration", "err", err)
 			}
 		}
-		var retry <-chan time.Time
 		if err != nil || next.later {
-			retry = time.After(retryInterval)
+			return retryInterval, nil
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-retry:
-		case <-l.Changed(view.Index):
-		}
-	}
+		return 0, nil
+	})
 }
 
 func (l *Leader) applyConfigChange(ctx context.Context, next configChange) error {

@@ -157,20 +157,18 @@ func expectsPeers(v *state.View, now time.Time) bool {
 // Run opens the port once peers are expected and serves it until ctx ends. It can be called only
 // once.
 func (m *Manager) Run(ctx context.Context) error {
-	for m.Identity == nil {
-		view := m.View()
-		if expectsPeers(view, m.cfg.Now()) {
-			if err := m.enroll(view); err != nil {
-				m.cfg.Logger.Warn("failed to issue the node certificate; the cluster port stays closed", "err", err)
-			} else {
-				break
-			}
+	tryEnroll := func(view *state.View) bool {
+		if !expectsPeers(view, m.cfg.Now()) {
+			return false
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-m.Changed(view.Index):
+		err := m.enroll(view)
+		if err != nil {
+			m.cfg.Logger.Warn("failed to issue the node certificate; the cluster port stays closed", "err", err)
 		}
+		return err == nil
+	}
+	if m.Identity == nil && !control.Until(ctx, m, tryEnroll) {
+		return nil
 	}
 	if m.isServer() {
 		if now := m.cfg.Now(); m.Identity.RenewAfter(now) == 0 {

@@ -55,16 +55,30 @@ type Work struct {
 	WakesOn func(v *state.View, after uint64) bool
 	// Event is called before each pass. A receive from its channel starts the next.
 	Event func() <-chan struct{}
+	// Calls are run between passes, so they may use the data of a pass without a lock. Each starts the next pass.
+	Calls Calls
 
-	Delay time.Duration // before the first pass
-	Pause time.Duration // the least time between the starts of two passes
+	// IsExact makes an interval a deadline: it counts from the end of a pass, and shares no wake-up.
+	IsExact bool
+	Delay   time.Duration // before the first pass
+	Pause   time.Duration // the least time between the starts of two passes
 	// MayHang is set if a pass can block on a disk. Run then returns without it when its context ends.
 	MayHang bool
+}
+
+// OnChange returns exact work that runs after each entry of a log, or after those that change one of some tables.
+func OnChange(name string, log Log, tables ...string) Work {
+	work := Work{Name: name, Log: log, WakesOn: AnyChange, IsExact: true}
+	if len(tables) > 0 {
+		work.WakesOn = Tables(tables...)
+	}
+	return work
 }
 
 // Run repeats a pass until it fails or ctx ends. It returns only the error of a pass.
 func (w Work) Run(ctx context.Context, pass Pass) error {
 	for pause := w.Delay; pause <= 0 && ctx.Err() == nil || ctxtime.Sleep(ctx, pause); {
+		w.Calls.runPending()
 		var event <-chan struct{}
 		if w.Event != nil {
 			event = w.Event()
@@ -118,7 +132,10 @@ func (w Work) call(ctx context.Context, pass Pass, v *state.View) (time.Duration
 func (w Work) await(ctx context.Context, seen *state.View, event <-chan struct{}, interval time.Duration) {
 	var due <-chan time.Time
 	if interval > 0 {
-		due = time.After(Until(interval))
+		if !w.IsExact {
+			interval = Until(interval)
+		}
+		due = time.After(interval)
 	}
 	for {
 		var changed <-chan struct{}
@@ -131,6 +148,9 @@ func (w Work) await(ctx context.Context, seen *state.View, event <-chan struct{}
 		case <-due:
 			return
 		case <-event:
+			return
+		case call := <-w.Calls:
+			call()
 			return
 		case <-changed:
 		}
@@ -147,6 +167,17 @@ func (w Work) await(ctx context.Context, seen *state.View, event <-chan struct{}
 func Until(interval time.Duration) time.Duration {
 	now := time.Now()
 	return now.Add(interval / 100).Truncate(interval).Add(interval).Sub(now)
+}
+
+// AtOnce is the interval of a pass that has more to do.
+const AtOnce = time.Nanosecond
+
+// Left returns the interval from now to a deadline, which may have passed. It is 0 only if the deadline is zero.
+func Left(now, deadline time.Time) time.Duration {
+	if deadline.IsZero() {
+		return 0
+	}
+	return max(deadline.Sub(now), time.Millisecond)
 }
 
 // AnyChange is a [Work.WakesOn] for each entry of the log.
@@ -180,6 +211,28 @@ func (s Signal) Set() {
 
 // Event is a [Work.Event].
 func (s Signal) Event() <-chan struct{} { return s }
+
+// Calls carries functions to the goroutine of a [Work].
+type Calls chan func()
+
+// Post waits until the work has taken a function, or ctx ends.
+func (c Calls) Post(ctx context.Context, call func()) {
+	select {
+	case c <- call:
+	case <-ctx.Done():
+	}
+}
+
+func (c Calls) runPending() {
+	for {
+		select {
+		case call := <-c:
+			call()
+		default:
+			return
+		}
+	}
+}
 
 // Total is what the work of one name has cost this process.
 type Total struct {

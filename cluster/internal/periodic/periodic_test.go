@@ -96,6 +96,32 @@ func TestOnlyWatchedTablesAndEventsWakeWork(t *testing.T) {
 	})
 }
 
+func TestExactWorkKeepsItsDeadlines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := &testLog{state: state.New(), changed: make(chan struct{})}
+		w := OnChange("exact", log)
+		w.Calls = make(Calls)
+		intervals := map[int]time.Duration{1: 7 * time.Second, 20: 7 * time.Second}
+		expectPasses(t, w, intervals, func() {
+			time.Sleep(19 * time.Second)
+			log.apply(t, state.Set("net", state.Network{}))
+			time.Sleep(20 * time.Second)
+			w.Calls.Post(t.Context(), func() { intervals[40] = 3 * time.Second })
+		}, 1, 8, 20, 27, 40, 43)
+	})
+}
+
+func TestOnlyAZeroDeadlineMeansNever(t *testing.T) {
+	now := time.Now()
+	for deadline, want := range map[time.Time]time.Duration{
+		{}: 0, now: time.Millisecond, now.Add(-time.Hour): time.Millisecond, now.Add(time.Hour): time.Hour,
+	} {
+		if got := Left(now, deadline); got != want {
+			t.Errorf("until %v: got %v, want %v", deadline, got, want)
+		}
+	}
+}
+
 func TestHangingPassDelaysNeitherOtherWorkNorTheExit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := make(chan struct{})

@@ -17,6 +17,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
 	"github.com/gitopsd/gitopsd/cluster/internal/peer"
+	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -36,13 +37,14 @@ const (
 
 type service struct {
 	feature.Host
-	events  chan func(*reconcile.SiteChecker) // for the leader's loop
 	cookies cookieJars
+	calls   periodic.Calls        // for the leader's loop
+	checker reconcile.SiteChecker // of the current term; only that loop uses it
 }
 
 // New returns the feature.
 func New(host feature.Host) feature.Feature {
-	s := &service{Host: host, events: make(chan func(*reconcile.SiteChecker))}
+	s := &service{Host: host, calls: make(periodic.Calls)}
 	return feature.Feature{
 		Controllers: []control.Controller{control.OnLeader("site-checks", s.run)},
 		Operations:  []feature.Operation{feature.On(api.CheckSites, s.check)},
@@ -63,14 +65,15 @@ func (s *service) run(ctx context.Context, leader control.Leader) error {
 	defer requests.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var checker reconcile.SiteChecker
+	s.checker = reconcile.SiteChecker{}
 	var restedAt time.Time
 	slotsByNode := map[string]chan struct{}{}
 	turns := pacer{}
-	for ctx.Err() == nil {
-		v := leader.View()
+	work := periodic.OnChange("site-checks", leader)
+	work.Calls = s.calls
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
 		began := time.Now()
-		step := checker.Next(v, leader.Now(), filediff.Opener(s.Blobs.Open).Texts())
+		step := s.checker.Next(v, leader.Now(), filediff.Opener(s.Blobs.Open).Texts())
 		owed := max(restedAt.Sub(began), -restCredit) + restFactor*time.Since(began)
 		rest := min(owed, maxRest)
 		restedAt = began.Add(rest)
@@ -89,48 +92,18 @@ func (s *service) run(ctx context.Context, leader control.Leader) error {
 					result = s.ask(ctx, v, api.SiteProbe{Request: request, Mode: step.Modes[id]})
 					<-slots
 				})
-				s.post(ctx, func(c *reconcile.SiteChecker) {
-					c.Receive(id, result.Answer)
-					c.ReceiveCertificate(id, result.Certificate)
+				s.calls.Post(ctx, func() {
+					s.checker.Receive(id, result.Answer)
+					s.checker.ReceiveCertificate(id, result.Certificate)
 				})
 			})
 		}
 		if err := control.ProposeAll(ctx, leader, "site-checks", step.Items); err != nil {
-			return err
+			return 0, err
 		}
 		ctxtime.Sleep(ctx, rest)
-		var wake <-chan time.Time
-		if !step.Wake.IsZero() {
-			wake = time.After(step.Wake.Sub(leader.Now().Log))
-		}
-		select {
-		case <-ctx.Done():
-		case <-wake:
-		case <-leader.Changed(v.Index):
-		case event := <-s.events:
-			event(&checker)
-		}
-		s.drain(&checker)
-	}
-	return nil
-}
-
-func (s *service) post(ctx context.Context, event func(*reconcile.SiteChecker)) {
-	select {
-	case s.events <- event:
-	case <-ctx.Done():
-	}
-}
-
-func (s *service) drain(checker *reconcile.SiteChecker) {
-	for {
-		select {
-		case event := <-s.events:
-			event(checker)
-		default:
-			return
-		}
-	}
+		return periodic.Left(leader.Now().Log, step.Wake), nil
+	})
 }
 
 // ask has the node of a task send a request.
@@ -201,7 +174,7 @@ func (s *service) check(ctx context.Context, r feature.Request, options api.Site
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	demanded := r.Leader.Now().Log
-	s.post(ctx, func(c *reconcile.SiteChecker) { c.Demand(r.Stack, demanded) })
+	s.calls.Post(ctx, func() { s.checker.Demand(r.Stack, demanded) })
 	var missing string
 	isDone := control.Until(ctx, r.Leader, func(v *state.View) bool {
 		result.Index = v.Index

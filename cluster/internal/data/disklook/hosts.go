@@ -57,28 +57,21 @@ func New(host feature.Host) feature.Feature {
 
 // runLooks answers new looks at once, and renews the others at an interval.
 func runLooks(ctx context.Context, host feature.Host, l control.Leader) error {
-	var renewal <-chan time.Time
-	isDue := true
-	for seen := uint64(0); ; {
-		v := l.View()
-		if isDue || state.HostLooks.Changed(v, seen) {
-			items, exists := answerLooks(ctx, host, v, isDue)
-			_ = control.ProposeAll(ctx, l, "scheduler", items) // the next renewal repeats them
-			if exists && renewal == nil {
-				renewal = time.After(lookInterval)
-			}
+	var renewal time.Time // zero while there is no look
+	work := periodic.Work{Name: "host-looks", Log: l, WakesOn: state.HostLooks.Changed, IsExact: true}
+	isFirst := true
+	return work.Run(ctx, func(ctx context.Context, v *state.View) (time.Duration, error) {
+		isDue := isFirst || !renewal.IsZero() && !time.Now().Before(renewal)
+		if isFirst = false; isDue {
+			renewal = time.Time{}
 		}
-		seen = v.Index
-		isDue = false
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-l.Changed(v.Index):
-		case <-renewal:
-			renewal = nil
-			isDue = true
+		items, exists := answerLooks(ctx, host, v, isDue)
+		_ = control.ProposeAll(ctx, l, "scheduler", items) // the next renewal repeats them
+		if exists && renewal.IsZero() {
+			renewal = time.Now().Add(lookInterval)
 		}
-	}
+		return periodic.Left(time.Now(), renewal), nil
+	})
 }
 
 // answerLooks returns the changes that store new findings, and whether any look exists.
