@@ -13,11 +13,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fsnotify/fsnotify"
 	"golang.org/x/sys/unix"
 )
 
 // look is how often the keeper reads the table and looks at what should be dead. It bounds how late a lease that ends is seen after the machine slept.
 const look = 250 * time.Millisecond
+
+// idleLook replaces look while there is nothing to kill or resume. A new table ends the wait at once.
+const idleLook = time.Minute
 
 // cgroups is where the kernel shows its control groups.
 const cgroups = "/sys/fs/cgroup"
@@ -34,7 +38,8 @@ type keeper struct {
 	root  string // of the control groups
 	log   *slog.Logger
 	table table
-	said  string // last trouble with the table, so that it is told once
+	said  string            // last trouble with the table, so that it is told once
+	watch *fsnotify.Watcher // of the table's directory; nil if that failed
 }
 
 func (k *keeper) run(ctx context.Context) error {
@@ -46,21 +51,63 @@ func (k *keeper) run(ctx context.Context) error {
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return fmt.Errorf("lock the leases in %s: another keeper is running: %w", k.path, err)
 	}
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-timer.C:
-		}
+	defer k.watchTable()() // before the first read, so that no later table is missed
+	for ctx.Err() == nil {
 		gone := k.learn()
 		next := k.enforce(Now())
 		if gone && !k.alive() {
 			return nil
 		}
-		timer.Reset(next)
+		k.await(ctx, next)
 	}
+	return nil
+}
+
+// watchTable lets a new table wake the keeper. The kernel queues that event while the table is renamed into place, so
+// before the agent starts or pauses a container. An agent of any release therefore needs to send nothing else.
+func (k *keeper) watchTable() (stop func()) {
+	watch, err := fsnotify.NewWatcher()
+	if err == nil {
+		if err = watch.Add(filepath.Dir(k.path)); err == nil {
+			k.watch = watch
+			return func() { _ = watch.Close() } // nothing was written
+		}
+		err = errors.Join(err, watch.Close())
+	}
+	k.log.Warn("failed to watch the lease table; polling it", "error", err)
+	return func() {}
+}
+
+// await returns after a delay, or when the table may have changed.
+func (k *keeper) await(ctx context.Context, delay time.Duration) {
+	var events <-chan fsnotify.Event
+	var lost <-chan error
+	if k.watch != nil {
+		events, lost = k.watch.Events, k.watch.Errors
+	}
+	for due := time.After(delay); ; {
+		select {
+		case event := <-events:
+			if name := filepath.Clean(event.Name); name != filepath.Clean(k.path) && name != filepath.Dir(k.path) {
+				continue // such as the keeper's own marks
+			}
+		case <-lost:
+		case <-due:
+		case <-ctx.Done():
+		}
+		return
+	}
+}
+
+// isIdle reports whether only a new table can give the keeper work, and would wake it.
+func (k *keeper) isIdle() bool {
+	for _, t := range k.table.Tasks {
+		if len(t.Containers) > 0 {
+			return false
+		}
+	}
+	isCurrent := k.watch != nil && k.said == ""
+	return isCurrent && len(k.table.Paused) == 0
 }
 
 // learn reads the table. gone says that there is none.
@@ -80,6 +127,9 @@ func (k *keeper) learn() (gone bool) {
 
 // enforce kills what has no lease now, and says when to come again.
 func (k *keeper) enforce(now time.Duration) (next time.Duration) {
+	if k.isIdle() {
+		return idleLook
+	}
 	next = look
 	if _, err := k.table.endPauses(k.root, now); err != nil {
 		k.log.Warn("failed to resume a paused container", "error", err)

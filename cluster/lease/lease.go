@@ -4,6 +4,7 @@
 // is over and with the cgroups of its containers. A container is guarded, which means that it is in the table, before it is started. The keeper runs [Serve] in a process
 // of its own: it reads the table again and again, and kills with SIGKILL, without the agent and without the container runtime, all that is found in the cgroups of a task
 // whose lease is over. It goes on with that for as long as the task is in the table, so what an agent starts late does not live long.
+// While the table has no container and no pause, the keeper sleeps until the table is replaced.
 //
 // All times are of the boot time clock (CLOCK_BOOTTIME), which nobody can set and which goes on while the machine sleeps. The one exception to the promise is a machine
 // that is paused as a whole, as a virtual machine may be: nothing on it can act before it goes on.
