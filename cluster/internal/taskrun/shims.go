@@ -22,12 +22,18 @@ func (j *Job) shimGroup(c *manifest.Container, img runtime.Image, mounts []runti
 	if t.Spec.Exclusive || hasDevices || isProxy(&t.Spec) || reconcile.IsDatabase(j.cfg.Log.View(), t.Key(), &t.Spec) {
 		return ""
 	}
-	isResilient := j.alwaysRestarts(c) && j.mountsOnlyOwnDisks(mounts)
+	disk, isLocal := j.furtherDisk(mounts)
+	isResilient := j.alwaysRestarts(c) && isLocal
+	if disk != "" { // if it hangs, so do its users, but no other container
+		disk = " on " + disk
+	}
 	_, isPreview := state.ParentSource(j.Source)
 	switch {
 	case isResilient && j.Source != "" && !isPreview:
-		return "source/" + j.Source // no stack has a slash in its name
-	case isResilient, isReplaceable(c, img):
+		return "source/" + j.Source + disk // no stack has a slash in its name
+	case isResilient:
+		return t.Stack + disk
+	case isReplaceable(c, img):
 		return t.Stack
 	}
 	return ""
@@ -45,18 +51,19 @@ func (j *Job) alwaysRestarts(c *manifest.Container) bool {
 	return !runsOnce && policy.Condition != manifest.RestartNever && policy.MaxAttempts == 0
 }
 
-// mountsOnlyOwnDisks reports whether each mount is in memory, or on a local disk without which the node could not work.
-func (j *Job) mountsOnlyOwnDisks(mounts []runtime.HostMount) bool {
+// furtherDisk returns the local disk that mounts use besides those without which the node could not work, or "". It
+// fails if they use several, or anything else that can hang.
+func (j *Job) furtherDisk(mounts []runtime.HostMount) (device string, ok bool) {
 	var paths []string
 	for _, m := range mounts {
 		if m.From != nil {
-			return false
+			return "", false
 		}
 		if m.Type != "tmpfs" && !manifest.IsWithin(m.Source, j.cfg.RunDir) {
 			paths = append(paths, m.Source)
 		}
 	}
-	return volumedirs.AreOnDisksOf(paths, "/", j.cfg.DataRoot)
+	return volumedirs.FurtherDisk(paths, "/", j.cfg.DataRoot)
 }
 
 // isReplaceable reports whether a container keeps no data that its successor would miss, and mounts nothing that can

@@ -65,17 +65,17 @@ func LocalDisks(paths []string) (disks []string) {
 	return slices.Compact(disks)
 }
 
-// AreOnDisksOf reports whether each path is on the local disk of one of homes, and has no mount below it. It accesses no
-// other file system.
-func AreOnDisksOf(paths []string, homes ...string) bool {
+// FurtherDisk returns the device of the one disk that paths use besides those of homes, or "" if there is none. It
+// fails if there are several, or if a path is on no local disk or has a mount below it. It accesses no other file system.
+func FurtherDisk(paths []string, homes ...string) (device string, ok bool) {
 	if len(paths) == 0 {
-		return true
+		return "", true
 	}
 	mounts, _ := mountinfo.GetMounts(nil) // without the table, no disk is known to be local
-	return areOnDisksOf(mounts, paths, homes)
+	return furtherDisk(mounts, paths, homes)
 }
 
-func areOnDisksOf(mounts []*mountinfo.Info, paths, homes []string) bool {
+func furtherDisk(mounts []*mountinfo.Info, paths, homes []string) (device string, ok bool) {
 	types, devices := map[string]string{}, map[string]string{}
 	for _, m := range mounts {
 		types[m.Mountpoint] = m.FSType // the topmost comes last
@@ -87,14 +87,21 @@ func areOnDisksOf(mounts []*mountinfo.Info, paths, homes []string) bool {
 		}
 		return ""
 	}
-	return !slices.ContainsFunc(paths, func(name string) bool {
+	for _, name := range paths {
 		disk := diskOf(name)
-		isOwn := disk != "" && slices.ContainsFunc(homes, func(home string) bool { return diskOf(home) == disk })
+		isOwn := slices.ContainsFunc(homes, func(home string) bool { return diskOf(home) == disk })
 		hasSubmount := slices.ContainsFunc(mounts, func(m *mountinfo.Info) bool {
 			return m.Mountpoint != name && manifest.IsWithin(m.Mountpoint, name)
 		})
-		return !isOwn || hasSubmount
-	})
+		isThird := !isOwn && device != "" && device != disk
+		if disk == "" || hasSubmount || isThird {
+			return "", false
+		}
+		if !isOwn {
+			device = disk
+		}
+	}
+	return device, true
 }
 
 // mountPointOf returns the mount point of an absolute path's file system, or "" if the way there crosses one that may hang.
