@@ -29,13 +29,17 @@ func (w *world) three() (a, b, c *machine) {
 	w.t.Helper()
 	a = w.first("a")
 	b, c = a.join("b", state.RoleServer), a.join("c", state.RoleServer)
-	for _, m := range []*machine{a, b, c} { // who adds a voter knows of it before the others
+	awaitThreeVoters(a, b, c)
+	return a, b, c
+}
+
+func awaitThreeVoters(all ...*machine) {
+	for _, m := range all { // who adds a voter knows of it before the others
 		m.until("all three vote", func(*state.View) bool {
 			list, err := m.cfg.Store.Servers()
 			return err == nil && len(list) == 3 && !slices.ContainsFunc(list, func(s store.Server) bool { return !s.Voter })
 		})
 	}
-	return a, b, c
 }
 
 // An operation that is sent again by its id gets the answer of the first time, although what it was about is not there any more.

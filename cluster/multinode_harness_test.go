@@ -21,6 +21,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/gossip"
+	"github.com/gitopsd/gitopsd/cluster/lease"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
@@ -43,8 +44,9 @@ type world struct {
 
 	controllers []control.Controller
 	routes      func(*machine) []api.Route
-	noWorkers   bool // workers never start, so the test reports for the tasks
-	inMemory    bool // the disks: one can't stand for those of a hundred machines
+	leases      *lease.Book // for a world of one machine
+	noWorkers   bool        // workers never start, so the test reports for the tasks
+	inMemory    bool        // the disks: one can't stand for those of a hundred machines
 
 	mu     sync.Mutex
 	offset time.Duration // the wall clock's of all machines, against the real one
@@ -326,7 +328,7 @@ func (m *machine) start() {
 	transport := m.transport()
 	cfg := Config{
 		ID: id, Record: record, Cluster: cl, Version: "1.0.0", Store: st, Sources: m.w.hub, Blobs: blobs, Key: m.key, Policy: m.w.engine, Images: m.images, Now: m.clock, Logger: m.w.log,
-		Controllers: m.w.controllers,
+		Controllers: m.w.controllers, Leases: m.w.leases,
 		Member: &Member{
 			Identity: m.held, IdentityFile: filepath.Join(m.dir, "identity.pem"), Incarnation: m.starts, Bind: m.at(m.port), GossipBind: m.at(m.port + 1), Link: link, Server: m.server,
 			Listen: m.listen, Dial: m.dial, Transport: transport,

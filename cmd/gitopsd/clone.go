@@ -82,14 +82,17 @@ var errOutbid = errors.New("a clone of this node has taken its place, and is gon
 // watchIncarnation returns errOutbid once the cluster has declared a later run of this node gone. The other nodes ignore
 // this run from then on.
 func (d *daemon) watchIncarnation(ctx context.Context) error {
-	work := control.Periodic{Name: "incarnation", Interval: addressCheckInterval, Delay: addressCheckInterval}
-	return work.Run(ctx, func(context.Context, *state.View) (time.Duration, error) {
-		e, _ := d.config.Store.View().Nodes.Get(d.config.ID)
-		gone := e.Value.Gone
-		if gone != nil && gone.Incarnation > d.config.Member.Incarnation && gone.Incarnation < uint64(max(0, time.Now().Unix())) {
+	work := control.Periodic{Name: "incarnation", Log: d.config.Store, Delay: addressCheckInterval, Pause: addressCheckInterval}
+	work.WakesOn = func(v *state.View, seen uint64) bool { return control.TablesChanged(v, seen, "nodes") }
+	return work.Run(ctx, func(_ context.Context, v *state.View) (time.Duration, error) {
+		e, _ := v.Nodes.Get(d.config.ID)
+		switch gone := e.Value.Gone; {
+		case gone == nil || gone.Incarnation <= d.config.Member.Incarnation:
+			return 0, nil
+		case gone.Incarnation < uint64(max(0, time.Now().Unix())):
 			return 0, errOutbid
 		}
-		return 0, nil
+		return addressCheckInterval, nil // until the clock has passed that number
 	})
 }
 

@@ -33,7 +33,7 @@ func (m *Manager) watchState(ctx context.Context) error {
 		sealed     []byte // sealed form of the installed keyring
 	)
 	leaderless, early := time.Now().Add(leaderlessGossipDelay), false
-	work := periodic.OnChange("cluster-keys", m, "clusters", "nodes", "removed", "secrets")
+	work := periodic.OnChange("cluster-keys", m, "clusters", "nodes", "removed", "secrets", "tokens")
 	work.Event = func() <-chan struct{} {
 		if m.IsCaughtUp() { // the coming pass sees it
 			return nil
@@ -62,7 +62,8 @@ func (m *Manager) watchState(ctx context.Context) error {
 		m.Port().Revoke(removedIDs(view), nil)
 		// Peers would reject outdated keys from a replica that is still catching up.
 		keysAreUsable := m.IsCaughtUp() || early
-		if e, _ := view.Secrets.Get(secrets.GossipKeys); keysAreUsable && !bytes.Equal(e.Value.Sealed, sealed) {
+		isNeeded := m.Gossip() != nil || !m.isLone(view)
+		if e, _ := view.Secrets.Get(secrets.GossipKeys); keysAreUsable && isNeeded && !bytes.Equal(e.Value.Sealed, sealed) {
 			if next, err := m.OpenKeyring(view); err == nil {
 				if m.Gossip() == nil {
 					if err := m.startGossip(ctx, g, next.Keys); err != nil {

@@ -143,9 +143,18 @@ func (m *Manager) GossipStarted() <-chan struct{} { return m.gossipStarted }
 
 // expectsPeers reports whether the cluster has other nodes, an access token or a usable join token.
 func expectsPeers(v *state.View, now time.Time) bool {
-	if v.Nodes.Len() > 1 || v.Access.Len() > 0 {
-		return true
-	}
+	return v.Nodes.Len() > 1 || v.Access.Len() > 0 || hasJoinToken(v, now)
+}
+
+// isLone reports whether this node is the only one, is known to be alive, and no other can join. It then needs neither
+// gossip nor fast timers. A join token ends that, so both are back before a second node is admitted.
+func (m *Manager) isLone(v *state.View) bool {
+	self, isKnown := v.Nodes.Get(m.cfg.ID)
+	isAlive := isKnown && self.Value.Gone == nil && !self.Value.Unheard // only gossip clears these
+	return isAlive && v.Nodes.Len() == 1 && !hasJoinToken(v, m.cfg.Now())
+}
+
+func hasJoinToken(v *state.View, now time.Time) bool {
 	for _, t := range v.Tokens.All() {
 		if t.Value.UsedBy == "" && now.Before(t.Value.Expires) {
 			return true

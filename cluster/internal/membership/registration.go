@@ -136,7 +136,7 @@ func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
 	)
 	work := periodic.Work{Name: "registration", Interval: retryInterval, Log: m}
 	work.WakesOn = func(*state.View, uint64) bool { return err == nil }
-	work.Do(ctx, func(view *state.View) {
+	return work.Run(ctx, func(ctx context.Context, view *state.View) (time.Duration, error) {
 		if view.Index > seen { // still catching up
 			seen = view.Index
 			advancedAt = time.Now()
@@ -159,8 +159,11 @@ func (m *Manager) RunRegistration(ctx context.Context, _ control.State) error {
 				checkedAt = time.Now()
 			}
 		}
+		if isAtRest := err == nil && advancedAt.IsZero(); isAtRest && m.isLone(view) {
+			return periodic.Sweep, nil
+		}
+		return 0, nil
 	})
-	return nil
 }
 
 // continueAlone handles a replica that has received nothing for [CatchUpTimeout].
