@@ -21,8 +21,9 @@ const (
 	// blindAfter is how long the runtime may not answer before the node counts as one that can run nothing new. A
 	// restart of containerd takes less.
 	blindAfter = 10 * time.Second
-	// maxDNSProbes bounds the networks that one check queries. The next check continues with the others.
-	maxDNSProbes = 16
+	// dnsRound is the number of checks that together query all networks. One server answers on all of them, so each
+	// check notices its failure.
+	dnsRound = 12
 	// repairInterval is the delay before a failed check of the firewall is repeated.
 	repairInterval = 5 * time.Second
 )
@@ -88,7 +89,7 @@ func (w *Worker) CheckDNS(ctx context.Context) error {
 	w.health.mu.Unlock()
 	var err error
 	next := first
-	for ; next < first+min(len(h.gateways), maxDNSProbes); next++ {
+	for ; next < first+(len(h.gateways)+dnsRound-1)/dnsRound; next++ {
 		server := netip.AddrPortFrom(h.gateways[next%len(h.gateways)], 53)
 		if err = names.Probe(ctx, server, w.cfg.Domain); err != nil {
 			err = fmt.Errorf("%s: %w", server, err)
