@@ -70,6 +70,12 @@ func (k *keeper) sweep(v *state.View) (events []state.Event) {
 	isUnneeded := func(c *state.Copy) bool { return workflow.IsSpareCheckpoint(v, c) }
 	isCheckpoint := func(c *state.Copy) bool { return c.Kind == state.CopyCheckpoint }
 	isAtReserve := func(dir string) bool { return errors.Is(checkSpace(dir, 0), syscall.ENOSPC) }
+	lacksRoom := func(e checkpointindex.Entry) bool {
+		return e.Path != "" && (isAtReserve(filepath.Dir(e.Path)) || isAlmostFull(filepath.Dir(e.Path)))
+	}
+	if !slices.ContainsFunc(all, lacksRoom) { // each step below reads the whole index again
+		return events
+	}
 	events = append(events, k.makeRoom(v, isUnneeded, isAtReserve)...)
 	events = append(events, k.makeRoom(v, isCheckpoint, isAlmostFull)...)
 	return append(events, k.makeRoom(v, func(*state.Copy) bool { return true }, isAlmostFull)...)
