@@ -188,7 +188,8 @@ func TestRelabel(t *testing.T) {
 	label := func(h host, service, option string) string {
 		source := t.TempDir()
 		file := filepath.Join(source, "file")
-		c := &runtime.ContainerSpec{Service: service, Mounts: []runtime.HostMount{
+		shimGroup := source // differs for each task
+		c := &runtime.ContainerSpec{Stack: shimGroup, Service: service, Mounts: []runtime.HostMount{
 			{Type: "bind", Source: source, Options: []string{option}},
 		}}
 		if err := errors.Join(os.WriteFile(file, nil, 0o600), h.relabel(c)); err != nil {

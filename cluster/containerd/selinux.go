@@ -18,7 +18,7 @@ func (h host) relabel(c *runtime.ContainerSpec) error {
 	for _, m := range c.Mounts {
 		label := sharedFileLabel
 		if slices.Contains(m.Options, "Z") {
-			label += ":" + categories(c.Stack+"/"+c.Service)
+			label += ":" + categories(c.Service)
 		} else if !slices.Contains(m.Options, "z") {
 			continue
 		}
