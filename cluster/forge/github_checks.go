@@ -14,14 +14,13 @@ import (
 
 // This file enforces a branch's required checks, because GitHub lets an administrator's token bypass them by default.
 
-// checksGrace is how long the checks of a pull request may take to appear if no rule can name them.
+// checksGrace is how long the checks of a new head may take to appear if no rule can name them.
 const checksGrace = 2 * time.Minute
 
 // githubMerge is a pull request that is about to be merged.
 type githubMerge struct {
 	githubPull
-	MergeState string    `json:"mergeable_state"`
-	Created    time.Time `json:"created_at"`
+	MergeState string `json:"mergeable_state"`
 }
 
 // isMergeable reports whether GitHub sees no unmet rule. In the state "unstable", an optional check has not passed.
@@ -167,7 +166,7 @@ func (g *github) verifyAllResults(ctx context.Context, m githubMerge) error {
 		return err
 	case m.MergeState == "unstable":
 		return notReady("a check is pending or has failed; run it again, or close the pull request")
-	case time.Since(m.Created) < checksGrace:
+	case time.Since(m.Updated) < checksGrace: // GitHub has no time of the last push, but counts it as an update
 		return notReady("its checks may not have appeared yet")
 	}
 	return nil

@@ -18,8 +18,8 @@ import (
 type mergeCase struct {
 	settings, rules string
 	state           string
-	age             time.Duration
-	status, run     string // of the checks "ci" and "build"; empty if there is none
+	age             time.Duration // of the head; the pull request is a day old
+	status, run     string        // of the checks "ci" and "build"; empty if there is none
 }
 
 // serve returns a client, and a function that returns the method of the merge.
@@ -31,6 +31,7 @@ func (c mergeCase) serve(t *testing.T) (Client, func() string) {
 	if c.run != "" {
 		runs = fmt.Sprintf(`{"id": 1, "name": "build", "conclusion": %q}`, strings.TrimSuffix(c.run, "queued"))
 	}
+	ago := func(d time.Duration) string { return time.Now().Add(-d).Format(time.RFC3339) }
 	responses := map[string]string{
 		"/r":                   `{"default_branch": "main"` + c.settings + "}",
 		"/r/branches/main":     "{}",
@@ -38,8 +39,8 @@ func (c mergeCase) serve(t *testing.T) (Client, func() string) {
 		"/status":              `{"statuses": [` + statuses + "]}",
 		"/statuses":            "[" + statuses + "]",
 		"/check-runs":          `{"check_runs": [` + runs + "]}",
-		"/pulls/1": fmt.Sprintf(`{"mergeable_state": %q, "created_at": %q, "head": {"sha": "head"}, "base": {"ref": "main"}}`,
-			cmp.Or(c.state, "clean"), time.Now().Add(-cmp.Or(c.age, time.Hour)).Format(time.RFC3339)),
+		"/pulls/1": fmt.Sprintf(`{"mergeable_state": %q, "created_at": %q, "updated_at": %q, "head": {"sha": "head"},
+			"base": {"ref": "main"}}`, cmp.Or(c.state, "clean"), ago(24*time.Hour), ago(cmp.Or(c.age, time.Hour))),
 	}
 	var method atomic.Value
 	method.Store("")
