@@ -214,14 +214,17 @@ func ipNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), 32)}
 }
 
-// addrOf reads a bridge's address; invalid when it has none.
-func addrOf(l netlink.Link) (netip.Prefix, error) {
-	addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(l, netlink.FAMILY_V4) })
+// listAddrs returns the first IPv4 address of each link that has one, by its index. The kernel can only dump them all.
+func listAddrs() (map[int]netip.Prefix, error) {
+	addrs, err := dumpAll(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V4) })
 	if err != nil {
-		return netip.Prefix{}, fmt.Errorf("list addresses of %s: %w", l.Attrs().Name, err)
+		return nil, fmt.Errorf("list the host's addresses: %w", err)
 	}
-	if len(addrs) == 0 {
-		return netip.Prefix{}, nil
+	first := map[int]netip.Prefix{}
+	for _, a := range addrs {
+		if !first[a.LinkIndex].IsValid() {
+			first[a.LinkIndex] = prefixOf(a.IPNet)
+		}
 	}
-	return prefixOf(addrs[0].IPNet), nil
+	return first, nil
 }

@@ -211,6 +211,7 @@ func dumpAll[T any](list func() ([]T, error)) ([]T, error) {
 // adopt records the networks and endpoints that exist in the kernel. Networks that are already known keep their
 // configuration.
 func (m *Manager) adopt(links []netlink.Link) error {
+	addrsOnce := sync.OnceValues(listAddrs) // usually no bridge is new
 	seen := map[string]bool{}
 	for _, l := range links {
 		a := l.Attrs()
@@ -219,10 +220,11 @@ func (m *Manager) adopt(links []netlink.Link) error {
 			if _, ok := m.networks[id]; ok {
 				continue
 			}
-			gw, err := addrOf(l)
+			addrs, err := addrsOnce()
 			if err != nil {
 				return err
 			}
+			gw := addrs[a.Index]
 			if !gw.IsValid() {
 				continue // partly created; EnsureNetwork completes it
 			}
@@ -442,6 +444,10 @@ func (m *Manager) List(ctx context.Context) (State, error) {
 	if err != nil {
 		return State{}, fmt.Errorf("list the host's links: %w", err)
 	}
+	addrs, err := listAddrs()
+	if err != nil {
+		return State{}, err
+	}
 	var st State
 	bridges := map[int]string{}
 	for _, l := range links {
@@ -450,12 +456,8 @@ func (m *Manager) List(ctx context.Context) (State, error) {
 			continue
 		}
 		bridges[l.Attrs().Index] = id
-		gw, err := addrOf(l)
-		if err != nil {
-			return State{}, err
-		}
 		n := Network{ID: id, Internal: m.internal(l.Attrs().Name)}
-		if gw.IsValid() {
+		if gw := addrs[l.Attrs().Index]; gw.IsValid() {
 			n.Subnet, n.Gateway = gw.Masked(), gw.Addr()
 		}
 		st.Networks = append(st.Networks, n)
