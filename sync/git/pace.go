@@ -16,19 +16,34 @@ const (
 	serverPoll = time.Second
 	// refsPerPoll is how many refs count as one poll, because each answer lists them all.
 	refsPerPoll = 1000
+	// webhookProof is how many commits in a row a webhook must announce before a quick poll finds them. One could be
+	// luck: Gitea's webhooks take up to four seconds.
+	webhookProof = 3
 )
 
 // activity is what decides the pace of one repository.
 type activity struct {
 	last       time.Time // of a new commit, or a sign that one may follow; zero after an error of the server
-	hasWebhook bool      // no commit has arrived without one since the last webhook
+	isNotified bool      // a webhook has arrived since the last poll began
+	announced  int       // consecutive commits for which a webhook was ahead of the quick polls
 	refs       int       // in the last answer
 	next       time.Time // of the next poll
 }
 
+// recordCommit notes a new commit. A webhook that is only ahead of the slow polls proves nothing.
+func (a *activity) recordCommit(now time.Time, isAnnounced bool) {
+	switch wasQuick := now.Sub(a.last) < quickTime; {
+	case !isAnnounced:
+		a.announced = 0
+	case wasQuick:
+		a.announced++
+	}
+	a.last = now
+}
+
 // weight returns how much of its server's budget a repository uses, which is 0 unless it is polled quickly.
 func (a activity) weight(now time.Time) int {
-	if a.hasWebhook || a.last.IsZero() || now.Sub(a.last) >= activeTime {
+	if a.announced >= webhookProof || a.last.IsZero() || now.Sub(a.last) >= activeTime {
 		return 0
 	}
 	return 1 + a.refs/refsPerPoll
@@ -45,7 +60,7 @@ func (a activity) interval(now time.Time, idle time.Duration, load int) time.Dur
 }
 
 // Expect has the matching sources polled quickly for a while, because someone is working on them. It does not affect
-// those with an interval of their own or a working webhook.
+// those with an interval of their own or a webhook that is faster.
 func (w *Watcher) Expect(match func(Spec) bool) {
 	w.eachGroup(match, func(g *group) {
 		g.updateActivity(func(a *activity) { a.last = time.Now() })
@@ -53,10 +68,10 @@ func (w *Watcher) Expect(match func(Spec) bool) {
 	})
 }
 
-// Notify is [Watcher.Trigger] for a webhook, which makes quick polls unnecessary.
+// Notify is [Watcher.Trigger] for a webhook. Quick polls end once webhooks keep arriving before them.
 func (w *Watcher) Notify(match func(Spec) bool) int {
 	return w.eachGroup(match, func(g *group) {
-		g.updateActivity(func(a *activity) { a.hasWebhook = true })
+		g.updateActivity(func(a *activity) { a.isNotified = true })
 		signal(g.early)
 	})
 }

@@ -25,12 +25,33 @@ func TestPaceFollowsActivity(t *testing.T) {
 		"at work":            {activity{last: now.Add(-quickTime)}, 1, quickPoll},
 		"slowing down":       {activity{last: now.Add(-10 * time.Minute)}, 1, (quickPoll + idle) / 2},
 		"after a quarter":    {activity{last: now.Add(-15 * time.Minute)}, 1, idle},
-		"with a webhook":     {activity{last: now, hasWebhook: true}, 1, idle},
+		"with a webhook":     {activity{last: now, announced: webhookProof}, 1, idle},
 		"one of ten at work": {activity{last: now}, 10, 10 * time.Second},
 		"one of a hundred":   {activity{last: now}, 100, idle},
 	} {
 		if got := c.interval(now, idle, c.load); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestOnlyAWebhookThatIsAheadEndsQuickPolls(t *testing.T) {
+	t.Parallel()
+	// Each letter is a commit. A poll (p) or a webhook (w) finds it during quick polls, or a webhook after a pause (W).
+	for commits, wantQuick := range map[string]bool{
+		"pww": true, "pwww": false, "WWWW": true, "Wwww": false, "pwwpw": true, "pwwwW": false, "pwwwp": true,
+	} {
+		var a activity
+		now := time.Now()
+		for _, commit := range commits {
+			now = now.Add(time.Minute)
+			if commit == 'W' {
+				now = now.Add(time.Hour)
+			}
+			a.recordCommit(now, commit != 'p')
+		}
+		if isQuick := a.weight(now) > 0; isQuick != wantQuick {
+			t.Errorf("%s: quick polls are %t", commits, isQuick)
 		}
 	}
 }
@@ -61,6 +82,8 @@ func TestQuickPollsShareOneConnectionAndEndWithAnError(t *testing.T) {
 	next(t, events)
 	awaitIdle()
 	w.Expect(nil)
+	w.Notify(nil) // it announces no commit, so it ends nothing
+	next(t, events)
 	for _, text := range []string{"2", "3"} {
 		if id := b.push(map[string]string{"a": text}); next(t, events).Tip.Commit != id {
 			t.Fatal("another commit was delivered")
@@ -111,9 +134,10 @@ func TestAUserMayTryOnceDuringRetryAfter(t *testing.T) {
 	w, events := watch(t, WatchConfig{Interval: time.Hour}, Spec{Name: "shop", URL: url + "/repo.git", Auth: Auth{Token: canary, CA: ca}})
 	next(t, events)
 	isBack.Store(true)
+	w.Expect(nil)
 	w.Notify(nil)
 	if e := next(t, events); e.Err == nil || !strings.Contains(e.Err.Error(), "until") {
-		t.Fatalf("a webhook has ended the pause: %+v", e)
+		t.Fatalf("activity or a webhook has ended the pause: %+v", e)
 	}
 	w.Resume(nil)
 	w.Trigger(nil)

@@ -358,6 +358,8 @@ func (g *group) poll(ctx context.Context, triggered bool) {
 		return g.updated[name] || !slices.ContainsFunc(specs, func(s Spec) bool { return s.Name == name })
 	})
 	clear(g.updated)
+	isNotified := g.activity.isNotified
+	g.activity.isNotified = false
 	g.mu.Unlock()
 	if len(specs) == 0 {
 		return
@@ -386,6 +388,9 @@ func (g *group) poll(ctx context.Context, triggered bool) {
 	if g.isDown {
 		g.endQuickPolls()
 	}
+	recordCommit := sync.OnceFunc(func() { // several sources may follow one branch
+		g.updateActivity(func(a *activity) { a.recordCommit(time.Now(), isNotified) })
+	})
 	for _, spec := range specs {
 		if !slices.Contains(g.current(), spec) {
 			continue // changed or removed during this poll; another poll follows
@@ -398,10 +403,7 @@ func (g *group) poll(ctx context.Context, triggered bool) {
 		last := g.delivered[spec.Name]
 		if isNewCommit := ev.Err == nil && last.tip != (Tip{}) && last.tip != ev.Tip; isNewCommit {
 			g.conf.Logger.Debug("found a new commit", "source", spec.Name, "commit", ev.Tip.Commit)
-			g.updateActivity(func(a *activity) {
-				a.last = time.Now()
-				a.hasWebhook = a.hasWebhook && triggered // if it is only late, it sets this again
-			})
+			recordCommit()
 		}
 		if last.tip != ev.Tip {
 			last = delivery{}
