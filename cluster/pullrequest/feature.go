@@ -32,7 +32,7 @@ const actor = "forge"
 
 // Repositories reads the commits of sources. It is safe for concurrent use.
 type Repositories interface {
-	// Wakeups receives a value after a webhook or a sync of the source.
+	// Wakeups receives a value after a webhook or a sync of the source. It buffers one.
 	Wakeups(source string) <-chan struct{}
 	// TakeTrigger reports whether admission has asked to load a preview source again since the last call.
 	TakeTrigger(source string) bool

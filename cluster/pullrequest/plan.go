@@ -61,6 +61,7 @@ func (r *reviewer) updateTrust(ctx context.Context, p *pull) (err error) {
 	p.Head, p.Trusted, p.LabelEvent, p.labelChecked = p.remote.Head, isTrusted, max(p.LabelEvent, label.ID), true
 	if isNew {
 		p.Check, p.Summary, p.planKey = forge.Pending, "Planning.", ""
+		p.hasNewHead = true
 	}
 	return r.save(ctx, p)
 }
@@ -71,13 +72,13 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 			"add the label "+planLabel+". If the label is there already, remove and add it.")
 		return nil
 	}
-	hasSameInputs := p.planKey == r.baseKey(v)
+	hasSameInputs := p.planKey == r.inputsOf(v, p.dependsOn)
 	if hasSameInputs && (p.expires.IsZero() || time.Now().Before(p.expires)) {
 		return nil
 	}
 	src, _ := v.Sources.Get(r.source)
 	base := src.Value.Seen.Commit
-	plan, stacks, err := r.planMerge(ctx, v, base, p.Head)
+	plan, stacks, err := r.planMerge(ctx, v, base, p)
 	if checker, ok := r.repos.(signatureChecker); ok && err == nil {
 		var problems []manifest.Problem
 		problems, err = checker.CheckMergeSignature(ctx, r.source, p.Head)
@@ -85,7 +86,7 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	}
 	if why, ok := errors.AsType[CommitError](err); ok {
 		p.withoutPlan(forge.Failure, "The commit cannot be planned.", string(why))
-		p.planKey = r.baseKey(v)
+		p.planKey = r.inputsOf(v, p.dependsOn)
 		p.expires = time.Time{}
 		return nil
 	} else if err != nil {
@@ -98,7 +99,7 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	if live, _ := r.leader.View().Sources.Get(r.source); p.planned == p.Head && live.Value.Seen.Commit != base {
 		return nil
 	}
-	p.planKey = r.baseKey(v)
+	defer func() { p.planKey = r.inputsOf(v, p.dependsOn) }() // for the stacks of the new plan
 	p.expires = time.Now().Add(policy.RenewEvery)
 	hasSettings := slices.ContainsFunc(plan.Steps, isAboutSettings)
 	hasLostChanges := len(stacks) == 0 && !hasSettings && (len(p.Stacks) > 0 || p.hasSettings)
@@ -125,34 +126,18 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	return nil
 }
 
-// planMerge returns what merging head into base adds to the plan of base, and the stacks that this affects.
-func (r *reviewer) planMerge(ctx context.Context, v *state.View, base, head string) (api.Preview, []string, error) {
-	merged, changed, err := r.merge(ctx, v, base, head)
-	if err != nil {
-		return api.Preview{}, nil, err
-	}
-	plan, err := r.host.Planner.PlanBundle(ctx, merged)
-	if err != nil || plan.IsPolicy {
-		return plan, nil, err
-	}
-	var basePlan api.Preview
-	unmerged, _, err := r.merge(ctx, v, base, base)
-	if err == nil {
-		unmerged.Revision = merged.Revision // steps quote it
-		basePlan, err = r.host.Planner.PlanBundle(ctx, unmerged)
-	} else if errors.As(err, new(CommitError)) { // the pull request creates the source's directory
-		err = nil
-	}
-	stacks := affectedStacks(basePlan, plan, changed)
-	return publicPlan(basePlan, plan, stacks), stacks, err
-}
-
 func (r *reviewer) merge(ctx context.Context, v *state.View, base, head string) (*manifest.Bundle, []string, error) {
 	values, err := r.host.Secrets.Values(v, r.source)
 	if err != nil {
 		return nil, nil, err
 	}
 	return r.repos.Merge(ctx, r.source, base, head, values)
+}
+
+// dependsOn reports whether the plan may change when a rollout of a stack succeeds. A step that waits may wait for any.
+func (p *pull) dependsOn(stack string) bool {
+	isWaiting := slices.ContainsFunc(p.dryRun.Steps, func(s reconcile.Step) bool { return !s.Changes() })
+	return isWaiting || slices.Contains(p.Stacks, stack)
 }
 
 func (p *pull) withoutPlan(check, summary, detail string) {
@@ -193,6 +178,7 @@ func stepsByStack(plan api.Preview) map[string][]reconcile.Step {
 		s.Places, s.Fields, s.Warnings = nil, nil, nil
 		s.Images = nil
 		s.LastDown = 0
+		s.Revision = manifest.Revision{}
 		if !s.Changes() {
 			s.Reason = s.Reason.Restate("")
 		}

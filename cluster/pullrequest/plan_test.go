@@ -51,7 +51,7 @@ func TestMergeDuringPlanningKeepsTheReviewedPlan(t *testing.T) {
 	if err := r.updatePlan(t.Context(), m.View(), p); err != nil || p.plan != "reviewed" {
 		t.Errorf("the plan is %q, error %v", p.plan, err)
 	}
-	if p.planKey == r.baseKey(m.View()) {
+	if p.planKey == r.inputsOf(m.View(), p.dependsOn) {
 		t.Error("the next pass would not plan again")
 	}
 }

@@ -49,6 +49,9 @@ type reviewer struct {
 	listClosed bool          // list them once more, because a forge marks a merge after pushing it
 	polls      int
 	downSince  time.Time // of the forge
+
+	round         round
+	isInterrupted bool // the round continues after the next poll
 }
 
 // pull is a pull request with the results that are cached during one term.
@@ -65,6 +68,8 @@ type pull struct {
 	hasSettings   bool            // plan changes the settings of the source, or the policy
 	pipeline      *forge.Pipeline // of Head; nil until it is looked up after a poll
 	labelChecked  bool
+	hasNewHead    bool // Head was pushed during this term, and has had no dry run
+	reviewedAt    time.Time
 	previewSynced string              // the commit that was admitted in this term
 	contained     map[string]bool     // whether a commit contains the merge
 	differing     map[string][]string // the stacks that a later commit renders differently from the merge
@@ -100,15 +105,24 @@ func (r *reviewer) run(ctx context.Context) {
 	}
 }
 
-// baseKey identifies the cluster state whose change renews all plans.
+// baseKey identifies the cluster state whose change may renew plans.
 func (r *reviewer) baseKey(v *state.View) string {
+	return r.inputsOf(v, func(string) bool { return true })
+}
+
+// inputsOf is baseKey for one plan. It leaves out the rollouts that go well, unless the plan depends on their stack.
+func (r *reviewer) inputsOf(v *state.View, dependsOn func(stack string) bool) string {
 	src, _ := v.Sources.Get(r.source)
 	var key strings.Builder
 	fmt.Fprint(&key, src.Value.Seen.Commit, src.Value.Accepted.Commit, admission.PolicyVersion(v),
 		secrets.ValuesVersion(v, r.source))
 	for name, e := range v.Stacks.All() {
 		if s := &e.Value; s.Source == r.source {
-			fmt.Fprint(&key, name, s.Suspended != nil, s.Pinned != nil, s.Outcome.Release, s.Outcome.Kind)
+			goesWell := !s.Removing && (s.Outcome.Kind == "" || s.Outcome.Kind == state.Deployed)
+			isFrozen := s.Suspended != nil || s.Pinned != nil
+			if !goesWell || isFrozen || dependsOn(name) {
+				fmt.Fprint(&key, name, s.Suspended != nil, s.Pinned != nil, s.Outcome.Release, s.Outcome.Kind)
+			}
 		} else if src.Value.Policy {
 			fmt.Fprint(&key, name, s.Wanted.Release, s.Wanted.Decision)
 		}
@@ -120,6 +134,10 @@ func (r *reviewer) baseKey(v *state.View) string {
 // follow, it publishes the progress of previews and merges meanwhile.
 func (r *reviewer) wait(ctx context.Context, polled *state.View, follow bool) (isWoken bool) {
 	due, polledKey := time.After(r.interval), r.baseKey(polled)
+	if r.isInterrupted {
+		r.isInterrupted = false
+		due = time.After(2 * settleTime) // a wakeup goes first
+	}
 	for seen := polled.Index; ; {
 		if !ctxtime.Sleep(ctx, settleTime) {
 			return false
@@ -261,27 +279,6 @@ func (p *pull) observe(remote forge.PullRequest, isWoken bool) {
 	if p.State == forge.Merged && p.MergedAt.IsZero() {
 		p.MergedAt = time.Now()
 	}
-}
-
-// reviewAll updates merges and new commits first, then the rest. It returns the first error, but stops
-// early only in an outage.
-func (r *reviewer) reviewAll(ctx context.Context, v *state.View) (first error) {
-	var urgent, rest []*pull
-	for _, number := range slices.Sorted(maps.Keys(r.pulls)) {
-		if p := r.pulls[number]; p.State != forge.Open || p.Head != p.remote.Head {
-			urgent = append(urgent, p)
-		} else {
-			rest = append(rest, p)
-		}
-	}
-	for _, p := range append(urgent, rest...) {
-		if err := r.review(ctx, v, p); forge.IsOutage(err) || ctx.Err() != nil {
-			return err
-		} else if err != nil && first == nil {
-			first = fmt.Errorf("pull request %d: %w", p.Number, err)
-		}
-	}
-	return first
 }
 
 func (r *reviewer) review(ctx context.Context, v *state.View, p *pull) error {

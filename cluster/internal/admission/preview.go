@@ -89,13 +89,14 @@ func (rv *Reviewer) TestSource(ctx context.Context, s api.SourceSpec) (api.Sourc
 }
 
 func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, error) {
-	if pacer, isPaced := rv.cfg.Sources.(Pacer); isPaced {
+	member := roundMemberOf(ctx)
+	if pacer, isPaced := rv.cfg.Sources.(Pacer); isPaced && !member.isRenewal {
 		pacer.Expect(loaded.Bundle.Source)
 	}
 	rv.askNodes(ctx, loaded.Bundle.Source)
 	ctx = worker.Unreviewed(ctx)
 	rv.failRefused(loaded)
-	in, err := rv.review(ctx, loaded, nil)
+	in, err := rv.reviewInRound(ctx, loaded, member.round)
 	if err != nil {
 		return api.Preview{}, err
 	}

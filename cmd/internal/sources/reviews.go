@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"sync"
 
@@ -313,7 +314,15 @@ func inlineNewFiles(before *manifest.Bundle, after *cluster.Loaded) {
 
 // changedStacks returns the sorted names of the stacks that are added, removed or rendered differently.
 func changedStacks(before, after *manifest.Bundle) []string {
-	old, current := fingerprints(before), fingerprints(after)
+	stacks := map[string]*manifest.Stack{}
+	for i := range before.Stacks {
+		stacks[before.Stacks[i].Name] = &before.Stacks[i]
+	}
+	isEqual := map[string]bool{} // far cheaper than a hash, because cached renderings share their memory
+	for i := range after.Stacks {
+		isEqual[after.Stacks[i].Name] = reflect.DeepEqual(stacks[after.Stacks[i].Name], &after.Stacks[i])
+	}
+	old, current := fingerprints(before, isEqual), fingerprints(after, isEqual)
 	all := maps.Clone(old)
 	maps.Copy(all, current)
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool {
@@ -321,13 +330,15 @@ func changedStacks(before, after *manifest.Bundle) []string {
 	})
 }
 
-func fingerprints(b *manifest.Bundle) map[string]string {
+func fingerprints(b *manifest.Bundle, isEqual map[string]bool) map[string]string {
 	out := map[string]string{}
 	for _, found := range b.Found {
 		out[found.Name] = found.Dir
 	}
 	for i := range b.Stacks {
-		out[b.Stacks[i].Name] += manifest.Hash([]any{&b.Stacks[i], b.Stacks[i].SecretValues, b.Stacks[i].Metadata})
+		if st := &b.Stacks[i]; !isEqual[st.Name] {
+			out[st.Name] += manifest.Hash([]any{st, st.SecretValues, st.Metadata})
+		}
 	}
 	for _, read := range b.StoreReads { // two unread paths render alike
 		out[read.Stack] += read.Origin()
