@@ -17,12 +17,17 @@ import (
 
 // This file has the round, in which each pull request of a source is reviewed once.
 
-// minRoundTime is how long a round runs before a poll may interrupt it. Each of its comments may cause a webhook.
-const minRoundTime = time.Second
+const (
+	// minRoundTime is how long a round runs before a poll may interrupt it. Each of its comments may cause a webhook.
+	minRoundTime = time.Second
+	// maxRoundAge is how long its results are shared. They may depend on the time, or on a registry.
+	maxRoundAge = time.Minute
+)
 
 // round is what the plans of one round share.
 type round struct {
 	inputs   string // the base commit and the live [reviewer.baseKey]
+	began    time.Time
 	base     *api.Preview
 	verdicts admission.Round
 }
@@ -71,8 +76,9 @@ func (r *reviewer) planMerge(ctx context.Context, v *state.View, base string, p 
 	if err != nil {
 		return api.Preview{}, nil, err
 	}
-	if inputs := base + r.baseKey(r.leader.View()); inputs != r.round.inputs {
-		r.round = round{inputs: inputs}
+	inputs := base + r.baseKey(r.leader.View())
+	if inputs != r.round.inputs || time.Since(r.round.began) > maxRoundAge {
+		r.round = round{inputs: inputs, began: time.Now()}
 	}
 	plan, err := r.host.Planner.PlanBundle(r.round.verdicts.Join(ctx, !p.hasNewHead), merged)
 	p.hasNewHead = false

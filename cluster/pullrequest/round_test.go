@@ -28,6 +28,8 @@ type slowCluster struct {
 
 func (c *slowCluster) Wakeups(string) <-chan struct{} { return c.wakeups }
 
+func (*slowCluster) Changed(uint64) <-chan struct{} { return nil }
+
 func (c *slowCluster) Merge(_ context.Context, _, _, head string, _ *manifest.Values) (*manifest.Bundle, []string, error) {
 	c.rendered = head
 	return &manifest.Bundle{}, []string{head}, nil
@@ -101,6 +103,17 @@ func TestNewPullRequestInterruptsARound(t *testing.T) {
 		rt.expectDryRuns("[new b c]")
 		time.Sleep(time.Hour)
 		rt.expectDryRuns("[new base b c a]")
+	})
+}
+
+func TestRoundIsNotResumedAfterAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rt := newRoundTest(t)
+		rt.wakeups <- struct{}{}
+		rt.expectDryRuns("[a base]")
+		<-rt.wakeups
+		time.Sleep(2 * maxRoundAge)
+		rt.expectDryRuns("[b base c]")
 	})
 }
 
