@@ -154,8 +154,12 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 		out.Charts = append(out.Charts, chartChanges(v, b.Source, st)...)
 		out.Findings = append(out.Findings, input.Reviews[st.Name].Findings...)
 		if e, known := v.Stacks.Get(st.Name); known && !changesStack(plan, st.Name) {
+			warnings := outOfSyncWarnings(v, st.Name, b.Source)
+			if len(warnings) == 0 { // spares the hash of the release
+				continue
+			}
 			if release, _, _ := reconcile.StoreRelease(v, st, nil); release == e.Value.Wanted.Release { // a revert differs
-				out.Problems = append(out.Problems, outOfSyncWarnings(v, st.Name, b.Source)...)
+				out.Problems = append(out.Problems, warnings...)
 			}
 			continue
 		}
