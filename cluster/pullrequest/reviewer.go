@@ -118,9 +118,9 @@ func (r *reviewer) inputsOf(v *state.View, dependsOn func(stack string) bool) st
 		secrets.ValuesVersion(v, r.source))
 	for name, e := range v.Stacks.All() {
 		if s := &e.Value; s.Source == r.source {
-			goesWell := !s.Removing && (s.Outcome.Kind == "" || s.Outcome.Kind == state.Deployed)
+			isInAnyPlan := s.Removing || admission.IsShownInPlans(s.Outcome.Kind)
 			isFrozen := s.Suspended != nil || s.Pinned != nil
-			if !goesWell || isFrozen || dependsOn(name) {
+			if isInAnyPlan || isFrozen || dependsOn(name) {
 				fmt.Fprint(&key, name, s.Suspended != nil, s.Pinned != nil, s.Outcome.Release, s.Outcome.Kind)
 			}
 		} else if src.Value.Policy {

@@ -252,12 +252,16 @@ func (rv *Reviewer) addFileDiffs(v *state.View, steps []reconcile.Step, loaded *
 	}
 }
 
+// IsShownInPlans reports whether an outcome may appear in a plan that does not change its stack.
+func IsShownInPlans(kind state.OutcomeKind) bool {
+	return slices.Contains([]state.OutcomeKind{state.RolledBack, state.Aborted, state.Stalled}, kind)
+}
+
 // outOfSyncWarnings warns about a stack that has no step because its rollout of the same version failed. The
 // cause is left out, because it may quote a container's output.
 func outOfSyncWarnings(v *state.View, stack, source string) []manifest.Problem {
 	status, _ := reconcile.StatusOf(v, stack)
-	failures := []state.OutcomeKind{state.RolledBack, state.Aborted, state.Stalled}
-	if status.Source != source || status.Sync != reconcile.OutOfSync || !slices.Contains(failures, status.Outcome.Kind) {
+	if status.Source != source || status.Sync != reconcile.OutOfSync || !IsShownInPlans(status.Outcome.Kind) {
 		return nil
 	}
 	return []manifest.Problem{{
