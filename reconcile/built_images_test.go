@@ -3,6 +3,7 @@ package reconcile_test
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,6 +24,8 @@ type buildWorld struct {
 	isIdle     bool     // the builder takes nothing
 	isOld      bool     // the builder records no bases, like release 0.10.0
 	built      int
+	servers    []string // that have run the builds
+	dockerfile string
 }
 
 func newBuildWorld(t *testing.T) *buildWorld {
@@ -44,7 +47,7 @@ func (b *buildWorld) render(stacks string) {
 	for i := range stack.Services {
 		c := stack.Services[i].Main()
 		if _, context, _ := strings.Cut(c.Image, ":"); strings.Contains(context, ".") {
-			c.Builds = []manifest.Build{{Context: context, BaseImages: b.baseImages}}
+			c.Builds = []manifest.Build{{Context: context, Dockerfile: b.dockerfile, BaseImages: b.baseImages}}
 		}
 		for k := range stack.Services[i].DependsOn {
 			stack.Services[i].DependsOn[k].Restart = true
@@ -68,11 +71,15 @@ func (b *buildWorld) build() {
 		b.built++
 		_, c := record.Input(b.view())
 		code, _, _ := strings.Cut(c.Builds[0].Context, ".")
-		record.Phase, record.Digest = reconcile.BuildSucceeded, "sha256:"+code+"-"+b.base
+		base := cmp.Or(record.Bases[baseTag], b.base)
+		servers := record.Builders(b.view())
+		record.Node = servers[b.built%len(servers)] // any of them may be first
+		b.servers = append(b.servers, record.Node)
+		record.Phase, record.Digest = reconcile.BuildSucceeded, "sha256:"+code+"-"+base
 		if !b.isOld {
-			record.Bases = map[string]string{baseTag: b.base}
+			record.Bases = map[string]string{baseTag: base}
 		}
-		if b.base == "broken" {
+		if base == "broken" {
 			record.Phase, record.Digest, record.Error = reconcile.BuildFailed, "", "exit code: 1"
 		}
 		b.put(reconcile.Builds.Set(name, record))
@@ -206,6 +213,41 @@ func TestCrashingRebuildIsRolledBackAndStaysOut(t *testing.T) {
 			b.expect("")
 			b.expectDigests("web", "v1-b2 v1-b2")
 		})
+	}
+}
+
+func TestChangedContextKeepsTheWorkingBase(t *testing.T) {
+	b := newBuildWorld(t)
+	b.push(builtShop)
+	b.refreshBase("", "crashes")
+	b.expect("shop RolledBack")
+	b.push(strings.Replace(builtShop, "v1", "v2", 1))
+	b.expect("")
+	b.expectDigests("web", "v2-b1 v2-b1")
+
+	t.Log("a changed Dockerfile takes the current base")
+	b.base, b.dockerfile = "b2", "edited"
+	b.push(strings.Replace(builtShop, "v1", "v2", 1))
+	b.expectDigests("web", "v2-b2 v2-b2")
+}
+
+func TestBuildStaysOnTheServerWithItsCache(t *testing.T) {
+	b := newBuildWorld(t)
+	for _, notes := range []string{".a", ".b", ".c"} {
+		b.push(strings.Replace(builtShop, ".a", notes, 1))
+	}
+	if servers := slices.Compact(slices.Clone(b.servers)); len(b.servers) != 3 || len(servers) != 1 {
+		t.Fatalf("the builds ran on %v", b.servers)
+	}
+	cached := b.servers[0]
+	for why, record := range map[string]reconcile.Build{
+		"a failure":     {Node: cached, Failures: 1},
+		"no BuildKit":   {Node: cached, Declined: []string{cached}},
+		"a lost server": {Node: "removed"},
+	} {
+		if !slices.ContainsFunc(record.Builders(b.view()), func(id string) bool { return id != record.Node }) {
+			t.Errorf("no other server may build after %s", why)
+		}
 	}
 }
 

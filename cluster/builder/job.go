@@ -39,6 +39,7 @@ type job struct {
 	container *manifest.Container
 	log       *buildLog
 	hidden    manifest.Redactor
+	keptBases map[string]string // the digests to build on again, by reference
 	basesLock sync.Mutex        // guards record.Bases
 	results   map[string]layout // by manifest.Build.Service
 }
@@ -81,6 +82,7 @@ func (j *job) build(ctx context.Context) (digest string, err error) {
 func (j *job) cacheDir() string { return filepath.Join(j.stackDir(j.record.Stack), "cache") }
 
 func (j *job) runSteps(ctx context.Context) (string, error) {
+	j.keptBases = j.record.Bases
 	j.results, j.record.Bases = map[string]layout{}, map[string]string{}
 	for i := range j.container.Builds {
 		step, dir := &j.container.Builds[i], filepath.Join(j.cfg.workDir(), strconv.Itoa(i))
@@ -114,7 +116,7 @@ func (j *job) runStep(ctx context.Context, step *manifest.Build, dir string) err
 		return fmt.Errorf("prepare the build context: %w", err)
 	}
 	images := newMirror(step.BaseImages, j.cfg.Images, func(ref string) (string, error) {
-		digest, err := j.fetchBaseImage(ctx, ref, step.Pull)
+		digest, err := j.resolveBase(ctx, ref, step.Pull)
 		if err == nil {
 			j.basesLock.Lock()
 			defer j.basesLock.Unlock()
@@ -132,6 +134,17 @@ func (j *job) runStep(ctx context.Context, step *manifest.Build, dir string) err
 	return j.withDaemon(ctx, step, images, func(ctx context.Context, box sandbox) error {
 		return j.buildctl(ctx, dir, append(args, optionFlags(step, box)...)...)
 	})
+}
+
+// resolveBase fetches the digest that the record keeps for a base image, or else the one that its tag has now.
+func (j *job) resolveBase(ctx context.Context, ref string, mustPull bool) (string, error) {
+	isKept := j.keptBases[ref] != "" && !mustPull && !strings.Contains(ref, "@")
+	if isKept {
+		if digest, err := j.fetchBaseImage(ctx, ref+"@"+j.keptBases[ref], false); err == nil {
+			return digest, nil
+		}
+	}
+	return j.fetchBaseImage(ctx, ref, mustPull)
 }
 
 // fetchBaseImage also fetches the image for this server's platform, on which cross-compilers run.

@@ -188,6 +188,8 @@ func summarizeDeployment(v *state.View, before, after api.Deployment) string {
 		case from.Value.Services[name] == to.Value.Services[name]:
 		case old != nil && next != nil && manifest.EffectOf(old, next) != manifest.Replace:
 			changed = append(changed, name+" (no restart)")
+		case old != nil && next != nil && next.Main().IsBuilt():
+			changed = append(changed, name+describeBuild(v, to.Value.Stack.Name, old.Main(), next.Main()))
 		case old != nil && next != nil && old.Main().Image != next.Main().Image:
 			changed = append(changed, name+" to "+verdict.FamiliarName(next.Main().Image))
 		default:
@@ -251,4 +253,14 @@ func isStackRemoval(e state.Event) bool {
 
 func titleOf(subject string, why state.Reason) string {
 	return api.Concern{Subject: subject, Reason: why.ID}.Described().Title
+}
+
+// describeBuild says if a built container has kept its image. The image's name would tell a reader nothing.
+func describeBuild(v *state.View, stack string, old, next *manifest.Container) string {
+	was, _ := reconcile.Builds.Get(v, reconcile.BuildName(stack, old))
+	now, _ := reconcile.Builds.Get(v, reconcile.BuildName(stack, next))
+	if was.Value.Digest != "" && was.Value.Digest == now.Value.Digest {
+		return " (same image)"
+	}
+	return ""
 }

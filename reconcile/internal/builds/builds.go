@@ -44,7 +44,7 @@ type Build struct {
 	Revision  manifest.Revision `json:"revision"`
 	Platform  string            `json:"platform"`
 	Phase     BuildPhase        `json:"phase"`
-	Node      string            `json:"node,omitempty"`     // the server that claimed it last
+	Node      string            `json:"node,omitempty"`     // the server that claimed it last, or else has its cache
 	Starts    int               `json:"starts,omitzero"`    // claims since it last finished
 	Declined  []string          `json:"declined,omitempty"` // servers without BuildKit
 	Digest    string            `json:"digest,omitempty"`
@@ -54,7 +54,7 @@ type Build struct {
 	Failures int               `json:"failures,omitzero"` // attempts that have failed, apart from Waits
 	Waits    int               `json:"waits,omitzero"`    // attempts that have lacked a base image
 	Awaits   string            `json:"awaits,omitempty"`  // why the last one did
-	Bases    map[string]string `json:"bases,omitempty"`   // the digests of the base images that it was built on
+	Bases    map[string]string `json:"bases,omitempty"`   // the digests of the base images that it is built on
 }
 
 // Builds holds the build records.
@@ -90,8 +90,17 @@ func (b *Build) Input(v *state.View) (*manifest.Service, *manifest.Container) {
 	return nil, nil
 }
 
-// Builders returns the servers that may claim the build, preferring those of its platform.
+// Builders returns the servers that may claim the build, preferring those of its platform. Until it has failed, it
+// stays on the server with its cache, because another one would give a new digest for the same files.
 func (b *Build) Builders(v *state.View) []string {
+	able := b.ableServers(v)
+	if b.Failures == 0 && slices.Contains(able, b.Node) {
+		return []string{b.Node}
+	}
+	return able
+}
+
+func (b *Build) ableServers(v *state.View) []string {
 	var native, others []string
 	for id, e := range v.Nodes.All() {
 		switch {
@@ -260,11 +269,32 @@ func planStackBuilds(v *state.View, stack string) (items []state.Item) {
 	}
 	for _, name := range state.Keys(demands) {
 		b := demands[name].Build
-		spec, _ := b.Input(v)
+		spec, c := b.Input(v)
+		b.continueStable(v, spec.Name, c)
 		b.Phase, b.Platform = BuildPending, cmp.Or(b.Platform, buildPlatform(v, spec))
 		items = append(items, state.Item{Builds.Put(name, 0, b)})
 	}
 	return items
+}
+
+// continueStable gives a new build the server of the service's stable image. If only the context has changed, it gets
+// that image's bases too, so that a commit brings no base that a refresh has not tried.
+func (b *Build) continueStable(v *state.View, service string, c *manifest.Container) {
+	stable := v.ServiceSpec(lookup.Service(v, state.ServiceKey(b.Stack, service)).Stable).Container(c.Name)
+	if stable == nil {
+		return
+	}
+	hasSameRecipe := func(old, next manifest.Build) bool {
+		old.Context = next.Context
+		old.Contexts = next.Contexts
+		old.Rebuild = next.Rebuild
+		return manifest.Hash(old) == manifest.Hash(next)
+	}
+	earlier := Of(v, b.Stack, stable)
+	b.Node = earlier.Node
+	if !c.IsRebuilt() && slices.EqualFunc(stable.Builds, c.Builds, hasSameRecipe) {
+		b.Bases = earlier.Bases
+	}
 }
 
 // buildPlatform returns the platform of a node that meets the service's constraints, preferably a

@@ -83,7 +83,7 @@ func queueRebuild(v *state.View, s *state.Stack, rebuilt *manifest.Stack, trigge
 	case isFrozen || s.Wanted.Decision != state.DecisionAccepted || !images.IsRenderingOf(v, rebuilt, wanted):
 		return nil, subject + " is left out, because the stack is not in sync with Git; see `gitopsctl status " + s.Name + "`"
 	case release == s.Wanted.Release:
-		return nil, subject + " has already begun; if it has failed, run `gitopsctl retry " + s.Name + "`"
+		return nil, subject + " has already begun; if it has failed or was rolled back, run `gitopsctl retry " + s.Name + "`"
 	}
 	s.Wanted.Release = release
 	s.Wanted.Trigger = trigger
