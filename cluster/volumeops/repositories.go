@@ -259,7 +259,7 @@ func (s *service) listSnapshots(ctx context.Context, r api.Reader, q api.Snapsho
 			return nil, err
 		}
 		read[location] = true
-		all = append(all, slices.DeleteFunc(found, func(s api.Snapshot) bool { return s.Source != part.Source })...)
+		all = append(all, slices.DeleteFunc(slices.Clone(found), func(s api.Snapshot) bool { return s.Source != part.Source })...)
 	}
 	slices.SortFunc(all, func(a, b api.Snapshot) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.ID, b.ID)) })
 	return slices.CompactFunc(all, func(a, b api.Snapshot) bool { return a.ID == b.ID }), nil
@@ -282,7 +282,7 @@ func (s *service) readSnapshots(ctx context.Context, q api.SnapshotQuery) ([]api
 		return nil, api.Conflictf("%v", err)
 	}
 	parts := workflow.PartsOf(s.View(), q.Stack)
-	found = slices.DeleteFunc(found, func(s api.Snapshot) bool {
+	found = slices.DeleteFunc(slices.Clone(found), func(s api.Snapshot) bool {
 		return s.Stack != q.Stack && !slices.ContainsFunc(parts, func(p workflow.Part) bool { return p.Inherits(s) })
 	})
 	for i := range found {
