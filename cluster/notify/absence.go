@@ -20,6 +20,9 @@ const (
 // maxQuietStandstill is the longest period without a leader that is not reported. It covers a reboot.
 const maxQuietStandstill = 5 * time.Minute
 
+// bootLag is the longest time from an election until the nodes that have booted for it are registered.
+const bootLag = 15 * time.Second
+
 // addStandstills adds the long periods without a leader, during which nothing could be sent.
 func (o *observation) addStandstills(v *state.View) {
 	var previous time.Time
@@ -46,15 +49,22 @@ func (o *observation) addStandstills(v *state.View) {
 	}
 }
 
-// standstillOf describes the time from saved to an event for the record. It is an outage if the only node has booted then.
+// standstillOf describes the time from saved to an event for the record. It is an outage if a node has booted then.
 func standstillOf(v *state.View, e state.Event, at, saved time.Time) occurrence {
 	n := notification{Time: e.Time, Severity: api.NotifySeverityWarning, Reason: e.Reason.ID, Title: "the cluster had no leader"}
 	c := &api.Concern{Kind: api.ConcernCluster, Subject: "cluster", Cause: "nothing was watched; a power cut may have begun later"}
+	var booted []string
 	for _, node := range v.Nodes.All() {
-		if v.Nodes.Len() == 1 && at.Sub(node.Value.Booted).Abs() < recordPause {
-			c.Severity = api.SeverityCritical
-			n.Title = "node " + node.Value.Name + " was off"
+		if at.Sub(node.Value.Booted).Abs() < bootLag {
+			booted = append(booted, node.Value.Name)
 		}
+	}
+	if len(booted) > 0 {
+		c.Severity = api.SeverityCritical
+		n.Title = "node " + booted[0] + " was off"
+	}
+	if len(booted) > 1 {
+		n.Title = "nodes " + state.ListSome(booted) + " were off"
 	}
 	return occurrence{notification: n, at: at, concern: c, length: e.Time.Sub(saved)}
 }

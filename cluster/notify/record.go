@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/internal/journal"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
@@ -28,6 +29,7 @@ const (
 	maxOfCluster   = 200           // incidents without a stack
 	maxSpans       = 200           // of a site
 	standstills    = "standstill/" // the subject of their notifications
+	bootCause      = "cluster"     // the subject of a standstill, which explains the faults after a boot
 
 	unaddressed, filtered, tooShort, inhibited = "no destination", "filtered", "too short", "explained by another"
 	dropped, queued, delivered                 = "dropped", "queued", "sent"
@@ -49,7 +51,7 @@ type recording struct {
 	*observation
 	stored, view *state.View
 	entries      []journal.Entry // the latest first
-	present      map[string]bool // by ID
+	present      map[string]bool // by ID; false for an entry that is still reported, but has ended
 	items        []state.Item
 	interval     time.Duration
 }
@@ -142,20 +144,29 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 	if at := slices.IndexFunc(r.entries, isSame); at >= 0 {
 		e = &r.entries[at]
 	}
+	isServing := a.Reason == converge.ReasonOOM && a.Severity != api.SeverityCritical // the concern outlasts the kill
+	isOver := isCrash || isServing
+	next.CausedBy = r.causeOf(a)
 	began := cmp.Or(a.Since.UTC(), r.now.Wall)
 	isCovered := began.Before(e.Ended.Add(time.Second))                  // a streak of failures has one start
 	if isCovered || began.After(r.now.Wall) || began.Equal(a.Reported) { // a lost task's last report may be days old
 		began = r.now.Wall
 	}
+	if next.CausedBy == bootCause {
+		began = later(r.offSince(began), e.Ended)
+	}
 	wasOpen := e.ID != "" && e.Ended.IsZero()
 	switch {
-	case wasOpen:
+	case wasOpen && next.CausedBy == bootCause && e.CausedBy != bootCause: // a later boot does not explain it
+		r.present[e.ID] = r.present[e.ID] || !isOver
+		return
+	case wasOpen, isServing && isCovered:
 	case isCrash && isCovered, a.Inherited, !isError(&next) && !hasFired(r.deliveryOf(&next, r.now.Log)):
 		return
 	case r.isIntended(a, began):
 		r.interval = outageInterval
 		return
-	case began.Sub(e.Ended) < reopenWindow:
+	case began.Sub(e.Ended) < reopenWindow && hasSameCause(e, &next):
 		e.Count++
 		e.Latest = began
 		e.Ended = time.Time{}
@@ -170,11 +181,46 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 	if isClearer && e.Severity == next.Severity || !e.Severity.AtLeast(next.Severity) {
 		e.Description = next.Description
 	}
-	e.CausedBy = cmp.Or(e.CausedBy, a.CausedBy, cmp.Or(a.Suspects...))
-	if slices.ContainsFunc(a.Graces, func(g alerting.Grace) bool { return g.For == alerting.MaxGrace }) {
-		e.CausedBy = cmp.Or(e.CausedBy, "cluster") // its node has booted, perhaps at the end of a standstill
+	if a.Margin > 0 && e.Count == 1 { // a site check knows better than the errors that came before it
+		e.MarginSeconds = max(e.MarginSeconds, int((e.Began.Sub(a.Since) + a.Margin.Std()).Seconds()))
 	}
-	r.present[e.ID] = r.present[e.ID] || !isCrash
+	e.CausedBy = cmp.Or(e.CausedBy, next.CausedBy)
+	r.present[e.ID] = r.present[e.ID] || !isOver
+}
+
+// causeOf returns the subject of the incident that explains an alert, or "".
+func (r *recording) causeOf(a *alert) string {
+	isBooting := func(g alerting.Grace) bool { return g.For == alerting.MaxGrace }
+	switch {
+	case a.CausedBy != "" || len(a.Suspects) > 0:
+		return cmp.Or(a.CausedBy, cmp.Or(a.Suspects...))
+	case a.Kind == api.ConcernFeature && r.byKey[incidentKey{healthPrefix + a.Stack, a.Subject}] != nil:
+		return a.Subject // a second sign of the same outage
+	case slices.ContainsFunc(a.Graces, isBooting):
+		return bootCause
+	}
+	return ""
+}
+
+// offSince returns when the nodes went off whose boot a fault directly follows, or else when the fault began.
+func (r *recording) offSince(began time.Time) time.Time {
+	for i := range r.standstills {
+		gap := &r.standstills[i]
+		if gap.concern.Severity == api.SeverityCritical && began.Sub(gap.Time).Abs() < bootLag {
+			return gap.Time.Add(-gap.length)
+		}
+	}
+	return began
+}
+
+// hasSameCause reports whether a fault that returns continues an entry. The first sign of a crash may be a restart.
+func hasSameCause(e, next *journal.Entry) bool {
+	isCrash := func(reason string) bool {
+		return reason != converge.ReasonOOM && state.TraitsOf(reason).Is(state.ClassCrash)
+	}
+	isRestart := state.TraitsOf(e.Reason).Is(state.ClassCrash) && state.TraitsOf(next.Reason).Is(state.ClassWaiting)
+	isRepeated := (e.Reason == next.Reason || isRestart) && next.CausedBy != bootCause // each boot is its own cause
+	return e.CausedBy == next.CausedBy && (isRepeated || isCrash(e.Reason) && isCrash(next.Reason))
 }
 
 // isIntended reports whether a stop explains an alert. A site still fails for a while after the stop has ended.
@@ -188,7 +234,7 @@ func (r *recording) isIntended(a *alert, began time.Time) bool {
 
 // advance updates the delivery of an entry, ends it once its concern has gone, and stores what has changed.
 func (r *recording) advance(e *journal.Entry) {
-	if e.Ended.IsZero() || e.Delivery == queued {
+	if _, isReported := r.present[e.ID]; isReported || e.Ended.IsZero() || e.Delivery == queued {
 		e.Delivery = r.deliveryOf(e, r.now.Log)
 	}
 	if e.Ended.IsZero() && !r.present[e.ID] {

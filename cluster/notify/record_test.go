@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/feature"
+	"github.com/gitopsd/gitopsd/cluster/internal/alerting"
 	"github.com/gitopsd/gitopsd/cluster/internal/journal"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -225,5 +227,97 @@ func TestStandstillWithoutABootIsGray(t *testing.T) {
 	}
 	if len(spans) != 2 || spans[0].Ended.After(off) || spans[1].Began.Before(back) {
 		t.Errorf("the agent was off from %s to %s, but the site was watched in %v", off, back, spans)
+	}
+}
+
+// describeRecord returns the reason, count and seconds of each entry, oldest first.
+func describeRecord(s *state.State) string {
+	var all []string
+	for _, e := range slices.Backward(journal.Read(s.View(), "")) {
+		all = append(all, fmt.Sprintf("%s x%d %ds", e.Reason, e.Count, e.Seconds))
+	}
+	return strings.Join(all, ", ")
+}
+
+func TestOnlyTheSameCauseJoinsAnIncident(t *testing.T) {
+	for story, want := range map[string]string{
+		"exited well exited well": "task.exited x2 120s",
+		"oom well exited well":    "task.oom x1 60s, task.exited x1 60s",
+		"errors well exited well": "route.errors x1 60s, task.exited x1 60s",
+	} {
+		s := state.New()
+		recordStory(t, s, time.Unix(1e9, 0).UTC(), strings.Fields(story)...)
+		if got := describeRecord(s); got != want {
+			t.Errorf("%s: recorded %s, want %s", story, got, want)
+		}
+	}
+}
+
+func TestPowerCutOfOneOfSeveralNodesIsAnOutage(t *testing.T) {
+	s, start := state.New(), time.Unix(1e9, 0).UTC()
+	put := func(logTime time.Time, changes ...state.Change) {
+		if _, err := s.Try(logTime, []state.Item{changes}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	put(start, nodeBack, state.Set("n2", state.Node{Name: "n2"}), state.Set(state.EventKey(start, 0), state.Event{Time: start}))
+	off := recordStory(t, s, start, "oom", "well")
+	back := off.Add(2 * time.Minute)
+	standstill := state.Event{Time: back, Kind: "standstill", Reason: state.Reason{ID: state.ReasonStandstill}}
+	put(off, state.Set("n1", state.Node{Name: "n1", Booted: off}), state.Set(state.EventKey(off, 0), standstill))
+	for i, conditions := range []string{"starting", "well"} {
+		v, since := *s.View(), time.Duration(i)*time.Second
+		v.Format = recordFormat
+		items, _ := Record(&v, &v, shopWith(conditions, back.Add(since)), off.Add(since))
+		if _, err := s.Try(off.Add(since), items); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := describeRecord(s); got != "task.oom x1 60s, cluster.standstill x1 120s, task.starting x1 121s" {
+		t.Errorf("recorded %s", got)
+	}
+	if e := journal.Read(s.View(), "/")[0]; e.Title != "node n1 was off" || e.Severity != api.SeverityCritical {
+		t.Errorf("the power cut is %+v", e)
+	}
+}
+
+// recordAlert records one pass with one alert.
+func recordAlert(r *recording, now time.Time, c api.Concern) {
+	r.now = reconcile.Now{Log: now, Wall: now}
+	r.present = map[string]bool{}
+	c.Kind, c.Subject, c.Stack = api.ConcernService, "shop/web", "shop"
+	r.addAlert(newAlert(r.view, alerting.Alert{Concern: c}), false)
+	for i := range r.entries {
+		r.advance(&r.entries[i])
+	}
+}
+
+func newRecording(now time.Time) *recording {
+	v := state.New().View()
+	return &recording{observation: observe(v, shopWith("well", now), now), stored: v, view: v}
+}
+
+func TestLaterEvidenceWidensTheMarginOfAnIncident(t *testing.T) {
+	now := time.Unix(1e9, 0).UTC()
+	r := newRecording(now)
+	recordAlert(r, now, api.Concern{Severity: api.SeverityCritical, Reason: reconcile.ReasonRouteErrors, Since: now})
+	now = now.Add(30 * time.Second)
+	recordAlert(r, now, api.Concern{
+		Severity: api.SeverityCritical, Reason: reconcile.ReasonRouteErrors, Since: now, Margin: manifest.Duration(time.Minute),
+	})
+	if len(r.entries) != 1 || r.entries[0].MarginSeconds != 30 {
+		t.Errorf("recorded %+v", r.entries)
+	}
+}
+
+func TestKillsForMemoryLastOnlyWhileTheServiceIsDown(t *testing.T) {
+	killed := time.Unix(1e9, 0).UTC()
+	r := newRecording(killed)
+	for minute := range 8 {
+		now := killed.Add(time.Second + time.Duration(minute)*time.Minute)
+		recordAlert(r, now, api.Concern{Severity: api.SeverityError, Reason: "task.oom", Since: killed})
+	}
+	if len(r.entries) != 1 || r.entries[0].Seconds != 1 || r.entries[0].Count != 1 {
+		t.Errorf("recorded %+v", r.entries)
 	}
 }

@@ -50,7 +50,7 @@ Exit codes: 0 success, 2 error.`,
 			return nil
 		}),
 	}
-	cmd.Flags().StringVar(&since, "since", "", "omit what had ended by this `time`: 12h, 2026-01-02 or 2026-01-02T15:04:05Z")
+	cmd.Flags().StringVar(&since, "since", "", "omit what had ended by this `time`: 12h, 7d, 2026-01-02 or 2026-01-02T15:04:05Z")
 	cmd.Flags().BoolVar(&withLogs, "logs", false, "add the last log lines of each incident to the text")
 	return cmd
 }
@@ -71,7 +71,11 @@ func (c *cli) writeIncident(ctx context.Context, label string, f *api.Incident, 
 		out.Details(report.Detail{Label: "lasted", Text: length + ", " + end + report.Margin(manifest.Duration(margin))})
 	}
 	out.Details(report.Details(api.Concern{Title: f.Title, Cause: f.Cause, Commit: f.Commit})...)
-	out.Details(report.Detail{Label: "alert", Text: f.Delivery})
+	delivery := f.Delivery
+	if isPending := delivery == "too short" && f.Ended.IsZero(); isPending {
+		delivery += " so far"
+	}
+	out.Details(report.Detail{Label: "alert", Text: delivery})
 	_, service, _ := strings.Cut(f.Subject, "/")
 	if !withLogs || f.Task+service == "" {
 		return

@@ -98,7 +98,7 @@ func (s *Assessment) recentCrashes() (all []api.Concern) {
 			all = append(all, api.Concern{
 				Kind: api.ConcernService, Severity: api.SeverityError, Reason: event.Reason.ID,
 				Subject: key, Stack: event.Stack, Source: source, Task: event.Task,
-				Since: event.Time, Cause: event.Reason.Message,
+				Since: event.Time, Title: key + " crashed", Cause: event.Reason.Message,
 			})
 		}
 	}

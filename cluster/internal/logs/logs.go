@@ -4,6 +4,7 @@ package logs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -61,6 +62,9 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 	if q.Tail == 0 && !q.Follow {
 		return nil
 	}
+	if node := unreachableHolder(v, q); node != "" && !q.Since.IsZero() {
+		return fmt.Errorf("node %s is unreachable, and has the log; try again when it is back", node)
+	}
 	waits := q.Follow
 	q.Follow = false // no more output is expected
 	dirs, others := rd.logDirs(v, q), rd.peersFor(ctx, v, q)
@@ -90,6 +94,22 @@ func (rd *Reader) Read(ctx context.Context, q api.LogQuery, line func(api.LogLin
 		<-ctx.Done()
 	}
 	return err
+}
+
+// unreachableHolder returns the name of an unreachable node if all tasks of a query are on such nodes, or else "".
+func unreachableHolder(v *state.View, q api.LogQuery) (name string) {
+	for id, t := range v.Tasks.Below(q.Stack + "/") {
+		isOther := q.Task != "" && id != q.Task || q.Service != "" && t.Value.Service != q.Service
+		if isOther || t.Value.Node == "" {
+			continue
+		}
+		node, _ := v.Nodes.Get(t.Value.Node)
+		if node.Value.Gone == nil {
+			return ""
+		}
+		name = node.Value.Name
+	}
+	return name
 }
 
 // isOfExec reports whether a name is from [api.ExecRequest.LogID]. Such a log grows without a task.

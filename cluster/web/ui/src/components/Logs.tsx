@@ -127,7 +127,7 @@ export function Logs({ source: whole, services = [], tasks }: LogsProps) {
         />
       ) : (
         <Empty icon="search" title={pattern ? "No matching lines" : "No output"}>
-          {source.since && !pattern && "Nothing was written in this period, or it is no longer kept."}
+          {source.since && !pattern && "Nothing was written then, it is no longer kept, or its node is unreachable."}
         </Empty>
       )}
     </Card>
