@@ -14,6 +14,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api/explain"
 	"github.com/gitopsd/gitopsd/cluster/api/report"
 	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -70,6 +71,9 @@ func publicReason(why state.Reason) string {
 
 func resultOf(p api.Progress) result {
 	out := result{stack: p.Stack, check: forge.Pending, label: string(p.End), why: publicReason(p.Reason)}
+	if p.Label == verdict.LabelAwaitingImage {
+		return result{stack: p.Stack, check: forge.Pending, label: p.Label, why: "CI has not pushed it yet."}
+	}
 	switch p.End {
 	case "":
 		out.label, out.why = "Deploying", ""

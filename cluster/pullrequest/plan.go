@@ -119,6 +119,9 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 		p.Unknown = fmt.Sprintf("%.500s", unknown[0].Message)
 		p.expires = time.Now().Add(renewUnknown)
 	}
+	if strings.HasSuffix(p.Summary, report.AwaitedImageNote) && time.Since(p.remote.Updated) < awaitImageFor {
+		p.expires = time.Now().Add(renewAwaited)
+	}
 	if plan.Denied() {
 		p.Check = forge.Failure
 		p.expires = time.Now().Add(renewDenial)

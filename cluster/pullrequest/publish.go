@@ -90,6 +90,9 @@ func (r *reviewer) publishComment(ctx context.Context, p *pull, outcome string) 
 	if p.plan != "" { // a new leader cannot compute the plan of a merged pull request again
 		sections[r.source+"/plan"] = report.Truncate(p.plan, maxPlan/sharers)
 	}
+	if p.State != forge.Open { // nothing waits for the image of its head any longer
+		sections[r.source+"/plan"] = strings.ReplaceAll(sections[r.source+"/plan"], report.AwaitedImageNote, "")
+	}
 	sections[footerSection] = "<sub>Cluster " + report.Code(name) + "</sub>"
 	if body := marker + formatSections(sections); body != own.Body {
 		err = r.client.PutComment(ctx, p.Number, own.ID, body)

@@ -27,8 +27,12 @@ const (
 	pullTimeout = 5 * time.Minute
 	// renewDenial is the age at which a denied plan is repeated. Its cause may be the time, or another source.
 	renewDenial = time.Minute
-	// renewUnknown is the same for a plan that could not check everything, such as an image that is not pushed yet.
+	// renewUnknown is the same for a plan that could not check everything, such as an image that is missing.
 	renewUnknown = 5 * time.Minute
+	// renewAwaited is the same while CI may push the image of a pull request, for awaitImageFor after its last update.
+	// The lookup is a HEAD request, which counts against no pull limit.
+	renewAwaited  = 10 * time.Second
+	awaitImageFor = time.Hour
 	// toleratedIntervals is how many intervals an outage of the forge lasts before it is reported. It may only restart.
 	toleratedIntervals = 3
 	// keepMerged is the number of merged pull requests that a source remembers.

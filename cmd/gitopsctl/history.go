@@ -64,8 +64,10 @@ Exit codes: 0 success, 2 error.`,
 
 func (c *cli) historyTable(h api.StackHistory) *table {
 	t := &table{columns: []string{"REVISION", "OUTCOME", "STARTED", "TOOK", "REASON"}, wide: []string{"RELEASE", "TO"}}
+	var refs []string
 	if p := h.Held; p != nil && c.output != "name" { // the names are for rollback
 		t.add(p.Revision.Commit, text(revision(p.Revision)), word(string(p.End)), text(""), text(""), text(reason(p.Reason)), text(""), text(""))
+		refs = append(refs, p.Revision.Ref)
 	}
 	for i, o := range h.Outcomes {
 		took := ""
@@ -80,6 +82,14 @@ func (c *cli) historyTable(h api.StackHistory) *table {
 		}
 		t.add(o.Revision.Commit, text(revision(o.Revision)), kind, text(c.when(o.Started)), text(took), text(outcomeReason(o)),
 			text(o.Release[:min(12, len(o.Release))]), text(revision(o.To)))
+		refs = append(refs, o.Revision.Ref)
+	}
+	if slices.ContainsFunc(refs, func(ref string) bool { return ref != refs[0] }) { // as with a range of tags
+		at := slices.Index(t.columns, "REASON")
+		t.columns = slices.Insert(t.columns, at, "REF")
+		for i, ref := range refs {
+			t.rows[i] = slices.Insert(slices.Clip(t.rows[i]), at, text(ref))
+		}
 	}
 	return t
 }

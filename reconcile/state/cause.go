@@ -43,6 +43,7 @@ const (
 	CauseRuntime        CauseCode = "runtime"         // its container runtime does not answer
 	CauseStorage        CauseCode = "storage"         // it cannot write or apply the log
 	CauseSurvivedKill   CauseCode = "survived-kill"   // a process of the task has not ended after SIGKILL
+	CauseImageAwaited   CauseCode = "image-awaited"   // a planned image is named after its commit, and CI has yet to push it
 )
 
 // Restate returns the reason with another message. It keeps the ID and the cause, and the next step if the new

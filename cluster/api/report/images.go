@@ -49,12 +49,19 @@ func markdownImages(w io.Writer, steps []reconcile.Step) {
 	}
 }
 
+// AwaitedImageNote follows the verdict of a plan while CI has not pushed the image of its commit.
+const AwaitedImageNote = " Waiting for CI's image."
+
+func isAwaited(w state.Reason) bool   { return w.Cause.Code == state.CauseImageAwaited }
+func isUnchecked(w state.Reason) bool { return w.ID == api.ReasonImageUnchecked }
+
 // IsImageUpdate reports whether a plan changes nothing but images, and has nothing to add to them and its risks.
 func IsImageUpdate(p api.Preview) bool {
 	isOtherField := func(f manifest.Change) bool { return !strings.HasSuffix(f.Path, "].image") }
 	isUnusual := func(s reconcile.Step) bool {
 		isUpdate := s.Action == reconcile.ActReplace || s.Action == reconcile.ActUpdate || s.Action == reconcile.ActWait
-		return !isUpdate || s.Reason.Is(state.ClassHold) || slices.ContainsFunc(s.Fields, isOtherField) || len(otherWarnings(s)) > 0
+		hasWarning := slices.ContainsFunc(otherWarnings(s), func(w state.Reason) bool { return !isUnchecked(w) })
+		return !isUpdate || s.Reason.Is(state.ClassHold) || slices.ContainsFunc(s.Fields, isOtherField) || hasWarning
 	}
 	hasImages := slices.ContainsFunc(p.Steps, func(s reconcile.Step) bool { return len(s.Images) > 0 })
 	isDowngrade := strings.Contains(strings.Join(p.Checkpoints, "\n"), api.NoteOlderImage)

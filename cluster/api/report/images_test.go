@@ -48,7 +48,7 @@ func TestChangedImageOpensItsComment(t *testing.T) {
 func TestUnusualImageUpdateFoldsNothing(t *testing.T) {
 	for name, change := range map[string]func(*api.Preview){
 		"other field": func(p *api.Preview) { p.Steps[0].Fields[0].Path = "containers[web].env[image]" },
-		"warning":     func(p *api.Preview) { p.Steps[0].Warnings[0].ID = api.ReasonImageUnchecked },
+		"warning":     func(p *api.Preview) { p.Steps[0].Warnings[0].ID = "files.replaced" },
 		"denial":      func(p *api.Preview) { p.Summary.Blocked = 1 },
 		"downgrade":   func(p *api.Preview) { p.Checkpoints = []string{"shop/web" + api.NoteOlderImage} },
 		"removal":     func(p *api.Preview) { p.Steps = append(p.Steps, reconcile.Step{Action: reconcile.ActRemove}) },
@@ -83,5 +83,23 @@ func TestOnlyRepositoriesOnKnownForgesAreLinked(t *testing.T) {
 		if got := describeSource(source, "%s", code); got != want {
 			t.Errorf("%q: got %q, want %q", source, got, want)
 		}
+	}
+}
+
+func TestFailedLookupIsANoteAtTheTop(t *testing.T) {
+	p := bumpPlan()
+	p.Steps[0].Warnings = []state.Reason{{ID: api.ReasonImageUnchecked, Message: "its registry is unreachable"}}
+	shown, _, _ := strings.Cut(markdownOf(p), "<details>")
+	if !strings.HasPrefix(shown, marker+"\n**Note:** its registry is unreachable\n\n**Update") || strings.Contains(shown, "|") {
+		t.Errorf("got\n%s", shown)
+	}
+}
+
+func TestCommitOfThePlanIsAFoldedNote(t *testing.T) {
+	p := bumpPlan()
+	p.Problems = []manifest.Problem{{Severity: manifest.Notice, Rule: "plan.head-commit", Message: "another commit"}}
+	shown, folded, _ := strings.Cut(markdownOf(p), "<details>")
+	if strings.Contains(shown, "Problems") || !strings.Contains(folded, "another commit") {
+		t.Errorf("got\n%s\nand folded\n%s", shown, folded)
 	}
 }

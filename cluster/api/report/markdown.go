@@ -94,6 +94,11 @@ func markdownSections(w io.Writer, p api.Preview) {
 			fmt.Fprintf(w, "Next: %s\n\n", md(risk.next))
 		}
 	}
+	for _, unknown := range p.Unknowns() {
+		if isFolded && isUnchecked(unknown) {
+			fmt.Fprintf(w, "**Note:** %s\n\n", md(unknown.Message))
+		}
+	}
 	markdownImages(w, p.Steps)
 	fmt.Fprintf(w, "**%s** %s\n", verdictOf(p), counts(p))
 	if len(p.Steps) > 0 {

@@ -13,6 +13,9 @@ func notesOf(p api.Preview) (notes []string) {
 	if len(p.Unchecked) > 0 {
 		notes = append(notes, "No site or health check shows whether these work: "+state.ListSome(p.Unchecked)+".")
 	}
+	if i := slices.IndexFunc(p.Problems, isHeadCommit); i >= 0 {
+		notes = append(notes, p.Problems[i].Message+".")
+	}
 	notes = append(notes, p.Checkpoints...)
 	notes = append(notes, p.Machines...)
 	if len(p.Known) > 0 {
@@ -20,6 +23,8 @@ func notesOf(p api.Preview) (notes []string) {
 	}
 	return notes
 }
+
+func isHeadCommit(p manifest.Problem) bool { return p.Rule == "plan.head-commit" }
 
 // withoutKnown leaves out the messages that are not about the plan's commit.
 func withoutKnown(p api.Preview) api.Preview {

@@ -146,7 +146,7 @@ func otherProblems(p api.Preview) []manifest.Problem {
 		return p.Problems
 	}
 	return slices.DeleteFunc(slices.Clone(p.Problems), func(q manifest.Problem) bool {
-		return lacksValue(p, q) || lacksFile(p, q) || q.Rule == api.RulePolicyLimits
+		return lacksValue(p, q) || lacksFile(p, q) || q.Rule == api.RulePolicyLimits || isHeadCommit(q)
 	})
 }
 
@@ -180,7 +180,7 @@ func isPause(s reconcile.Step, w state.Reason) bool {
 func missingImages(p api.Preview) (out []string) {
 	for _, s := range p.Steps {
 		for _, warning := range s.Warnings {
-			if warning.ID == api.ReasonImageMissing {
+			if warning.ID == api.ReasonImageMissing && !isAwaited(warning) {
 				out = append(out, "Cannot start "+subject(s)+": "+warning.Message)
 			}
 		}

@@ -357,6 +357,9 @@ func counts(p api.Preview) string {
 	default: // actions of a newer daemon
 		return Plural(len(p.Steps), "step") + "."
 	}
+	if slices.ContainsFunc(p.Unknowns(), isAwaited) {
+		return strings.Join(parts, ", ") + "." + AwaitedImageNote
+	}
 	return strings.Join(parts, ", ") + "."
 }
 

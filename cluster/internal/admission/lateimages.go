@@ -86,8 +86,9 @@ func findImageRetry(v *state.View, stack string, now time.Time) (imageRetry, []p
 			login = stored.SetAt
 		}
 	}
+	isPreview := api.IsPreviewSource(v.Stacks.Ref(stack).Value.Source)
 	switch {
-	case !isDenied && now.Sub(last.Ended) <= lateImageWindow:
+	case !isDenied && (now.Sub(last.Ended) <= lateImageWindow || isPreview): // a preview expires
 		return imageRetry{release: last.Release}, images
 	case login.After(last.Started) && now.Sub(login) <= lateImageWindow: // some registries deny with "not found"
 		return imageRetry{last.Release, login.UnixNano()}, images

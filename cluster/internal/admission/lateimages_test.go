@@ -122,3 +122,18 @@ func TestJobImageWarnings(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAPreviewWaitsForItsImageBeyondAnHour(t *testing.T) {
+	for source, want := range map[string]int{"home": 0, "home#1": 1} {
+		leader := leaderWith(t,
+			state.Set("shop", state.Stack{Name: "shop", Source: source, Wanted: state.Wanted{Release: "r2"}, Outcome: state.Outcome{
+				Kind: state.RolledBack, Release: "r2", Reason: state.Reason{ID: worker.ReasonImageMissing},
+			}}),
+			state.Set("r2", state.Release{Services: map[string]string{"web": "s2"}}),
+			state.Set("s2", state.Spec{Service: manifest.Service{Containers: []manifest.Container{{Image: "pushed:1"}}}}),
+		)
+		if _, images := findImageRetry(leader.view, "shop", time.Now()); len(images) != want {
+			t.Errorf("%s: got %v", source, images)
+		}
+	}
+}

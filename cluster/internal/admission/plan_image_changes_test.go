@@ -164,7 +164,7 @@ func TestPlanNamesWhatAnImageChanges(t *testing.T) {
 func TestPlanReadsNoImageOfAnotherRepository(t *testing.T) {
 	c := newComparison(t, worker.ImageConfig{}, worker.ImageConfig{})
 	c.failure = errors.New("text from the host")
-	if got := c.bump("app:1", "team/private:1"); got != "app:1 to private:1, not compared" || len(c.described) > 0 {
+	if got := c.bump("app:1", "team/private:1"); got != "app:1 to team/private:1, not compared" || len(c.described) > 0 {
 		t.Errorf("got %q after the requests %v", got, c.described)
 	}
 	if got := c.bump("app:1", "app:1@sha256:"+strings.Repeat("c", 64)); got != "app:1, not compared yet" {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 	"github.com/gitopsd/gitopsd/sync/manifest/imagetag"
@@ -24,6 +25,9 @@ func quoteLabel(text string) string {
 func (c *comparedImage) shortName() string { return path.Base(strings.Split(c.Image, "@")[0]) }
 
 func describeNames(old, next *comparedImage) string {
+	if old.repository != next.repository {
+		return quoteLabel(verdict.FamiliarName(old.Image)) + " to " + quoteLabel(verdict.FamiliarName(next.Image))
+	}
 	return strings.Join(slices.Compact([]string{quoteLabel(old.shortName()), quoteLabel(next.shortName())}), " to ")
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -46,7 +47,11 @@ func (rv *Reviewer) addImageWarnings(ctx context.Context, v *state.View, in *rev
 	}
 	var mu sync.Mutex
 	forEachLookup(ctx, lookups, func(ctx context.Context, image plannedImage, _ bool) {
-		why := rv.checkImage(in.pullAs(ctx, image.stack), image)
+		why, isDenied := rv.lookUpImage(in.pullAs(ctx, image.stack), image)
+		isMissing := why != nil && why.ID == api.ReasonImageMissing && !isDenied
+		if isMissing && verdict.NamesCommit(image.ref, in.loaded.Bundle.Revision) {
+			why.Cause.Code = state.CauseImageAwaited
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		warnings[image] = why

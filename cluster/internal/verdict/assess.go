@@ -29,7 +29,7 @@ func Concerns(e Evidence) []Concern {
 	stacks := make(map[string]*reconcile.StackStatus, len(e.Stacks))
 	for i := range e.Stacks {
 		stacks[e.Stacks[i].Name] = &e.Stacks[i]
-		all = append(all, stackConcerns(&e.Stacks[i], e.Sources)...)
+		all = append(all, withAwaitedImage(&e.Stacks[i], stackConcerns(&e.Stacks[i], e.Sources))...)
 		all = append(all, taskWarnings(&e.Stacks[i])...)
 	}
 	all = addSharedCauses(all, stacks)

@@ -16,12 +16,16 @@ const (
 	LabelPartlyRolledBack  = "Partly rolled back"
 	LabelAwaitingPromotion = "Awaiting promotion"
 	LabelCanaryFailing     = "Canary failing"
+	LabelAwaitingImage     = "Waiting for image"
 )
 
 const headlinePartlyRolledBack = "was partly rolled back"
 
 // LabelOf returns the label of a stack's latest deployment, or "" if its outcome says it all.
 func LabelOf(s *reconcile.StackStatus) (label string) {
+	if awaitedImage(s) != "" {
+		return LabelAwaitingImage
+	}
 	if len(s.StillNew) > 0 {
 		return LabelPartlyRolledBack
 	}

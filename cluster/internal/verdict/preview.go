@@ -1,0 +1,52 @@
+package verdict
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file words a preview that has started before CI has pushed its image. It is deployed once that exists.
+
+// NamesCommit reports whether a text has the commit of a revision, as an image with GITOPS_COMMIT_SHORT does.
+func NamesCommit(text string, rev manifest.Revision) bool {
+	return rev.Commit != "" && strings.Contains(text, fmt.Sprintf("%.7s", rev.Commit))
+}
+
+// awaitedImage returns the image of its commit that a preview lacks, or "".
+func awaitedImage(s *reconcile.StackStatus) string {
+	if _, isPreview := state.ParentSource(s.Source); !isPreview {
+		return ""
+	}
+	for i := range s.Services {
+		task := failingTask(&s.Services[i])
+		if task != nil && task.Report.Reason.ID == state.ReasonImageMissing && NamesCommit(task.Image, s.Outcome.Revision) {
+			return task.Image
+		}
+	}
+	f, _ := findFailure(s, s.Outcome.Reason.Cause.Service)
+	if s.Outcome.Reason.ID == state.ReasonImageMissing && NamesCommit(f.To, s.Outcome.Revision) {
+		return f.To
+	}
+	return ""
+}
+
+// withAwaitedImage replaces the concerns that follow from an awaited image with one note.
+func withAwaitedImage(s *reconcile.StackStatus, all []Concern) []Concern {
+	image := awaitedImage(s)
+	if image == "" {
+		return all
+	}
+	isEffect := func(c Concern) bool {
+		isMissing := c.Reason == state.ReasonImageMissing && NamesCommit(c.Message, s.Outcome.Revision)
+		return isMissing || c.isDependent || c.Kind == ConcernRollback
+	}
+	why := state.Reason{ID: state.ReasonImageMissing, Message: "it is deployed once CI has pushed " + FamiliarName(image)}
+	note := newStackConcern(ConcernDeployment, s.Name, SeverityInfo, why)
+	note.Title = s.Name + " waits for its image"
+	return append(slices.DeleteFunc(slices.Clone(all), isEffect), note)
+}
