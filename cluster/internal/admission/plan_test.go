@@ -102,7 +102,7 @@ func TestRevealSecret(t *testing.T) {
 
 func TestOnlyTheImageOfTheCommitIsAwaited(t *testing.T) {
 	for image, want := range map[string]bool{"web:abcdef0": true, "web:1234567": false, "private:1": false} {
-		stack := &manifest.Stack{Name: "shop", Services: []manifest.Service{{Name: "web", Containers: []manifest.Container{{Image: image}}}}}
+		stack := manifest.Stack{Name: "shop", Services: []manifest.Service{{Name: "web", Containers: []manifest.Container{{Image: image}}}}}
 		bundle := &manifest.Bundle{Source: "home", Revision: manifest.Revision{Commit: "abcdef0123"}}
 		in := &revision{loaded: &Loaded{Bundle: bundle}, stacks: map[string]*hardenedStack{"shop": {spec: stack}}}
 		steps := []reconcile.Step{{Action: reconcile.ActReplace, Stack: "shop", Service: "web"}}
