@@ -45,7 +45,7 @@ func withAwaitedImage(s *reconcile.StackStatus, all []Concern) []Concern {
 		isMissing := c.Reason == state.ReasonImageMissing && NamesCommit(c.Message, s.Outcome.Revision)
 		return isMissing || c.isDependent || c.Kind == ConcernRollback
 	}
-	why := state.Reason{ID: state.ReasonImageMissing, Message: "it is deployed once CI has pushed " + FamiliarName(image)}
+	why := state.Reason{ID: state.ReasonImageMissing, Message: "waiting for CI to push " + FamiliarName(image)}
 	note := newStackConcern(ConcernDeployment, s.Name, SeverityInfo, why)
 	note.Title = s.Name + " waits for its image"
 	return append(slices.DeleteFunc(slices.Clone(all), isEffect), note)
