@@ -147,21 +147,14 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 	isServing := a.Reason == converge.ReasonOOM && a.Severity != api.SeverityCritical // the concern outlasts the kill
 	isOver := isCrash || isServing
 	next.CausedBy = r.causeOf(a)
-	began := cmp.Or(a.Since.UTC(), r.now.Wall)
-	isCovered := began.Before(e.Ended.Add(time.Second))                  // a streak of failures has one start
-	if isCovered || began.After(r.now.Wall) || began.Equal(a.Reported) { // a lost task's last report may be days old
-		began = r.now.Wall
-	}
-	if next.CausedBy == bootCause {
-		began = later(r.offSince(began), e.Ended)
-	}
+	began, isCovered := r.startOf(a, e, next.CausedBy)
 	wasOpen := e.ID != "" && e.Ended.IsZero()
 	switch {
 	case wasOpen && next.CausedBy == bootCause && e.CausedBy != bootCause: // a later boot does not explain it
 		r.present[e.ID] = r.present[e.ID] || !isOver
 		return
-	case wasOpen, isServing && isCovered:
-	case isCrash && isCovered, a.Inherited, !isError(&next) && !hasFired(r.deliveryOf(&next, r.now.Log)):
+	case wasOpen, isServing && isCovered && e.Reason == a.Reason:
+	case isOver && isCovered, a.Inherited, !isError(&next) && !hasFired(r.deliveryOf(&next, r.now.Log)):
 		return
 	case r.isIntended(a, began):
 		r.interval = outageInterval
@@ -177,6 +170,25 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 		e.Began = began
 		e.Latest = began
 	}
+	refine(e, &next, a, wasOpen)
+	r.present[e.ID] = r.present[e.ID] || !isOver
+}
+
+// startOf returns when the fault of an alert began, and whether the last entry of its subject has that start already.
+func (r *recording) startOf(a *alert, last *journal.Entry, cause string) (began time.Time, isCovered bool) {
+	began = cmp.Or(a.Since.UTC(), r.now.Wall)
+	isCovered = began.Before(last.Ended.Add(time.Second))                // a streak of failures has one start
+	if isCovered || began.After(r.now.Wall) || began.Equal(a.Reported) { // a lost task's last report may be days old
+		began = r.now.Wall
+	}
+	if cause == bootCause {
+		began = later(r.offSince(began), last.Ended)
+	}
+	return began, isCovered
+}
+
+// refine gives an entry what a later alert knows better.
+func refine(e, next *journal.Entry, a *alert, wasOpen bool) {
 	isClearer := !a.IsWaiting() && (!wasOpen || state.TraitsOf(e.Reason).Is(state.ClassWaiting))
 	if isClearer && e.Severity == next.Severity || !e.Severity.AtLeast(next.Severity) {
 		e.Description = next.Description
@@ -185,7 +197,6 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 		e.MarginSeconds = max(e.MarginSeconds, int((e.Began.Sub(a.Since) + a.Margin.Std()).Seconds()))
 	}
 	e.CausedBy = cmp.Or(e.CausedBy, next.CausedBy)
-	r.present[e.ID] = r.present[e.ID] || !isOver
 }
 
 // causeOf returns the subject of the incident that explains an alert, or "".
