@@ -1,5 +1,5 @@
 // Package adoption is the daemon's part of taking over a Docker Compose project: it describes where
-// data belongs, imports images, and starts the stack on the node that received the data.
+// data belongs, imports images, and starts the stack on the node that received the data. It also serves the way out.
 package adoption
 
 import (
@@ -35,39 +35,54 @@ type handlers struct {
 func New(host feature.Host, images runtime.Images) feature.Feature {
 	h := handlers{host, images}
 	return feature.Feature{
-		Operations: []feature.Operation{feature.On(api.Adopt, adopt), feature.On(api.ReleaseSubnets, releaseSubnets)},
+		Operations: []feature.Operation{
+			feature.On(api.Adopt, adopt), feature.On(api.ReleaseSubnets, releaseSubnets),
+			feature.On(api.Eject, eject), feature.On(api.RecordValuesExport, recordValuesExport),
+		},
 		Routes: []api.Route{
 			api.GetLayout.Handle(h.layout), api.ImportImages.Handle(h.importImages), api.ImportDigest.Handle(h.importDigest),
+			api.GetDeparture.Handle(h.departure), api.ExportImage.Handle(h.exportImage), api.WriteValues.Handle(h.writeValues),
 		},
 	}
 }
 
 func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (api.Layout, error) {
 	v := h.View()
-	node, _ := v.Nodes.Get(h.ID)
-	boot, _, _ := strings.Cut(node.Value.Boot, "+")
-	out := api.Layout{Node: h.ID, Boot: boot, DataRoot: node.Value.DataRoot}
-	out.NodeName = v.NodeName(h.ID)
-	if q.Stack == "" {
-		out.Stacks = locateStacks(v)
-	}
-	describeData(v, q.Stack, &out)
-	if err := h.describeWrites(ctx, v, q.Stack, &out); err != nil {
+	out, err := h.nodeLayout(ctx, v, q.Stack)
+	stored, _ := v.Stacks.Get(q.Stack)
+	if applied := stored.Value.Applied; err != nil || applied == nil || applied.Release != stored.Value.Wanted.Release {
 		return out, err
 	}
-	stored, _ := v.Stacks.Get(q.Stack)
-	if applied := stored.Value.Applied; applied == nil || applied.Release != stored.Value.Wanted.Release {
-		return out, nil
-	}
 	stack, isComplete := reconcile.Rendered(v, stored.Value.Applied.Release)
-	out.Current, out.DependsOn, out.Containers = isComplete, stack.DependsOn, map[string]api.ContainerLayout{}
-	out.Networks = networkLayouts(v, &stack)
+	out.Current = isComplete
+	err = h.describeContainers(ctx, v, &stack, &out)
+	return out, err
+}
+
+// nodeLayout returns the part of a layout that does not depend on a release.
+func (h handlers) nodeLayout(ctx context.Context, v *state.View, stack string) (api.Layout, error) {
+	node, _ := v.Nodes.Get(h.ID)
+	boot, _, _ := strings.Cut(node.Value.Boot, "+")
+	out := api.Layout{Node: h.ID, Boot: boot, DataRoot: node.Value.DataRoot, IsEjected: taskops.IsEjected(v, stack)}
+	out.NodeName = v.NodeName(h.ID)
+	if stack == "" {
+		out.Stacks = locateStacks(v)
+	}
+	describeData(v, stack, &out)
+	err := h.describeWrites(ctx, v, stack, &out)
+	return out, err
+}
+
+func (h handlers) describeContainers(ctx context.Context, v *state.View, stack *manifest.Stack, out *api.Layout) error {
+	out.DependsOn = stack.DependsOn
+	out.Containers = map[string]api.ContainerLayout{}
+	out.Networks = networkLayouts(v, stack)
 	out.KeepsHostnames = v.Format >= hostnameFormat
 	for i := range stack.Services {
 		for _, c := range stack.Services[i].StartOrder() {
-			mounts, err := h.mountsOf(ctx, out.DataRoot, &stack, c)
+			mounts, err := h.mountsOf(ctx, out.DataRoot, stack, c)
 			if err != nil {
-				return out, err
+				return err
 			}
 			container := api.ContainerLayout{Service: stack.Services[i].Name, Mounts: mounts, EnvHashes: envHashes(c)}
 			container.Process = processLayout(&stack.Services[i], c)
@@ -78,7 +93,7 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 			out.Containers[c.Name] = container
 		}
 	}
-	return out, nil
+	return nil
 }
 
 // locateStacks describes each stack as Git has it. One that lacks the values of its Docker host has no release yet.

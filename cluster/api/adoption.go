@@ -72,6 +72,8 @@ type Layout struct {
 	// Written lists the mounted repository paths that the stack has written to. This node keeps them in WrittenDir.
 	Written    []WrittenMount `json:"written,omitempty"`
 	WrittenDir string         `json:"writtenDir,omitempty"`
+	// IsEjected reports whether Docker has taken over the stack, so that its data here is stale.
+	IsEjected bool `json:"ejected,omitempty"`
 	// Current reports whether the stack has applied its newest revision. The rest is empty otherwise.
 	Current    bool                       `json:"current"`
 	DependsOn  []string                   `json:"dependsOn,omitempty"`

@@ -40,7 +40,7 @@ the stacks. If that fails or is interrupted, all projects run in Docker again, w
 the stacks have written meanwhile.
 
 --undo returns projects to Docker, together with those that were adopted in the same command, and
-copies the newer data back.
+copies the newer data back. It starts the old containers, so after an update use eject instead.
 
 --timeout limits each wait for the daemon (default 10m), not the copy.
 
@@ -68,23 +68,29 @@ Exit codes: 0 success, 2 error.`,
 	return cmd
 }
 
-func (c *cli) adopt(ctx context.Context, o adoptOptions) error {
+func (c *cli) newAdoption(ctx context.Context, o adoptOptions) (*adopt.Adoption, error) {
 	if err := c.only(); err != nil {
-		return err
+		return nil, err
 	}
 	o.Client, o.Actor, o.Timeout = c.daemon(), c.actor(), cmp.Or(c.timeout, waitLimit)
 	o.Survey, o.Logf = surveys{}.project, c.note
-	adoption, err := adopt.New(ctx, o.Options)
+	return adopt.New(ctx, o.Options)
+}
+
+func (c *cli) confirmCutover(ctx context.Context, yes bool, question string) (err error) {
+	if !yes {
+		err = c.ask(ctx, question, "--yes")
+	}
+	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a lost SSH session must not leave a project stopped
+	return err
+}
+
+func (c *cli) adopt(ctx context.Context, o adoptOptions) error {
+	adoption, err := c.newAdoption(ctx, o)
 	if err != nil {
 		return err
 	}
-	confirm := func(question string) (err error) {
-		if !o.yes {
-			err = c.ask(ctx, question, "--yes")
-		}
-		signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a lost SSH session must not leave a project stopped
-		return err
-	}
+	confirm := func(question string) error { return c.confirmCutover(ctx, o.yes, question) }
 	if o.undo {
 		if err = adoption.Undo(ctx, confirm); err == nil {
 			c.note("Docker's containers are running again")

@@ -27,7 +27,7 @@ func (c *cli) commandGroups() []commandGroup {
 		group("Investigate", c.explainCmd(), c.psCmd(), c.topCmd(), c.incidentsCmd(), c.eventsCmd(), c.historyCmd(),
 			c.inspectCmd(), c.siteCheckCmd(), c.getCmd(), c.auditCmd()),
 		group("Local files", c.validateCmd(), c.renderCmd(), c.policyCmd(), c.scaleCmd(), c.setCmd()),
-		group("Migrate", c.initCmd(), c.adoptCmd()),
+		group("Migrate", c.initCmd(), c.adoptCmd(), c.ejectCmd()),
 		group("Follow Git", c.sourceCmd(), c.approveCmd(), c.suspendCmd(), c.resumeCmd(), c.unpinCmd()),
 		group("Rollouts", c.rolloutCmd(), c.pauseCmd(), c.promoteCmd(), c.abortCmd()),
 		group("Tasks", c.restartCmd(), c.stopCmd(), c.startCmd(), c.runCmd(), c.jobCmd(), c.attachCmd(),

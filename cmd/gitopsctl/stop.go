@@ -91,6 +91,6 @@ Without a leader, the machine for which a stack is listed resumes the stopped ta
 version. It refuses if it knows of a newer image, which may have migrated their data.`,
 		"  gitopsctl start shop/worker")
 	cmd.Flags().BoolVar(&op.Force, "force", false,
-		"without a leader, resume an outdated image; with one, release unreadable holds even if data may be half restored")
+		"start an ejected stack on its stale data, resume an outdated image without a leader, or release unreadable holds")
 	return cmd
 }

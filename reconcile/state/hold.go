@@ -16,6 +16,9 @@ const Holds Records[Hold] = "hold"
 // runs only when no hold covers it.
 func HoldName(stack, owner string) string { return stack + "/" + owner }
 
+// EjectFormat is the first log format with [Hold.IsEjected].
+const EjectFormat = 14
+
 // Hold keeps services stopped. Their tasks are stopped, no task is created, and no rollout deadline
 // runs. Completed tasks and the finished runs of jobs are kept, so they do not run again.
 type Hold struct {
@@ -30,6 +33,8 @@ type Hold struct {
 	Isolates bool `json:"isolates,omitempty"`
 	// Backup is the ID of the operation, if it only reads the data and the same services run afterward.
 	Backup string `json:"backup,omitempty" since:"12"`
+	// IsEjected is set if Docker has taken over the stack, so that its data here is stale.
+	IsEjected bool `json:"ejected,omitempty" since:"14"`
 
 	sparesRunning bool // the targets are unreadable, or their node stops them
 }

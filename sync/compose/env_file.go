@@ -41,6 +41,12 @@ func (c *converter) envFile(in types.ServiceConfig, f types.EnvFile, env map[str
 			c.Out.Origins[in.Name+".env."+a.Name] = manifest.Pos{File: name, Line: a.Line}
 		}
 	}
+	if c.Needs != nil {
+		_, isStored := c.StoredFiles[name]
+		isCommitted := len(list) > 0 && !isStored && !slices.Contains(c.Resolver.Encrypted, name)
+		file := stackvalues.EnvFile{File: name, Values: values, IsRaw: f.Format != "", IsCommitted: isCommitted}
+		c.Needs.Inputs.EnvFiles[in.Name] = append(c.Needs.Inputs.EnvFiles[in.Name], file)
+	}
 	maps.Copy(env, values)
 	c.former = slices.DeleteFunc(slices.Clone(c.former), func(f manifest.FormerMount) bool {
 		name, _, _ := strings.Cut(f.Env, "=")

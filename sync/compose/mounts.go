@@ -18,6 +18,7 @@ import (
 	"github.com/gitopsd/gitopsd/sync/internal/checkout"
 	"github.com/gitopsd/gitopsd/sync/internal/diag"
 	"github.com/gitopsd/gitopsd/sync/internal/extension"
+	"github.com/gitopsd/gitopsd/sync/internal/stackvalues"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -533,6 +534,13 @@ func (c *converter) secrets() {
 			continue
 		}
 		s := manifest.Secret{Name: c.Out.Name + "/" + key, Key: key}
+		if c.Needs != nil {
+			source := stackvalues.SecretSource{Variable: in.Environment}
+			if file, isInside := c.Tree.Rel(in.File); isInside && in.File != "" {
+				source.File = file
+			}
+			c.Needs.Inputs.Secrets[key] = source
+		}
 		value, elsewhere := c.secretValue(key, in, pos)
 		if elsewhere != "" {
 			// People keep such files out of Git on purpose: the value then comes the way of external secrets.

@@ -75,10 +75,12 @@ func (c *stackReader) configure() *variables.Set {
 	}
 	c.checkSettings(env, all)
 	r.Includes, r.Unparsed = sortedKeys(s.reads), s.unread
-	all[envProjectName] = projectName
 	if s.Needs != nil {
 		s.Needs.Values = all
+		s.Needs.Inputs.Variables = maps.Clone(all) // Compose sets the project's name itself
+		s.Needs.Inputs.Profiles = c.in.Profiles()
 	}
+	all[envProjectName] = projectName
 	return variables.New(all)
 }
 

@@ -4,6 +4,8 @@
 // stopped, and values and images are imported. The cutover then stops Docker's containers, copies
 // their data and starts the stacks. A journal lets the cutover be undone, even after this process was
 // killed or has succeeded. What the stacks have written by then is copied back, and no data is deleted.
+//
+// An [Ejection] is the way out for any Compose stack: Compose creates new containers, and gets a copy of the data.
 package adopt
 
 import (
@@ -75,13 +77,13 @@ func New(ctx context.Context, o Options) (*Adoption, error) {
 			return nil, fmt.Errorf("invalid project or stack name %q; use a name from `docker compose ls`", stack)
 		}
 	}
-	a, probe := &Adoption{Options: o, docker: docker{o.DockerHost}}, &move{}
+	a, probe := &Adoption{Options: o, docker: docker{host: o.DockerHost}}, &move{}
 	if err := a.loadLayout(ctx, probe); err != nil {
 		return nil, err
 	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil || strings.TrimSpace(string(boot)) != probe.layout.Boot {
-		return nil, errors.New("the daemon runs on another machine; run adopt on the node that runs the project")
+		return nil, errors.New("the daemon runs on another machine; run this command on the node that runs the project")
 	}
 	a.node, a.dataRoot = probe.layout.Node, probe.layout.DataRoot
 	a.matcher = matcher{node: probe.layout.NodeName, stacks: probe.layout.Stacks}

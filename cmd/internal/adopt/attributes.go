@@ -66,5 +66,5 @@ func (p *plan) copyAttributes(from, to string) error {
 func (p *plan) isSeparate(source, name string) bool {
 	base := filepath.Base(name)
 	return name != source &&
-		(base == ".git" || base == asideDir || p.project.mounts(name) || manifest.IsCachePath(name[len(source):]))
+		(base == ".git" || base == asideDir || base == valuesDir || p.project.mounts(name) || manifest.IsCachePath(name[len(source):]))
 }

@@ -24,19 +24,18 @@ type checkoutMerge struct {
 	aside     string // receives the checkout's files that give way
 }
 
-func (a *Adoption) returnWrittenFiles(ctx context.Context, j *journal, stack string) error {
-	m, checkouts := &move{stack: stack}, j.Shapes[stack].Checkouts
-	if err := a.loadLayout(ctx, m); err != nil {
-		return err
-	}
-	aside := filepath.Join(a.journalDir(), stack+".before-adoption-"+timestamp(time.Now()))
-	for i, w := range m.layout.Written {
+// returnWrittenFiles copies to checkouts, which has Docker's path of each mount. label names the replaced files.
+func (a *Adoption) returnWrittenFiles(
+	ctx context.Context, stack string, layout api.Layout, checkouts map[string]string, label string,
+) error {
+	aside := filepath.Join(a.journalDir(), stack+"."+label+"-"+timestamp(time.Now()))
+	for i, w := range layout.Written {
 		if w.Node != "" || checkouts[w.Source] == "" {
 			a.Logf("warning: Docker does not get what stack %s wrote to %s; it is in %s", stack, w.Source, w.Location())
 			continue
 		}
 		a.Logf("copying the changed files of %s to %s", w.Path, checkouts[w.Source])
-		merge := checkoutMerge{w.Path, committedPath(m.layout, w.Source), checkouts[w.Source],
+		merge := checkoutMerge{w.Path, committedPath(layout, w.Source), checkouts[w.Source],
 			filepath.Join(aside, fmt.Sprint(i, "-", filepath.Base(checkouts[w.Source])))}
 		if err := merge.run(ctx); err != nil {
 			return err

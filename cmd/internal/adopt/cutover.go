@@ -103,6 +103,9 @@ func (a *Adoption) stopAndCopy(ctx context.Context, j *journal) error {
 	if err := a.docker.checkStopped(ctx, j.Projects); err != nil {
 		return err
 	}
+	if err := a.setStaleDataAside(j); err != nil {
+		return err
+	}
 	for _, t := range j.Copies {
 		if err := moveDurably(t.partial(), t.To); err != nil {
 			return err
@@ -120,6 +123,20 @@ func (a *Adoption) stopAndCopy(ctx context.Context, j *journal) error {
 		}
 	}
 	return nil
+}
+
+// setStaleDataAside makes room for Docker's data in the stacks that were ejected.
+func (a *Adoption) setStaleDataAside(j *journal) (err error) {
+	for _, m := range a.moves {
+		if !m.layout.IsEjected {
+			continue
+		}
+		for _, t := range m.plan.copies {
+			err = errors.Join(err, a.setAside(t.To, "ejected", "the stack's stale copy"))
+		}
+		err = errors.Join(err, a.discardWrittenFiles(j, m.stack, "ejected"))
+	}
+	return err
 }
 
 // markOwnVolumes lets `gitopsctl volume rm` delete the copies of named volumes.

@@ -28,22 +28,41 @@ const (
 )
 
 // docker runs the docker CLI, which knows the user's contexts and the engine's API version.
-type docker struct{ host string }
+type docker struct {
+	host                 string
+	hasStandaloneCompose bool      // docker-compose takes the place of the plugin
+	dir                  string    // the working directory; may be empty
+	input                io.Reader // may be nil
+}
+
+func (d docker) composeProgram() string {
+	if d.hasStandaloneCompose {
+		return "docker-compose"
+	}
+	return "docker compose"
+}
 
 func (d docker) run(ctx context.Context, limit time.Duration, out io.Writer, args ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	program := "docker"
 	verb := args[0]
+	if verb == "compose" && d.hasStandaloneCompose {
+		program = d.composeProgram()
+		args = args[1:]
+	}
 	if d.host != "" {
 		args = append([]string{"--host", d.host}, args...)
 	}
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, "docker", args...)
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Dir = d.dir
+	cmd.Stdin = d.input
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = out, &stderr, queryTimeout
 	detach(cmd)
 	switch err := cmd.Run(); {
 	case errors.Is(err, exec.ErrNotFound):
-		return errors.New("docker is not installed; run adopt on the machine that runs the project")
+		return errors.New("docker is not installed; run this command on the machine that runs the project")
 	case err != nil:
 		return fmt.Errorf("docker %s: %s", verb, cmp.Or(strings.TrimSpace(stderr.String()), err.Error()))
 	}
@@ -235,6 +254,8 @@ func (p *project) add(c container) {
 	p.containers = append(p.containers, c)
 	if p.dir == "" && c.State.Running { // Docker lists the newest first
 		p.dir, p.files = c.label("project.working_dir"), strings.Split(c.label("project.config_files"), ",")
+		isOfEjection := func(file string) bool { return strings.Contains(file, "/"+valuesDir+"/") }
+		p.files = slices.DeleteFunc(p.files, isOfEjection) // the cluster still has those values
 	}
 }
 

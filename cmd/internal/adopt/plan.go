@@ -44,8 +44,10 @@ func newPlan(stack string, from *project, layout api.Layout) (*plan, error) {
 	p := &plan{stack: stack, project: from, layout: layout, images: map[string]container{}, secrets: map[string]string{}}
 	p.checkouts = map[string]string{}
 	for _, w := range layout.Written {
-		p.differ("the stack has written to %s before, and would get those files instead of Docker's; move %s away",
-			w.Source, w.Location())
+		if !layout.IsEjected || w.Node != "" { // otherwise the cutover sets them aside
+			p.differ("the stack has written to %s before, and would get those files instead of Docker's; move %s away",
+				w.Source, w.Location())
+		}
 	}
 	for _, c := range from.containers {
 		target, exists := layout.Containers[c.service()]
@@ -183,7 +185,9 @@ func (p *plan) addCopy(source, destination string) error {
 	if isWithin(destination, resolved) {
 		return fmt.Errorf("cannot copy %s into itself; set another dataRoot", source)
 	}
-	if entries, err := os.ReadDir(destination); len(entries) > 0 || (err != nil && !os.IsNotExist(err)) {
+	entries, err := os.ReadDir(destination)
+	hasData := len(entries) > 0 || (err != nil && !os.IsNotExist(err))
+	if hasData && !p.layout.IsEjected { // the cutover sets the stale data of an ejected stack aside
 		return fmt.Errorf("%s already has data, which adopt never overwrites; move it away first", destination)
 	}
 	for _, other := range p.project.others {

@@ -8,10 +8,8 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cmd/internal/await"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -37,7 +35,8 @@ func (a *Adoption) Undo(ctx context.Context, confirm func(question string) error
 	}
 	finished, err := a.findJournals(finishedSuffix)
 	if len(finished) == 0 && err == nil {
-		return fmt.Errorf("there is no unfinished adoption of %s, and no record of a finished one",
+		return fmt.Errorf("there is no unfinished adoption of %s, and no record of a finished one; "+
+			"`gitopsctl eject` moves any Compose stack to Docker",
 			cmp.Or(strings.Join(a.Projects, ", "), "any project"))
 	}
 	returned := map[string]bool{}
@@ -82,13 +81,17 @@ func (a *Adoption) confirmReturn(j *journal, back []transfer, confirm func(strin
 // returnData stops the stacks, copies their data back, and starts Docker's containers. suffix is the journal's.
 // The data of the idle stacks is not returned.
 func (a *Adoption) returnData(ctx context.Context, j *journal, suffix string, idle []string) error {
-	if err := a.stopStacks(ctx, j.Stacks); err != nil {
+	if err := a.stopStacks(ctx, j.Stacks, notAdopted); err != nil {
 		return err
 	}
-	err := a.copyBack(ctx, j.wayBack(idle))
+	err := a.copyBack(ctx, j.wayBack(idle), nil, "before-adoption")
 	for _, stack := range j.Stacks {
-		if err == nil && !slices.Contains(idle, stack) {
-			err = a.returnWrittenFiles(ctx, j, stack)
+		if err != nil || slices.Contains(idle, stack) {
+			continue
+		}
+		m := &move{stack: stack}
+		if err = a.loadLayout(ctx, m); err == nil {
+			err = a.returnWrittenFiles(ctx, stack, m.layout, j.Shapes[stack].Checkouts, "before-adoption")
 		}
 	}
 	if err != nil {
@@ -107,32 +110,12 @@ func (a *Adoption) returnData(ctx context.Context, j *journal, suffix string, id
 	return a.undo(context.WithoutCancel(ctx), j, true)
 }
 
-func (a *Adoption) copyBack(ctx context.Context, back []transfer) error {
-	for _, t := range back {
-		a.Logf("copying %s to %s", t.From, t.To)
-		if err := os.RemoveAll(t.partial()); err != nil {
-			return err
-		}
-		if err := copyTree(ctx, t.From, t.partial()); err != nil {
-			return errors.Join(err, removePartialCopies(back))
-		}
-	}
-	for _, t := range back {
-		if err := a.setAside(t.To, "before-adoption", "Docker's old copy"); err != nil {
-			return err
-		}
-		if err := moveDurably(t.partial(), t.To); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // checkWayBack fails unless Docker's containers can continue with the stacks' data.
 func (a *Adoption) checkWayBack(ctx context.Context, j *journal, back []transfer) (err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("%w\nNothing was changed", err)
+			err = fmt.Errorf("%w\nNothing was changed. To move to new containers with today's images and data, run "+
+				"`gitopsctl eject %s` in the checkout", err, strings.Join(j.Stacks, " "))
 		}
 	}()
 	containers, err := inspect[container](ctx, a.docker, "container", state.Keys(j.Restart)...)
@@ -155,6 +138,9 @@ func (a *Adoption) checkWayBack(ctx context.Context, j *journal, back []transfer
 		if err := a.loadLayout(ctx, m); err != nil {
 			return err
 		}
+		if m.layout.IsEjected {
+			return fmt.Errorf("stack %s is already ejected, so Docker has its newer data", stack)
+		}
 		if len(m.layout.Elsewhere) > 0 {
 			return fmt.Errorf("volume %s is on another node; move it here with `gitopsctl volume move`", m.layout.Elsewhere[0])
 		}
@@ -164,32 +150,6 @@ func (a *Adoption) checkWayBack(ctx context.Context, j *journal, back []transfer
 		return err
 	}
 	return a.accept("Docker's containers may not fit the current data", differences)
-}
-
-// checkIngressPorts fails if a container needs a port that the ingress holds. Stopping the stacks does not free it.
-func (a *Adoption) checkIngressPorts(ctx context.Context, containers []container) error {
-	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	routes, err := api.IngressRoutes.Call(ctx, a.Client, api.StackQuery{})
-	if err != nil {
-		return err
-	}
-	ingress, err := api.IngressShow.Call(ctx, a.Client, struct{}{})
-	isPublic := func(r api.RouteInfo) bool { return !r.Internal }
-	if err != nil || (ingress.Settings.UIHost == "" && !slices.ContainsFunc(routes, isPublic)) {
-		return err
-	}
-	for _, c := range containers {
-		for target, bindings := range c.HostConfig.PortBindings {
-			for _, b := range bindings {
-				if (b.HostPort == "80" || b.HostPort == "443") && strings.HasSuffix(target, "/tcp") {
-					return fmt.Errorf("container %s needs port %s, which the ingress holds; first revert the commit "+
-						"that added routes, and clear --ui-host with `gitopsctl ingress set`", c.name(), b.HostPort)
-				}
-			}
-		}
-	}
-	return nil
 }
 
 func (s shape) changes(stack string, layout api.Layout) (out []string) {
@@ -218,12 +178,11 @@ func (s shape) changes(stack string, layout api.Layout) (out []string) {
 func (a *Adoption) undo(ctx context.Context, j *journal, mayRun bool) error {
 	errs := []error{removePartialCopies(j.Copies)} // first, because the disk may be full
 	if mayRun {
-		if err := a.stopStacks(ctx, j.Stacks); err != nil {
+		if err := a.stopStacks(ctx, j.Stacks, notAdopted); err != nil {
 			return err
 		}
-		for i := 0; len(j.Networks) > 0 && i < len(j.Stacks); i++ {
-			op := api.Operation{Stack: j.Stacks[i], Node: a.node}
-			errs = append(errs, a.operate(ctx, api.ReleaseSubnets.With(op, struct{}{})))
+		if len(j.Networks) > 0 {
+			errs = append(errs, a.releaseSubnets(ctx, j.Stacks))
 		}
 	}
 	errs = append(errs, a.restoreNetworks(ctx, j.Networks))
@@ -246,22 +205,4 @@ func (a *Adoption) undo(ctx context.Context, j *journal, mayRun bool) error {
 		return err
 	}
 	return os.Remove(a.journalPath(j, unfinishedSuffix))
-}
-
-// minUndoTimeout applies because a short --timeout may be the reason for the undo.
-const minUndoTimeout = 5 * time.Minute
-
-func (a *Adoption) stopStacks(ctx context.Context, stacks []string) error {
-	a.Timeout = max(a.Timeout, minUndoTimeout)
-	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
-	defer cancel()
-	if err := a.hold(ctx, stacks, notAdopted); err != nil {
-		return err
-	}
-	for _, stack := range stacks {
-		if err := await.Stopped(ctx, a.Client, stack, ""); err != nil {
-			return err
-		}
-	}
-	return nil
 }

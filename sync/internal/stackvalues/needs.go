@@ -20,6 +20,7 @@ type Needs struct {
 	Values       map[string]string          // for interpolation
 	Seeds        map[string]bool
 	SecretFiles  map[string]string
+	Inputs       Inputs
 }
 
 // NewNeeds returns an empty collection.
@@ -28,6 +29,7 @@ func NewNeeds() *Needs {
 		Fields: map[string]string{}, derived: map[string][]string{}, Missing: map[string]variables.Reference{},
 		Files: map[string]bool{}, Required: map[string]bool{}, ProjectFiles: map[string]bool{},
 		Seeds: map[string]bool{}, SecretFiles: map[string]string{}, Keys: map[[2]string]manifest.Pos{},
+		Inputs: Inputs{EnvFiles: map[string][]EnvFile{}, Secrets: map[string]SecretSource{}, Decrypted: map[string][]string{}},
 	}
 }
 

@@ -217,6 +217,9 @@ func (s *Sealer) sealedContent(service string, m manifest.Mount, pos manifest.Po
 		s.Unreadable(blob.Path, fmt.Errorf("decrypt: %w", err), pos)
 		return nil, true
 	}
+	if s.Needs != nil {
+		s.Needs.Inputs.Decrypted[service] = append(s.Needs.Inputs.Decrypted[service], m.Target)
+	}
 	_, value = s.openSOPS(blob.Path, data, true)
 	return value, true
 }

@@ -1,0 +1,25 @@
+package stackvalues
+
+// Inputs is what Docker Compose needs besides the committed files, to read a project as its stack was read. A sealed
+// value is a placeholder.
+type Inputs struct {
+	Variables map[string]string // for interpolation
+	Profiles  []string
+	EnvFiles  map[string][]EnvFile    // by service, in order
+	Secrets   map[string]SecretSource // by key; an external secret has none
+	Decrypted map[string][]string     // the targets of the mounted SOPS files, by service
+}
+
+// EnvFile is one env_file of a service.
+type EnvFile struct {
+	File        string // repository path, or absolute
+	Values      map[string]string
+	IsRaw       bool
+	IsCommitted bool // Git has all its values in clear text
+}
+
+// SecretSource is where Compose looks for the value of a secret.
+type SecretSource struct {
+	File     string // repository path; empty for a file outside the repository
+	Variable string
+}
