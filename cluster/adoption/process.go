@@ -112,14 +112,21 @@ func describeData(v *state.View, stack string, out *api.Layout) {
 }
 
 // releaseSubnets has the node remove the bridges of idle networks now, instead of at the next garbage collection.
-// It forgets the finished jobs of the stopped stack, which keep their addresses.
+// It forgets the finished jobs of the stopped stack, which keep their addresses. It keeps the rollouts, so that a
+// version that was rolled back does not run if the stack starts again.
 func releaseSubnets(ctx context.Context, r feature.Request, _ struct{}) (api.Result, error) {
 	return commitInLoop(ctx, r, "released the subnets of "+r.Stack+" for Docker", func() (state.Item, error) {
 		v := r.Leader.View()
 		if _, err := requireStopped(v, r.Stack); err != nil {
 			return nil, err
 		}
-		changes := reconcile.ResetRollouts(v, r.Stack, r.Leader.Now().Log)
+		var changes state.Item
+		for id, task := range v.Tasks.Below(r.Stack + "/") {
+			changes = append(changes, state.Delete[state.Task](id, task.Version))
+			if report, exists := v.Reports.Get(id); exists {
+				changes = append(changes, state.Delete[state.Report](id, report.Version))
+			}
+		}
 		for name, e := range v.Networks.All() {
 			if n := e.Value; n.Subnets[r.Node] != "" && !nodesUsing(v, name, r.Stack)[r.Node] {
 				n.Subnets = maps.Clone(n.Subnets)

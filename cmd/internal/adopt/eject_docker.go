@@ -153,7 +153,7 @@ func (l *leaving) planCopies(h *host) (copies []transfer, differences []string) 
 			return c.belongsTo(l.project) && slices.ContainsFunc(c.Mounts, func(m mount) bool { return isSameFile(m.Source, d.Path) })
 		})
 		if !isCopied && !isInPlace {
-			differences = append(differences, fmt.Sprintf("no container mounts %s %s, which stays in %s", d.Kind, d.Name, d.Path))
+			differences = append(differences, fmt.Sprintf("no container mounts %s, which stays in %s", l.describeData(d), d.Path))
 		}
 	}
 	return copies, differences

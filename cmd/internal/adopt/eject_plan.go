@@ -51,10 +51,10 @@ func (e *Ejection) Plan(ctx context.Context) (steps []Step, err error) {
 		e.leaving = append(e.leaving, l)
 		l.values = planValues(l, e.checkout(ctx), nil, claimed)
 		risks = append(risks, e.findRisks(ctx, l)...)
-		steps = append(steps, l.listSteps()...)
+		steps = append(steps, l.listSteps(e.Root)...)
 		for _, d := range l.Data {
 			to := filepath.Join(dockerRoot, "volumes")
-			if d.Kind == manifest.MountData || d.Kind == manifest.MountContent {
+			if isInCheckout(d) {
 				to = filepath.Join(l.dir, d.Name)
 			}
 			if !slices.ContainsFunc(estimates, func(t transfer) bool { return isWithin(d.Path, t.From) }) {
@@ -150,28 +150,41 @@ func (e *Ejection) findRisks(ctx context.Context, l *leaving) []string {
 	return risks
 }
 
-func (l *leaving) listSteps() (steps []Step) {
+func (l *leaving) listSteps(root string) (steps []Step) {
 	add := func(step string, objects ...string) {
 		for _, object := range objects {
 			steps = append(steps, Step{l.name, step, object})
 		}
 	}
 	for _, f := range l.values.files {
-		add("write", f.location())
+		add("write", strings.TrimPrefix(f.location(), root+"/"))
 	}
 	for _, service := range state.Keys(l.Images) {
 		add("load image", fmt.Sprintf("%.19s for %s", l.Images[service].Digest, service))
 	}
 	add("create", "the containers of project "+l.project)
-	add("stop", l.Running...)
+	if len(l.Running) > 0 {
+		add("stop", strings.Join(l.Running, ", "))
+	}
 	for _, d := range l.Data {
-		add("copy", fmt.Sprintf("%s %s (%s)", d.Kind, d.Name, output.Size(diskUsage(d.Path))))
+		add("copy", fmt.Sprintf("%s (%s)", l.describeData(d), output.Size(diskUsage(d.Path))))
 	}
 	for _, w := range l.Layout.Written {
-		add("copy", "written files of "+w.Source)
+		add("copy", "the changed files of "+path.Join(l.inputs.Dir, w.Source))
 	}
 	add("lose", l.Losses...)
 	return steps
+}
+
+func isInCheckout(d api.DepartingData) bool {
+	return d.Kind == manifest.MountData || d.Kind == manifest.MountContent
+}
+
+func (l *leaving) describeData(d api.DepartingData) string {
+	if isInCheckout(d) {
+		return path.Join(l.inputs.Dir, d.Name)
+	}
+	return "volume " + d.Name
 }
 
 // runGit returns the NUL-separated output of a Git command.

@@ -161,7 +161,7 @@ func TestEjectedCopies(t *testing.T) {
 		"[] [] <nil>": func(e *Ejection, l *leaving) { // in place
 			e.host.containers[0].Mounts[0].Source = l.Data[0].Path
 		},
-		"no container mounts data data, which stays in /node/data": func(e *Ejection, _ *leaving) { e.host.containers[0].Mounts = nil },
+		"no container mounts shop/data, which stays in /node/data": func(e *Ejection, _ *leaving) { e.host.containers[0].Mounts = nil },
 		"uses /node/data, but Docker would mount /shop/data":       func(_ *Ejection, l *leaving) { l.Data = nil },
 		"cannot replace /shop, because it contains /shop": func(e *Ejection, l *leaving) {
 			e.host.containers[0].Mounts[0].Source = l.dir
