@@ -112,6 +112,12 @@ func (a *Adoption) returnData(ctx context.Context, j *journal, suffix string, id
 
 // checkWayBack fails unless Docker's containers can continue with the stacks' data.
 func (a *Adoption) checkWayBack(ctx context.Context, j *journal, back []transfer) (err error) {
+	for _, stack := range j.Stacks {
+		if m := (&move{stack: stack}); a.loadLayout(ctx, m) == nil && m.layout.IsEjected {
+			return fmt.Errorf("stack %s is already ejected, so Docker has its newer data; run `gitopsctl eject` for any "+
+				"stack that was adopted with it\nNothing was changed", stack)
+		}
+	}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("%w\nNothing was changed. To move to new containers with today's images and data, run "+
@@ -137,9 +143,6 @@ func (a *Adoption) checkWayBack(ctx context.Context, j *journal, back []transfer
 		m := &move{stack: stack}
 		if err := a.loadLayout(ctx, m); err != nil {
 			return err
-		}
-		if m.layout.IsEjected {
-			return fmt.Errorf("stack %s is already ejected, so Docker has its newer data", stack)
 		}
 		if len(m.layout.Elsewhere) > 0 {
 			return fmt.Errorf("volume %s is on another node; move it here with `gitopsctl volume move`", m.layout.Elsewhere[0])
