@@ -38,7 +38,7 @@ test-dirs  = $(if $(filter-out $(EXCEPT),$(2)),$(1) $(TESTFLAGS) $(addprefix ./,
 
 .DEFAULT_GOAL := help
 .PHONY: help check race-check build core kubernetes deps unit test acceptance groups current compat cross vuln soak soak-data dist lab sim
-.PHONY: histories race race-all lint fmt cover bench demo demo-stop vm ci release-check clean
+.PHONY: histories race race-all lint fmt cover bench demo demo-stop vm ci release-check site pictures clean
 
 check:
 	@.ci/check-tools
@@ -78,8 +78,14 @@ cross: check ## compile for the other platforms
 	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/gitopsctl
 	GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./cmd/gitopsctl
 
+site: ## build the manual as a site with a search into ./site; needs Node.js
+	@.ci/site
+
+pictures: check deps ## renew the pictures in docs/images; needs root
+	@.ci/peers $(GO) test -tags acceptance -count=1 ./fixtures/acceptance -run ManualPictures -update-manual
+
 clean: ## remove what make built
-	rm -rf bin dist cover.out
+	rm -rf bin dist site cover.out
 
 ##@ Test
 
