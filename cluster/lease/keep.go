@@ -91,7 +91,7 @@ func (k *keeper) await(ctx context.Context, delay time.Duration) {
 			if name := filepath.Clean(event.Name); name != filepath.Clean(k.path) && name != filepath.Dir(k.path) {
 				continue // such as the keeper's own marks
 			}
-		case <-lost:
+		case <-lost: //nolint:errcheck // whatever was lost, the caller reads the table again
 		case <-due:
 		case <-ctx.Done():
 		}
