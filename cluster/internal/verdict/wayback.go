@@ -14,10 +14,12 @@ import (
 // IsUp reports whether a stack may be acknowledging writes. One site that does not fail is enough, because a rollback
 // with data restores the whole stack. Without sites, its ready tasks decide.
 func IsUp(s *reconcile.StackStatus) bool {
+	cutOff := callersOfDownData(s) // their sites may not have been requested since
 	serves := func(site state.Site) bool {
 		key := state.ServiceKey(s.Name, site.Service)
 		isProxy := slices.ContainsFunc(s.Sites, func(other state.Site) bool { return other.Proxy == key })
-		return site.Grade != state.SiteFailing && findService(s, site.Service).Ready > 0 && !isProxy
+		canServe := findService(s, site.Service).Ready > 0 && !slices.Contains(cutOff, site.Service)
+		return site.Grade != state.SiteFailing && canServe && !isProxy
 	}
 	if len(s.Sites) > 0 {
 		return slices.ContainsFunc(s.Sites, serves)
@@ -25,6 +27,18 @@ func IsUp(s *reconcile.StackStatus) bool {
 	isOpen := func(svc reconcile.ServiceStatus) bool { return svc.Ready > 0 && len(svc.Ports) > 0 }
 	isMissing := func(svc reconcile.ServiceStatus) bool { return isDown(&svc, nil) }
 	return slices.ContainsFunc(s.Services, isOpen) || !slices.ContainsFunc(s.Services, isMissing)
+}
+
+// callersOfDownData returns the services that need an updated one with a checkpoint, if all those are down.
+func callersOfDownData(s *reconcile.StackStatus) (callers []string) {
+	for i := range s.Updates {
+		u := &s.Updates[i]
+		if !u.Checkpoint.IsZero() && !isDown(findService(s, u.Service), nil) {
+			return nil
+		}
+		callers = append(callers, u.Callers...)
+	}
+	return callers
 }
 
 // LosslessCommand returns the quoted command that undoes the latest change of a stack, and keeps all writes.

@@ -31,6 +31,7 @@ func TestWayBackDependsOnTheWholeStack(t *testing.T) {
 	for name, c := range map[string]struct {
 		sites []state.Site
 		ports []manifest.Port // of web
+		calls bool            // web names the worker in its settings
 		isUp  bool
 	}{
 		"another service's site works": {sites: []state.Site{works}, isUp: true},
@@ -39,11 +40,17 @@ func TestWayBackDependsOnTheWholeStack(t *testing.T) {
 		"an unchecked port is open":    {ports: []manifest.Port{{Published: 25}}, isUp: true},
 		"only the proxy answers":       {sites: []state.Site{fails, {Service: "proxy", Grade: state.SiteWorking}}},
 		"the answer is outdated":       {sites: []state.Site{{Service: "worker", Grade: state.SiteWorking}}},
+		"the site needs the worker":    {sites: []state.Site{works}, calls: true},
+		"another site does not":        {sites: []state.Site{works, {Service: "proxy"}, {Service: "blog"}}, calls: true, isUp: true},
 		"nothing has an entrance":      {},
 	} {
 		s := stalledWorker()
 		s.Sites = c.sites
 		s.Services[1].Ports = c.ports
+		s.Services = append(s.Services, reconcile.ServiceStatus{Name: "blog", Step: state.StepDone, Desired: 1, Ready: 1})
+		if c.calls {
+			s.Updates[0].Callers = []string{"web"}
+		}
 		got := Concerns(Evidence{Stacks: []reconcile.StackStatus{s}})[0]
 		abort := strings.Index(got.Next, "`gitopsctl abort shop/worker`")
 		restore := strings.Index(got.Next, "`gitopsctl rollback shop --with-data`, which sets aside the writes since 2001-09-09")

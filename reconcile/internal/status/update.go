@@ -43,6 +43,8 @@ type Update struct {
 	Checkpoint time.Time `json:"checkpoint,omitzero"`
 	// OtherWriters describes the programs outside the stack whose writes that would set aside too.
 	OtherWriters string `json:"otherWriters,omitempty"`
+	// Callers names the stack's services that need this one, directly or through others. It is set only with a Checkpoint.
+	Callers []string `json:"callers,omitempty"`
 	// Lacks says why that command needs --partial. Checkpoint is then zero.
 	Lacks []string `json:"lacks,omitempty"`
 }
@@ -71,9 +73,18 @@ func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Updat
 		if u.From != u.To || u.ToDigest != "" {
 			u.addCheckpoint(v, s.Name, old, v.ServiceSpec(svc.Target))
 		}
+		if !u.Checkpoint.IsZero() {
+			u.Callers = findCallers(v, s.Name, rel, key)
+		}
 		all = append(all, u)
 	}
 	return all
+}
+
+func findCallers(v *state.View, stack string, rel *state.Release, key string) []string {
+	needs := NeededServices(v)
+	isUnrelated := func(name string) bool { return !slices.Contains(needs(state.ServiceKey(stack, name)), key) }
+	return slices.DeleteFunc(slices.Clone(rel.Names()), isUnrelated)
 }
 
 // addCheckpoint names the checkpoint or snapshot that a rollback of the update would restore.
