@@ -1,5 +1,5 @@
 // Package adoption is the daemon's part of taking over a Docker Compose project: it describes where
-// data belongs, imports images, and starts the stack on the node that received the data. It also serves the way out.
+// data belongs, imports images, and starts the stack on the node that received the data. It also serves eject.
 package adoption
 
 import (

@@ -5,7 +5,7 @@
 // their data and starts the stacks. A journal lets the cutover be undone, even after this process was
 // killed or has succeeded. What the stacks have written by then is copied back, and no data is deleted.
 //
-// An [Ejection] is the way out for any Compose stack: Compose creates new containers, and gets a copy of the data.
+// An [Ejection] returns any Compose stack to Docker: Compose creates new containers, and gets a copy of the data.
 package adopt
 
 import (
