@@ -24,7 +24,10 @@ func IsUp(s *reconcile.StackStatus) bool {
 	if len(s.Sites) > 0 {
 		return slices.ContainsFunc(s.Sites, serves)
 	}
-	isOpen := func(svc reconcile.ServiceStatus) bool { return svc.Ready > 0 && len(svc.Ports) > 0 }
+	isOpen := func(svc reconcile.ServiceStatus) bool {
+		sharesData := func(u reconcile.Update) bool { return slices.Contains(u.OtherClients, svc.Name) && !IsJob(&svc) }
+		return svc.Ready > 0 && (len(svc.Ports) > 0 || slices.ContainsFunc(s.Updates, sharesData))
+	}
 	isMissing := func(svc reconcile.ServiceStatus) bool { return isDown(&svc, nil) }
 	return slices.ContainsFunc(s.Services, isOpen) || !slices.ContainsFunc(s.Services, isMissing)
 }

@@ -31,23 +31,26 @@ func TestWayBackDependsOnTheWholeStack(t *testing.T) {
 	for name, c := range map[string]struct {
 		sites []state.Site
 		ports []manifest.Port // of web
+		peers []string        // use the worker's database
 		calls bool            // web names the worker in its settings
 		isUp  bool
 	}{
-		"another service's site works": {sites: []state.Site{works}, isUp: true},
-		"one of two sites works":       {sites: []state.Site{fails, works}, isUp: true},
-		"a site is not known to fail":  {sites: []state.Site{{Service: "web"}}, isUp: true},
-		"an unchecked port is open":    {ports: []manifest.Port{{Published: 25}}, isUp: true},
-		"only the proxy answers":       {sites: []state.Site{fails, {Service: "proxy", Grade: state.SiteWorking}}},
-		"the answer is outdated":       {sites: []state.Site{{Service: "worker", Grade: state.SiteWorking}}},
-		"the site needs the worker":    {sites: []state.Site{works}, calls: true},
-		"another site does not":        {sites: []state.Site{works, {Service: "proxy"}, {Service: "blog"}}, calls: true, isUp: true},
-		"nothing has an entrance":      {},
+		"another service's site works":    {sites: []state.Site{works}, isUp: true},
+		"one of two sites works":          {sites: []state.Site{fails, works}, isUp: true},
+		"a site is not known to fail":     {sites: []state.Site{{Service: "web"}}, isUp: true},
+		"an unchecked port is open":       {ports: []manifest.Port{{Published: 25}}, isUp: true},
+		"only the proxy answers":          {sites: []state.Site{fails, {Service: "proxy", Grade: state.SiteWorking}}},
+		"the answer is outdated":          {sites: []state.Site{{Service: "worker", Grade: state.SiteWorking}}},
+		"its database has another client": {peers: []string{"web"}, isUp: true},
+		"the site needs the worker":       {sites: []state.Site{works}, calls: true},
+		"another site does not":           {sites: []state.Site{works, {Service: "proxy"}, {Service: "blog"}}, calls: true, isUp: true},
+		"nothing has an entrance":         {},
 	} {
 		s := stalledWorker()
 		s.Sites = c.sites
 		s.Services[1].Ports = c.ports
 		s.Services = append(s.Services, reconcile.ServiceStatus{Name: "blog", Step: state.StepDone, Desired: 1, Ready: 1})
+		s.Updates[0].OtherClients = c.peers
 		if c.calls {
 			s.Updates[0].Callers = []string{"web"}
 		}

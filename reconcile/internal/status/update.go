@@ -45,6 +45,8 @@ type Update struct {
 	OtherWriters string `json:"otherWriters,omitempty"`
 	// Callers names the stack's services that need this one, directly or through others. It is set only with a Checkpoint.
 	Callers []string `json:"callers,omitempty"`
+	// OtherClients names, likewise, those that need a service which this one needs, such as its database.
+	OtherClients []string `json:"otherClients,omitempty"`
 	// Lacks says why that command needs --partial. Checkpoint is then zero.
 	Lacks []string `json:"lacks,omitempty"`
 }
@@ -74,17 +76,27 @@ func findUpdates(v *state.View, s *state.Stack, rel *state.Release) (all []Updat
 			u.addCheckpoint(v, s.Name, old, v.ServiceSpec(svc.Target))
 		}
 		if !u.Checkpoint.IsZero() {
-			u.Callers = findCallers(v, s.Name, rel, key)
+			u.addClients(v, s.Name, rel)
 		}
 		all = append(all, u)
 	}
 	return all
 }
 
-func findCallers(v *state.View, stack string, rel *state.Release, key string) []string {
+func (u *Update) addClients(v *state.View, stack string, rel *state.Release) {
 	needs := NeededServices(v)
-	isUnrelated := func(name string) bool { return !slices.Contains(needs(state.ServiceKey(stack, name)), key) }
-	return slices.DeleteFunc(slices.Clone(rel.Names()), isUnrelated)
+	key := state.ServiceKey(stack, u.Service)
+	own := needs(key)
+	isShared := func(needed string) bool { return slices.Contains(own, needed) }
+	for _, name := range rel.Names() {
+		switch needed := needs(state.ServiceKey(stack, name)); {
+		case name == u.Service:
+		case slices.Contains(needed, key):
+			u.Callers = append(u.Callers, name)
+		case slices.ContainsFunc(needed, isShared):
+			u.OtherClients = append(u.OtherClients, name)
+		}
+	}
 }
 
 // addCheckpoint names the checkpoint or snapshot that a rollback of the update would restore.
