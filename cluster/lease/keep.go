@@ -38,7 +38,7 @@ type keeper struct {
 	root  string // of the control groups
 	log   *slog.Logger
 	table table
-	said  string            // last trouble with the table, so that it is told once
+	said  string            // the last error of the table, so that it is logged once
 	watch *fsnotify.Watcher // of the table's directory; nil if that failed
 }
 
