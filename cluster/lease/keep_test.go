@@ -111,7 +111,8 @@ func TestRunningKeeperKillsTheFirstTaskAfterIdleTime(t *testing.T) {
 	wait.Until(t, patience, "the container is marked", func() bool { return w.Killed("a1") })
 	dead(t, program)
 
-	w.must(os.RemoveAll(filepath.Join(w.keeper.root, "pids")))
+	// The group is empty now. Its directory stays, because the keeper may still be writing to it.
+	w.must(os.Remove(filepath.Join(w.keeper.root, "pids", "x", "a1", "cgroup.procs")))
 	w.must(os.Remove(w.path))
 	w.must(<-done)
 }
