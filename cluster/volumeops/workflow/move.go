@@ -2,7 +2,9 @@ package workflow
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/internal/data/volumeid"
@@ -101,12 +103,34 @@ func PlanMove(v *state.View, now reconcile.Now, key, to string) (Operation, erro
 	for _, vol := range movingGroupOf(v, e.Value) {
 		_, rel := applied(v, vol.Stack)
 		if !reconcile.IsPortable(&rel.Stack, vol) || (vol.Orphan && !vol.Own) {
-			return op, api.Invalidf("volume %s cannot move: gitopsd does not manage %s; host paths move once "+
-				"their stack is listed or constrained for the new node, and driver options never do", e.Value.Name, vol.Name)
+			why := "gitopsd does not manage " + vol.Name + "; host paths move once their stack is listed or " +
+				"constrained for the new node, and driver options never do"
+			if HostPathOf(v, vol) != "" {
+				why = cmp.Or(describeListing(v, vol), why)
+			}
+			return op, api.Invalidf("volume %s cannot move: %s", e.Value.Name, why)
 		}
 		op.addManaged(v, vol)
 	}
+	for _, vol := range op.volumes() {
+		if why := describeListing(v, vol); why != "" {
+			return op, api.Conflictf("volume %s cannot move: %s", e.Value.Name, why)
+		}
+	}
 	return completeMove(v, now, op, e.Value, to)
+}
+
+// describeListing says which listing keeps a volume on its node, and how to change that. It returns "" if none does.
+func describeListing(v *state.View, vol state.Volume) string {
+	node := v.NodeName(vol.Node)
+	for _, key := range usersOf(v, vol) {
+		if spec := appliedSpec(v, key); spec != nil && spec.Node == node {
+			stack, _, _ := strings.Cut(key, "/")
+			return fmt.Sprintf("stack %s is listed for node %s; list it for the new node under nodes: in gitops.yaml, "+
+				"push, and run this command again", stack, node)
+		}
+	}
+	return ""
 }
 
 // addManaged adds a volume that is no host path to a move.

@@ -114,6 +114,17 @@ func TestWaitingStackKeepsItsPolicyUntilItsDataHasMoved(t *testing.T) {
 	}
 }
 
+func TestRefusedMoveOfAListedStackNamesTheEdit(t *testing.T) {
+	for _, to := range []string{"n2", ""} { // a drain names no node
+		w := newMovingWorld(t, placements["listed"], nil)
+		_, err := PlanMove(w.view(), w.now, "n1/volume/shop_data", to)
+		w.expectText(fmt.Sprint(err), "list it for the new node under nodes: in gitops.yaml")
+		if api.KindOf(err) != api.Conflict {
+			t.Errorf("a drain would go on after %v", err)
+		}
+	}
+}
+
 func TestSnapshotBeforeAMovingUpdateUsesTheOldRepository(t *testing.T) {
 	for name, text := range placements {
 		t.Run(name, func(t *testing.T) {
