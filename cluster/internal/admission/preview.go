@@ -122,6 +122,7 @@ func (rv *Reviewer) preview(ctx context.Context, loaded *Loaded) (api.Preview, e
 		MountedFiles: rv.blobOpener(in.loaded).Texts(),
 		ChangedFiles: rv.blobOpener(in.loaded).ChangedFiles,
 		Mounts:       rv.lookAtDisks(ctx, in),
+		CarriedOver:  true,
 	}
 	if input.Reviews, err = rv.reviewPlan(ctx, v, input, in.images); err != nil {
 		return api.Preview{}, err
@@ -260,6 +261,10 @@ func IsShownInPlans(kind state.OutcomeKind) bool {
 // outOfSyncWarnings warns about a stack that has no step because its rollout of the same version failed. The
 // cause is left out, because it may quote a container's output.
 func outOfSyncWarnings(v *state.View, stack, source string) []manifest.Problem {
+	outcomes := reconcile.Deployments(v.Stacks.Ref(stack).Value)
+	if len(outcomes) > 0 && !IsShownInPlans(outcomes[0].Kind) { // spares the status
+		return nil
+	}
 	status, _ := reconcile.StatusOf(v, stack)
 	if status.Source != source || status.Sync != reconcile.OutOfSync || !IsShownInPlans(status.Outcome.Kind) {
 		return nil

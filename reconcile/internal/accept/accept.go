@@ -57,7 +57,7 @@ type Intake struct {
 	// Unchanged names stacks whose rendering, problems and review equal those already accepted and
 	// applied. Accept skips them.
 	Unchanged map[string]bool
-	// CarriedOver is set if Bundle is a result of [CarryOver], which Accept then does not repeat.
+	// CarriedOver is set if Bundle is a result of [CarryOver], which Accept and previews then do not repeat.
 	CarriedOver bool
 	// Compared is set if Bundle is a result of [compat.KeepDeployed], which the source then records.
 	Compared bool

@@ -134,6 +134,7 @@ func withHeldChanges(steps []plan.Step, v *state.View, in accept.Intake, now pla
 		}
 	}
 	in.Bundle = &bundle
+	in.CarriedOver = false // that was for another state
 	resumed, err := Preview(fork.View(), in, now, simulate)
 	for _, name := range state.Keys(held) {
 		isOwn := func(s plan.Step) bool { return s.Stack == name }

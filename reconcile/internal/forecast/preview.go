@@ -27,7 +27,10 @@ func Preview(v *state.View, in accept.Intake, now plan.Now, simulate Simulator) 
 	if !ok {
 		return plan.Plan{}, fmt.Errorf("plan: source %s not found", in.Source)
 	}
-	in.Bundle = accept.CarryOver(v, in.Bundle, in.Format)
+	if !in.CarriedOver {
+		in.Bundle = accept.CarryOver(v, in.Bundle, in.Format)
+		in.CarriedOver = true
+	}
 	fork := state.Fork(v)
 	out := plan.Plan{Steps: accept.WaitsOf(v, in, src.Value)}
 	if in.Unsigned != nil { // it cannot be approved and was not rendered
