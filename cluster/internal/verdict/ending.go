@@ -200,7 +200,7 @@ func (f *facts) endWithOutcome(p *Progress) {
 	hasFailed := p.End == EndRolledBack || p.End == EndStalled && !o.Reason.Is(state.ClassWaiting)
 	if failed, found := findFailure(f.status, o.Reason.Cause.Service); found && hasFailed {
 		p.Update = failed.String()
-		p.Commit = failed.Revision.Commit
+		p.Commit = failed.commit()
 		p.Now = describeNow(f.status, "")
 		if _, advice := SplitReason(p.Reason); p.End == EndStalled {
 			p.Next = cmp.Or(failed.next(), advice, p.Next)

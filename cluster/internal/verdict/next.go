@@ -156,6 +156,15 @@ func (f failure) next() string {
 	return ""
 }
 
+// commit returns the commit that has caused the failure, or "" if a value outside Git has.
+func (f failure) commit() string {
+	isOfValue := f.stack.Outcome.Trigger.IsValue() && f.Revision == f.stack.Outcome.Revision
+	if isOfValue && f.Phase != reconcile.UpdateCrashed {
+		return ""
+	}
+	return f.Revision.Commit
+}
+
 func (f failure) String() string {
 	if f.FromDigest != f.ToDigest {
 		return f.Service + ", to the new image " + FamiliarName(f.To+"@"+f.ToDigest)
@@ -206,11 +215,11 @@ func (c *Concern) addFailure(s *reconcile.StackStatus, all []reconcile.StackStat
 	}
 	isStalled := s.Outcome.Kind == state.Stalled
 	if isStalled && c.Kind == ConcernService && hasTaskFailed(c.Reason) && !c.isDependent && c.advice == "" && !c.hasOutcomeAdvice {
-		c.Next = joinAdvice(c.Next, adviseOnStall(s.Name))
+		c.Next = joinAdvice(c.Next, adviseOnStall(s.Name, s.Outcome))
 	}
 	if f, found := c.findOwnFailure(s); found {
 		c.Update = f.String()
-		c.Commit = f.Revision.Commit
+		c.Commit = f.commit()
 		c.Now = describeNow(own, c.service())
 		c.Task = cmp.Or(c.Task, s.Outcome.Reason.Task(s.Name))
 		c.advise(f)

@@ -97,3 +97,27 @@ func TestFailedJobBesideAWorkingSiteNeedsNoRestore(t *testing.T) {
 		t.Errorf("next %q, now %q", got.Next, got.Now)
 	}
 }
+
+func TestStalledValueIsCorrectedWithoutACommit(t *testing.T) {
+	why := state.Reason{ID: converge.ReasonExit, Message: "exited with code 1", Cause: state.Cause{Service: "migrate"}}
+	revision := manifest.Revision{Commit: "2f1e732d"}
+	outcome := state.Outcome{
+		Kind: state.Stalled, Reason: why, Revision: revision,
+		Trigger: state.Trigger{Kind: state.TriggerVariable, Names: "DB_PASSWORD"},
+	}
+	progress := Progress{Stack: "shop"}
+	progress.endWith(outcome)
+	concerns := Concerns(Evidence{Stacks: []reconcile.StackStatus{{
+		Name: "shop", Outcome: outcome,
+		Services: []reconcile.ServiceStatus{
+			{Stack: "shop", Name: "migrate", Mode: manifest.ReplicatedJob, Health: reconcile.Degraded, Reason: why},
+		},
+		Updates: []reconcile.Update{{Service: "migrate", Phase: reconcile.UpdateOpen, Revision: revision}},
+	}}})
+	for _, c := range []Concern{concerns[0], progress.Explained()} {
+		blamesCommit := c.Commit != "" || strings.Contains(c.Next, "push a fix")
+		if blamesCommit || !strings.Contains(c.Next, "gitopsctl var revert --stack shop DB_PASSWORD") {
+			t.Errorf("%s: commit %q, next %q", c.Title, c.Commit, c.Next)
+		}
+	}
+}

@@ -78,7 +78,7 @@ func (p *Progress) endWith(o state.Outcome) {
 		p.Next = joinAdvice(reconcile.NextStep(p.Stack, o), o.Reason.Cause.Keep)
 	}
 	if o.Kind == state.Stalled && hasTaskFailed(o.Reason.ID) {
-		p.Next = adviseOnStall(p.Stack)
+		p.Next = adviseOnStall(p.Stack, o)
 	}
 }
 
@@ -88,7 +88,10 @@ func hasTaskFailed(reason string) bool {
 }
 
 // adviseOnStall returns the next step for a deployment that has stalled, because a task has failed.
-func adviseOnStall(stack string) string {
+func adviseOnStall(stack string, o state.Outcome) string {
+	if o.Trigger.IsValue() {
+		return reconcile.NextStep(stack, o)
+	}
 	return "push a fix, or run `gitopsctl retry " + stack + "` if the commit is right; " + adviseOnRebuild(stack)
 }
 

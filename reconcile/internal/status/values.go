@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -108,7 +109,7 @@ func (st *StackStatus) adviseOnOldValues(v *state.View, s *state.Stack, key stri
 	case s.Stable == nil || mayHaveChangedData(v, s, svc) || deployment.PolicyDenial(s).ID != "":
 		return "push a fix"
 	case s.Outcome.Trigger.IsValue() && s.Outcome.Kind == state.Stalled:
-		return "run `gitopsctl retry " + s.Name + "`"
+		return cmp.Or(deployment.NextStep(s.Name, s.Outcome), "run `gitopsctl retry "+s.Name+"`")
 	}
 	return rollBack(s.Stable)
 }
