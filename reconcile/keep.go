@@ -115,8 +115,8 @@ func (s *stackRun) keepStack() bool {
 	return true
 }
 
-// keepService decides a service that has left Git, but cannot be removed yet. While it serves, it is healed like any
-// other. After it was stopped for a successor, it returns once that has failed and gone.
+// keepService decides a service that has left Git, but is not removed, or not yet. While it serves, it is healed like
+// any other. After it was stopped for a successor, it returns once that has failed and gone.
 func (s *stackRun) keepService(name string) {
 	key := state.ServiceKey(s.name, name)
 	svc := &s.v.Services.Ref(key).Value
@@ -136,7 +136,7 @@ func (s *stackRun) keepService(name string) {
 	case spec.Job(): // its successor may be running the same schedule
 		mayRun = change.IsKept(&s.next) && s.tie.IsSuccessorGone
 	default:
-		mayRun = change.IsKeeping(&s.next) && s.hasServed(name, svc)
+		mayRun = s.hasServed(name, svc)
 	}
 	planned := len(s.plan.Items)
 	if mayRun {

@@ -32,11 +32,13 @@ func (s *stackRun) prune() (hasBegun bool) {
 	}
 	for key, e := range s.v.Services.Below(s.name + "/") {
 		name := key[len(s.name)+1:]
-		if !s.departureOf(name).AwaitsPruning() {
+		departure := s.departureOf(name)
+		isKept := !departure.AwaitsPruning() || !whole || s.isUndoneEarlier(name)
+		if departure.IsDropped() && isKept && !e.Value.Removing {
+			s.keepService(name)
 			continue
 		}
-		if (!whole || s.isUndoneEarlier(name)) && !e.Value.Removing {
-			s.keepService(name)
+		if !departure.AwaitsPruning() {
 			continue
 		}
 		hasBegun = hasBegun || !e.Value.Removing || s.hasRunningTask(key)
