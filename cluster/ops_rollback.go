@@ -107,15 +107,40 @@ func (l *leader) pinToEarlier(ctx context.Context, op api.Operation, rendered *a
 	}
 	undone += warnOfNewerData(v, op.Stack, to)
 	undone += describeUndoneChange(v, &next, to, rendered != nil)
-	pin := fmt.Sprintf("%s rolled it back to %s%s", op.Actor, to.Revision, describeReason(op))
+	partial := describePartialTarget(v, &next, to)
+	pin := fmt.Sprintf("%s rolled it back to %s%s%s", op.Actor, to.Revision, describeReason(op), partial)
 	item = append(item, reconcile.RollBackStack(v, &next, to, pin, l.Now().Log)...)
 	next.Pinned = new(next.Pinned.Advise("run `gitopsctl unpin %s` to sync from Git again", op.Stack))
 	message := fmt.Sprintf("rolling back %s to %s%s; it stays pinned until you unpin it%s",
-		op.Stack, to.Revision, describeReason(op), undone)
+		op.Stack, to.Revision, describeReason(op), partial+undone)
 	res, err := l.commitRevision(ctx, op, to.Revision, message, append(item, state.Put(op.Stack, e.Version, next)))
 	res.Revision = to.Revision
 	res.Source = next.Source
 	return res, err
+}
+
+// describePartialTarget returns the end of a message about a rollback to a commit of which only a part has ever run.
+func describePartialTarget(v *state.View, s *state.Stack, to state.Applied) string {
+	at := slices.IndexFunc(s.History, func(o state.Outcome) bool { return o.Revision == to.Revision && o.Working == to.Release })
+	if at < 0 {
+		return ""
+	}
+	inGit, _ := v.Releases.Get(s.History[at].Release)
+	working, _ := v.Releases.Get(to.Release)
+	lacking := slices.DeleteFunc(inGit.Value.Names(), func(name string) bool {
+		return inGit.Value.Services[name] == working.Value.Services[name]
+	})
+	text := "; only a part of that commit has ever run"
+	if len(lacking) > 0 {
+		text += ", without its change of " + state.ListSome(lacking)
+	}
+	for _, o := range s.History[at:] {
+		if isWhole := o.Kind == state.Deployed && o.Working == ""; isWhole && v.Releases.Has(o.Release) {
+			name := reconcile.RevisionName(s, state.Applied{Revision: o.Revision, Release: o.Release})
+			return text + fmt.Sprintf("; `gitopsctl rollback %s %.8s` returns the whole stack", s.Name, name)
+		}
+	}
+	return text
 }
 
 // describeUndoneChange returns the end of a rollback's message, which names what it undoes apart from commits.
