@@ -120,7 +120,8 @@ func (a *acceptance) unchangedStacks(v *state.View, in *revision, input reconcil
 		})
 		sameResults := slices.Equal(problems[name], previousProblems[name]) &&
 			isSameReview(input.Reviews[name], a.input.Reviews[name])
-		if sameSecrets && sameResults {
+		samePruning := st.PruneOff == previous[name].PruneOff // it also follows the setting of the source
+		if sameSecrets && sameResults && samePruning {
 			unchanged[name] = true
 		}
 	}

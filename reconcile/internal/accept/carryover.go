@@ -18,10 +18,25 @@ const seedChangedRule = "seed-changed"
 // digests. The format is the newest log format that all nodes read; 0 means that of this build.
 // CarryOver is idempotent and does not modify b.
 func CarryOver(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {
-	b = limitNestedMounts(v, keepWorkCopies(v, withoutDigests(b)), format)
+	b = limitNestedMounts(v, keepWorkCopies(v, withoutDigests(keepDroppedServices(v, b))), format)
 	plain, changed := compat.WithoutWrites(v, compat.WithoutRestarts(v, b), format)
 	adapted := compat.RestoreWrites(v, adaptStacks(v, compat.AdaptBundle(v, plain, format), format), b, changed, format)
 	return withDigests(v, compat.RestoreRestarts(v, adapted, b, format))
+}
+
+// keepDroppedServices turns pruning off for the stacks that drop a service, if it is off for their source. The other
+// stacks keep their releases, so that the setting alone deploys nothing.
+func keepDroppedServices(v *state.View, b *manifest.Bundle) *manifest.Bundle {
+	if !b.Settings.PruneOff {
+		return b
+	}
+	return compat.EditStacks(b, func(next *manifest.Stack) []manifest.Problem {
+		for key, e := range v.Services.Below(next.Name + "/") {
+			isDropped := next.Service(key[len(next.Name)+1:]) == nil
+			next.PruneOff = next.PruneOff || isDropped && !e.Value.Removing
+		}
+		return nil
+	})
 }
 
 func adaptStacks(v *state.View, b *manifest.Bundle, format int) *manifest.Bundle {

@@ -127,7 +127,11 @@ func (r *Revision) CountUnreplaced(applied *state.Release, next *manifest.Stack)
 // guard asks instead of guessing.
 func (r *Revision) Predecessors(next data.User) []data.User {
 	applied := lookup.Applied(r.View, next.Stack)
-	if old := r.View.FindSpec(applied.Services[next.Spec.Name]); old != nil {
+	hash := applied.Services[next.Spec.Name]
+	if hash == "" && applied.Stack.PruneOff { // it may have left Git, and still run
+		hash = lookup.Service(r.View, state.ServiceKey(next.Stack, next.Spec.Name)).Target
+	}
+	if old := r.View.FindSpec(hash); old != nil {
 		return []data.User{{Stack: next.Stack, Declarations: &applied.Stack, Spec: old}}
 	}
 	if r.predecessors == nil {
