@@ -63,7 +63,7 @@ func (h handlers) layout(ctx context.Context, _ api.Reader, q api.StackQuery) (a
 func (h handlers) nodeLayout(ctx context.Context, v *state.View, stack string) (api.Layout, error) {
 	node, _ := v.Nodes.Get(h.ID)
 	boot, _, _ := strings.Cut(node.Value.Boot, "+")
-	out := api.Layout{Node: h.ID, Boot: boot, DataRoot: node.Value.DataRoot, IsEjected: taskops.IsEjected(v, stack)}
+	out := api.Layout{Node: h.ID, Boot: boot, DataRoot: node.Value.DataRoot, IsEjected: v.IsEjected(stack)}
 	out.NodeName = v.NodeName(h.ID)
 	if stack == "" {
 		out.Stacks = locateStacks(v)

@@ -86,6 +86,11 @@ func (h handlers) departure(ctx context.Context, _ api.Reader, q api.StackQuery)
 			out.Running = append(out.Running, s.Name)
 		}
 		out.Losses = append(out.Losses, listLosses(v, s)...)
+		isPublished := func(p manifest.Port) bool { return p.Published != 0 }
+		if s.Replicas > 1 && slices.ContainsFunc(s.Ports, isPublished) {
+			out.Risks = append(out.Risks, fmt.Sprintf("the %d replicas of %s/%s share a published port, so Docker would fail "+
+				"to start all but one; commit deploy.replicas: 1 first", s.Replicas, stack.Name, s.Name))
+		}
 	}
 	err = describeDepartingData(v, &stack, &out)
 	return out, err
@@ -118,7 +123,7 @@ func findSharers(v *state.View, stack *manifest.Stack) map[string]string {
 	out := map[string]string{}
 	overlays := v.OverlayNetworks()
 	for name, e := range v.Stacks.All() {
-		if name == stack.Name || e.Value.Applied == nil || taskops.IsEjected(v, name) {
+		if name == stack.Name || e.Value.Applied == nil || v.IsEjected(name) {
 			continue
 		}
 		release, _ := v.Releases.Get(e.Value.Applied.Release)
@@ -153,7 +158,7 @@ func listLosses(v *state.View, s *manifest.Service) (out []string) {
 		applies bool
 		format  string
 	}{
-		{s.Schedule != nil, "the schedule of %s, which `up` runs at once; give it a profile, and run it from cron"},
+		{s.Schedule != nil, "the schedule of %s, which `up` runs at once; give it a profile after eject, and run it from cron"},
 		{s.Backup != nil, "the backups of %s; back up Docker's copy, because gitopsd keeps only a stale one"},
 		{s.Standby != nil, "the standby copy of %s; replicate Docker's copy yourself"},
 		{s.Autoscale != nil, "the autoscaling of %s; set deploy.replicas"},

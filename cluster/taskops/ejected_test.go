@@ -28,7 +28,7 @@ func TestEjectedStackStartsOnlyWithForce(t *testing.T) {
 		}
 	}
 	r.Force = true
-	if _, err := startUnlessEjected(t.Context(), r, struct{}{}); err != nil || IsEjected(leader.View(), "shop") {
+	if _, err := startUnlessEjected(t.Context(), r, struct{}{}); err != nil || leader.View().IsEjected("shop") {
 		t.Errorf("the stack is still ejected after a forced start: %v", err)
 	}
 }

@@ -33,11 +33,26 @@ func (s *service) enqueue(
 }
 
 func (s *service) start(ctx context.Context, r feature.Request, op workflow.Operation) (api.Result, error) {
+	if op.Kind == workflow.Restore { // it would overwrite the host paths that Docker uses
+		if err := checkNotEjected(s.View(), op.Stack); err != nil {
+			return api.Result{}, err
+		}
+	}
 	op.ID, op.Actor = api.VolumeOperationID(r.ID), r.Actor
 	return s.enqueue(ctx, r, op.Stack, op.Summary(s.View()), workflow.Create(op, s.Now()))
 }
 
+func checkNotEjected(v *state.View, stack string) error {
+	if v.IsEjected(stack) {
+		return api.Conflictf("%s was ejected, so Docker has its data; run `gitopsctl adopt` first", stack)
+	}
+	return nil
+}
+
 func (s *service) startBackup(ctx context.Context, r feature.Request, in api.VolumeSelection) (api.Result, error) {
+	if err := checkNotEjected(s.View(), r.Stack); err != nil {
+		return api.Result{}, err
+	}
 	if err := s.recordVolumes(ctx, r); err != nil {
 		return api.Result{}, err
 	}

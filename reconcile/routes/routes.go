@@ -19,6 +19,9 @@ import (
 // Index tracks the services that have routes, without scanning all services for each log entry.
 // The zero value is ready to use.
 type Index struct {
+	// IncludesEjected adds the stacks that Docker has taken over, whose routes are no longer served.
+	IncludesEjected bool
+
 	seen   uint64
 	routed map[string]bool
 
@@ -43,7 +46,9 @@ func (x *Index) Services(v *state.View) []string {
 			x.routed[key] = true
 		}
 	}
-	return state.Keys(x.routed)
+	return slices.DeleteFunc(state.Keys(x.routed), func(key string) bool {
+		return !x.IncludesEjected && v.IsEjected(lookup.StackName(key))
+	})
 }
 
 // Route is a route of a deployed service. It points into the view and must not be modified.

@@ -19,6 +19,16 @@ func HoldName(stack, owner string) string { return stack + "/" + owner }
 // EjectFormat is the first log format with [Hold.IsEjected].
 const EjectFormat = 14
 
+// IsEjected reports whether Docker has taken over a stack. Starting any of its services ends that.
+func (v *View) IsEjected(stack string) bool {
+	for _, hold := range Holds.Below(v, stack+"/") {
+		if hold.Value.IsEjected {
+			return true
+		}
+	}
+	return false
+}
+
 // Hold keeps services stopped. Their tasks are stopped, no task is created, and no rollout deadline
 // runs. Completed tasks and the finished runs of jobs are kept, so they do not run again.
 type Hold struct {

@@ -169,6 +169,7 @@ func (p *publisher) goalOf(v *state.View, settings api.AddressSettings) dnsGoal 
 	}
 	if settings.DNSTarget != api.DNSTargetNone {
 		goal.Hosts[goal.Ingress.UIHost] = true
+		p.index.IncludesEjected = true // a proxy under Docker may serve their names now
 		for _, r := range routes.List(v, endpoints.Observer{}, p.index.Services(v)) {
 			if !r.Internal {
 				goal.Hosts[r.Host] = true

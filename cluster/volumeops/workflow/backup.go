@@ -379,6 +379,8 @@ func (p *planner) startScheduled(name string) {
 		case wall.Before(next):
 			p.hasPassed(p.now.Log.Add(min(next.Sub(wall), time.Hour))) // the wall clock may jump
 			continue
+		case p.v.IsEjected(name): // its stale data would displace the last real snapshots
+			h.Since = wall
 		case p.latest(name, Scheduled, isRunning) == nil:
 			parts := slices.DeleteFunc(p.coverage.candidates(m), func(part Part) bool {
 				return isScaledAway(p.v, key, spec, part)
@@ -436,7 +438,7 @@ func (p *planner) startBeforeUpdate(name string) {
 	}
 	op := p.newBackup(name, Update, name)
 	op.Parts = slices.DeleteFunc(PartsOf(p.v, name), func(part Part) bool { return !part.Policy.BeforeUpdate })
-	if len(op.Parts) == 0 || p.isUpdatedByRestore(name) {
+	if len(op.Parts) == 0 || p.isUpdatedByRestore(name) || p.v.IsEjected(name) {
 		p.items = append(p.items, reconcile.OpenUpdateGate(p.v, name, gate, p.now.Log))
 		return
 	}

@@ -122,6 +122,9 @@ func (c *coverage) describeBackup(row *api.DataStatus, now reconcile.Now, item D
 	damage := DamageOf(c.v, item.Stack, part)
 	row.State = api.DataAtRisk
 	switch err := CheckRepository(c.v, part.Policy.Repository, item.Stack); {
+	case c.v.IsEjected(item.Stack):
+		row.State = api.DataExcluded
+		row.Detail = "ejected; back up Docker's copy"
 	case c.isTooLarge(item.Stack, part, item.Volume, size):
 		row.State, row.Detail = api.DataUnsaved, gap+"; "+fix
 	case err != nil:

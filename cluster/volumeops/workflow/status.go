@@ -65,10 +65,14 @@ func Backups(v *state.View, now reconcile.Now, stack string) (all []api.VolumeBa
 		if isMissing {
 			result = api.BackupResult{Error: result.Error}
 		}
+		next := e.Value.next(now, e.Value.Tick)
+		if v.IsEjected(stack) {
+			next = time.Time{}
+		}
 		all = append(all, api.VolumeBackup{
 			Stack: stack, Service: p.Service, Replica: p.Replica, Volumes: p.Volumes,
 			Repository: p.Policy.Repository, Consistency: p.Policy.Consistency,
-			Next: e.Value.next(now, e.Value.Tick), BackupResult: result,
+			Next: next, BackupResult: result,
 			InPlace: p.InPlace, NodeLost: !IsReachable(v, p.Node), RejectedNodes: rejected, SnapshotMissing: isMissing,
 			Incomplete: e.Value.incompleteness(p, result), Default: p.Policy.Default, TooLarge: p.tooLarge,
 			Damage: DamageOf(v, stack, p),

@@ -44,24 +44,48 @@ func (e *Ejection) findDocker(ctx context.Context) (root string, err error) {
 
 // loadImages gives each tag that Compose uses the digest that runs. Compose itself pulls what a file names by digest.
 func (e *Ejection) loadImages(ctx context.Context) error {
-	byTag := map[string]api.ImageExport{}
+	byTag := map[string]map[string]api.ImageExport{} // then by digest
 	for _, l := range e.leaving {
 		for service, image := range l.Images {
 			image.Tag = normalizeImage(cmp.Or(l.model.Services[service].Image, l.project+"-"+service))
-			if other, isTaken := byTag[image.Tag]; isTaken && other.Digest != image.Digest {
-				return fmt.Errorf("%s runs with two digests, and Docker has one for each tag; run `gitopsctl refresh` for %s",
-					image.Tag, strings.Join(slices.Compact([]string{other.Stack, l.name}), " and "))
+			if strings.Contains(image.Tag, "@") {
+				continue
 			}
-			if !strings.Contains(image.Tag, "@") {
-				byTag[image.Tag] = image
+			if byTag[image.Tag] == nil {
+				byTag[image.Tag] = map[string]api.ImageExport{}
 			}
+			byTag[image.Tag][image.Digest] = image
 		}
 	}
 	for _, tag := range state.Keys(byTag) {
-		e.Logf("loading %.19s as %s", byTag[tag].Digest, tag)
-		if err := e.loadImage(ctx, byTag[tag]); err != nil {
+		if err := e.loadTag(ctx, tag, byTag[tag]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loadTag fails if the digests of a tag are different images. One that adopt took from Docker has another digest than
+// in its registry.
+func (e *Ejection) loadTag(ctx context.Context, tag string, byDigest map[string]api.ImageExport) error {
+	contents := map[string]bool{}
+	stacks := map[string]bool{}
+	for _, digest := range state.Keys(byDigest) {
+		e.Logf("loading %.19s as %s", digest, tag)
+		var content bytes.Buffer
+		err := e.loadImage(ctx, byDigest[digest])
+		if err == nil {
+			err = e.docker.run(ctx, queryTimeout, &content, "image", "inspect", "--format={{json .RootFS}}{{json .Config}}", "--", tag)
+		}
+		if err != nil {
 			return fmt.Errorf("load image %s: %w", tag, err)
 		}
+		contents[content.String()] = true
+		stacks[byDigest[digest].Stack] = true
+	}
+	if len(contents) > 1 {
+		return fmt.Errorf("%s runs as several images, and Docker has one for each tag; run `gitopsctl refresh` for %s, "+
+			"and `gitopsctl restart` if that changes nothing", tag, strings.Join(state.Keys(stacks), " and "))
 	}
 	return nil
 }

@@ -107,7 +107,8 @@ func (e *Ejection) loadLeaving(ctx context.Context, name string) (l *leaving, er
 }
 
 func (l *leaving) checkoutAdvice() string {
-	return fmt.Sprintf("stack %s runs commit %.12s of source %s, so check that out, or revert what came after it",
+	return fmt.Sprintf("stack %s runs commit %.12s of source %s, so check that out; after a rollback, revert the failed "+
+		"commit and push that first",
 		l.name, l.Commit, l.Source)
 }
 

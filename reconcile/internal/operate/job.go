@@ -41,6 +41,8 @@ func runOneJob(
 	switch {
 	case !known || next.Removing:
 		return nil, "", fmt.Errorf("%s is not deployed", key)
+	case v.IsEjected(stack):
+		return nil, "", fmt.Errorf("%s was ejected; run its job under Docker", stack)
 	case !target.Job():
 		return nil, "", fmt.Errorf("%s is not a job: run `gitopsctl restart %s` to replace its tasks", key, key)
 	case next.Asked != nil && target.Schedule != nil:

@@ -9,12 +9,12 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 
-// findStillNew returns [StackStatus.StillNew]. Scheduled jobs are listed too, but alone they make no rollback partial.
+// findStillNew returns [StackStatus.StillNew]. Scheduled jobs are listed too, because their next run has the new version.
 func findStillNew(v *state.View, s *state.Stack, rel *state.Release) []string {
-	names := deployment.StillNew(v, s)
-	if len(names) == 0 {
+	if s.Stable == nil {
 		return nil
 	}
+	names := deployment.StillNew(v, s)
 	for _, name := range rel.Names() {
 		hash := rel.Services[name]
 		isNew := lookup.Service(v, state.ServiceKey(s.Name, name)).Target == hash && hash != change.StableSpec(v, s, name)
