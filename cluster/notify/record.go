@@ -159,7 +159,7 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 	case r.isIntended(a, began):
 		r.interval = outageInterval
 		return
-	case began.Sub(e.Ended) < reopenWindow && hasSameCause(e, &next):
+	case began.Sub(e.Ended) < reopenWindow && hasSameCause(e, &next) && !r.hasDeployedSince(a.Stack, e.Ended):
 		e.Count++
 		e.Latest = began
 		e.Ended = time.Time{}
@@ -202,15 +202,26 @@ func refine(e, next *journal.Entry, a *alert, wasOpen bool) {
 // causeOf returns the subject of the incident that explains an alert, or "".
 func (r *recording) causeOf(a *alert) string {
 	isBooting := func(g alerting.Grace) bool { return g.For == alerting.MaxGrace }
+	var booted time.Time
+	for i := range r.standstills {
+		booted = later(booted, r.standstills[i].Time)
+	}
+	isChanged := !booted.IsZero() && r.hasDeployedSince(a.Stack, booted)
 	switch {
 	case a.CausedBy != "" || len(a.Suspects) > 0:
 		return cmp.Or(a.CausedBy, cmp.Or(a.Suspects...))
 	case a.Kind == api.ConcernFeature && r.byKey[incidentKey{healthPrefix + a.Stack, a.Subject}] != nil:
 		return a.Subject // a second sign of the same outage
-	case slices.ContainsFunc(a.Graces, isBooting):
+	case slices.ContainsFunc(a.Graces, isBooting) && !isChanged:
 		return bootCause
 	}
 	return ""
+}
+
+// hasDeployedSince reports whether a stack has begun a deployment after a wall time. Its faults then have a new cause.
+func (r *recording) hasDeployedSince(stack string, since time.Time) bool {
+	e, exists := r.view.Stacks.Get(stack)
+	return exists && api.WallTime(r.view, e.Value.Outcome.Started).After(since)
 }
 
 // offSince returns when the nodes went off whose boot a fault directly follows, or else when the fault began.
