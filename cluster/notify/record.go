@@ -159,7 +159,7 @@ func (r *recording) addAlert(a *alert, isCrash bool) {
 	case r.isIntended(a, began):
 		r.interval = outageInterval
 		return
-	case began.Sub(e.Ended) < reopenWindow && hasSameCause(e, &next) && !r.hasDeployedSince(a.Stack, e.Ended):
+	case r.continues(e, &next, began):
 		e.Count++
 		e.Latest = began
 		e.Ended = time.Time{}
@@ -233,6 +233,11 @@ func (r *recording) offSince(began time.Time) time.Time {
 		}
 	}
 	return began
+}
+
+// continues reports whether a fault that begins at a time is another occurrence of an entry that has ended.
+func (r *recording) continues(e, next *journal.Entry, began time.Time) bool {
+	return began.Sub(e.Ended) < reopenWindow && hasSameCause(e, next) && !r.hasDeployedSince(e.Stack, e.Ended)
 }
 
 // hasSameCause reports whether a fault that returns continues an entry. The first sign of a crash may be a restart.
