@@ -273,7 +273,8 @@ func (s *service) recoverCopy(ctx context.Context, r feature.Request, ref api.Co
 	}
 	op.ID = api.VolumeOperationID(r.ID)
 	op.Actor = r.Actor
-	return s.enqueue(ctx, r, op.Stack, op.Summary(s.View()), append(records, workflow.Create(op, s.Now()))...)
+	return s.enqueue(ctx, r, op.Kind, op.Stack, op.Summary(s.View()),
+		append(records, workflow.Create(op, s.Now()))...)
 }
 
 func (s *service) discardCopy(ctx context.Context, r feature.Request, ref api.CopyRef) (api.Result, error) {

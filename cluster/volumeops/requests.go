@@ -20,8 +20,11 @@ import (
 const maxUnfinished = 100
 
 func (s *service) enqueue(
-	ctx context.Context, r feature.Request, stack, summary string, changes ...state.Change,
+	ctx context.Context, r feature.Request, kind workflow.Kind, stack, summary string, changes ...state.Change,
 ) (api.Result, error) {
+	if err := checkNotEjected(s.View(), kind, stack); err != nil {
+		return api.Result{}, err
+	}
 	others := slices.DeleteFunc(workflow.All(s.View()), func(e state.Entry[workflow.Operation]) bool {
 		return e.Value.Stack != stack || e.Value.IsDecided()
 	})
@@ -33,26 +36,20 @@ func (s *service) enqueue(
 }
 
 func (s *service) start(ctx context.Context, r feature.Request, op workflow.Operation) (api.Result, error) {
-	if op.Kind == workflow.Restore { // it would overwrite the host paths that Docker uses
-		if err := checkNotEjected(s.View(), op.Stack); err != nil {
-			return api.Result{}, err
-		}
-	}
 	op.ID, op.Actor = api.VolumeOperationID(r.ID), r.Actor
-	return s.enqueue(ctx, r, op.Stack, op.Summary(s.View()), workflow.Create(op, s.Now()))
+	return s.enqueue(ctx, r, op.Kind, op.Stack, op.Summary(s.View()), workflow.Create(op, s.Now()))
 }
 
-func checkNotEjected(v *state.View, stack string) error {
-	if v.IsEjected(stack) {
+// checkNotEjected refuses to save the stale data of an ejected stack, or to replace the host paths that Docker uses.
+func checkNotEjected(v *state.View, kind workflow.Kind, stack string) error {
+	needsCurrentData := kind == workflow.Backup || kind == workflow.Restore
+	if needsCurrentData && v.IsEjected(stack) {
 		return api.Conflictf("%s was ejected, so Docker has its data; run `gitopsctl adopt` first", stack)
 	}
 	return nil
 }
 
 func (s *service) startBackup(ctx context.Context, r feature.Request, in api.VolumeSelection) (api.Result, error) {
-	if err := checkNotEjected(s.View(), r.Stack); err != nil {
-		return api.Result{}, err
-	}
 	if err := s.recordVolumes(ctx, r); err != nil {
 		return api.Result{}, err
 	}
@@ -67,7 +64,8 @@ func (s *service) startBackup(ctx context.Context, r feature.Request, in api.Vol
 	}
 	base := workflow.Operation{ID: api.VolumeOperationID(r.ID), Trigger: workflow.Manual, Actor: r.Actor,
 		Stack: r.Stack}
-	return s.enqueue(ctx, r, r.Stack, "backup of "+r.Stack, workflow.CreateBackups(base, parts, s.ID, s.Now())...)
+	return s.enqueue(ctx, r, workflow.Backup, r.Stack, "backup of "+r.Stack,
+		workflow.CreateBackups(base, parts, s.ID, s.Now())...)
 }
 
 // recordVolumes records the host paths of a stack that would get their records only seconds after a deployment.
