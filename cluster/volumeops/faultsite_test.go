@@ -341,7 +341,16 @@ func (s *testSite) callKeeper(scope, node string, f func(context.Context, *keepe
 	ctx, expire := withExpiry(a.ctx)
 	defer expire()
 	s.setStall(expire)
+	// An exit passes through [expiring] only in another goroutine, and a small copy could end before that has run.
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	exit, _ := s.exits.Load(node)
+	s.exits.Store(node, context.CancelFunc(func() {
+		stop()
+		exit.(context.CancelFunc)()
+	}))
 	s.within(scope, func() { f(ctx, a.keeper) })
+	s.exits.Store(node, exit)
 	return !s.restartAgents()
 }
 
