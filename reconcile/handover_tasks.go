@@ -7,6 +7,7 @@ import (
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
@@ -109,7 +110,7 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 		case isHandedOver, old.Stack == s.name && (mayShare || s.isKept):
 		case w.IsRetained:
 			return plan.Reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s", old.Key(), w.Target).
-				Advise("remove it (see `gitopsctl status %s`), or set x-gitops.shareData", old.Stack)
+				Advise("run `gitopsctl stop %s` to hand the data over, or set x-gitops.shareData", old.Key())
 		case s.dry == nil: // otherwise it is gone after the plan
 			return plan.Reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
 		}
@@ -221,6 +222,31 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 		item = append(item, s.stopTask(r.task, r.version, CausePrune, why))
 	}
 	return item, len(inWay) > 0
+}
+
+// handOverData ends a service that pruning leaves alone, once it has no task and another service of the stack begins to
+// use its data. Otherwise a start would give that data two writers. It reports whether this plan records the handover.
+func (s *stackRun) handOverData(name string) bool {
+	key := state.ServiceKey(s.name, name)
+	e, _ := s.v.Services.Get(key)
+	spec := s.ix.spec(e.Value.Target)
+	mayWrite := slices.ContainsFunc(deployment.TasksOf(s.v, key), func(t rollout.Task) bool { return t.Ended.IsZero() })
+	if spec == nil || spec.Job() || mayWrite || change.WasHandedOver(&e.Value) {
+		return false
+	}
+	own := data.Mounts(&s.v.ReleaseOf(&s.next, name, e.Value.Target).Stack, spec, nil)
+	takesData := func(other string) bool {
+		next := s.ix.spec(s.release.Services[other])
+		stable := s.ix.spec(lookup.Service(s.v, state.ServiceKey(s.name, other)).Stable)
+		return next != nil && !next.Job() && change.WouldShareData(change.NewlyMounted(&s.release.Stack, stable, next), own, true)
+	}
+	if !slices.ContainsFunc(s.names, takesData) {
+		return false
+	}
+	transition.HandOver(&e.Value)
+	s.plan.Items = append(s.plan.Items, state.Item{state.Put(key, e.Version, e.Value)})
+	s.written[key] = true
+	return true
 }
 
 // inStopOrder returns the tasks to stop now, so that the given ones can stop in the end. In a stack that is being

@@ -124,6 +124,10 @@ func (s *stackRun) keepService(name string) {
 	if s.handedOver[key] || s.preempted[key] {
 		return
 	}
+	isRetained := !s.departureOf(name).WillBeRemoved()
+	if isRetained && s.dry == nil && s.handOverData(name) {
+		return
+	}
 	isHeld := len(deployment.HoldsOn(s.v, s.name, name)) > 0 || svc.Hold != ""
 	var mayRun bool
 	switch {
@@ -136,7 +140,7 @@ func (s *stackRun) keepService(name string) {
 	case spec.Job(): // its successor may be running the same schedule
 		mayRun = change.IsKept(&s.next) && s.tie.IsSuccessorGone
 	default:
-		mayRun = s.hasServed(name, svc)
+		mayRun = isRetained || s.hasServed(name, svc)
 	}
 	planned := len(s.plan.Items)
 	if mayRun {

@@ -950,6 +950,9 @@ func (w *world) status(stack string) {
 		for _, r := range st.Reasons {
 			w.say("  %s", r)
 		}
+		if len(st.StillNew) > 0 {
+			w.say("  still new: %s", strings.Join(st.StillNew, ", "))
+		}
 		for _, s := range st.Services {
 			w.say("  %s %d/%d %s %s%s", s.Name, s.Ready, s.Desired, s.Health, s.Image, step(s.Step))
 			if s.Schedule != nil && !s.Next.IsZero() {

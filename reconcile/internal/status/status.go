@@ -358,6 +358,8 @@ func unlistedServices(v *state.View, s state.Stack, rel state.Release) []Service
 		switch {
 		case e.Value.Removing:
 			why = "it is being removed"
+		case change.WasHandedOver(&e.Value) && rel.Stack.PruneOff:
+			why = "its successor has its data, so it starts again only with a commit"
 		case change.WasHandedOver(&e.Value):
 			why = "it was stopped for its successor and is pruned once the other services are ready"
 		case rel.Stack.PruneOff:
