@@ -40,9 +40,9 @@ func (s *service) start(ctx context.Context, r feature.Request, op workflow.Oper
 	return s.enqueue(ctx, r, op.Kind, op.Stack, op.Summary(s.View()), workflow.Create(op, s.Now()))
 }
 
-// checkNotEjected refuses to save the stale data of an ejected stack, or to replace the host paths that Docker uses.
+// checkNotEjected refuses to save or move the stale data of an ejected stack, or to touch the host paths that Docker uses.
 func checkNotEjected(v *state.View, kind workflow.Kind, stack string) error {
-	needsCurrentData := kind == workflow.Backup || kind == workflow.Restore
+	needsCurrentData := kind != workflow.Verify
 	if needsCurrentData && v.IsEjected(stack) {
 		return api.Conflictf("%s was ejected, so Docker has its data; run `gitopsctl adopt` first", stack)
 	}
