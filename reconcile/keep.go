@@ -140,7 +140,7 @@ func (s *stackRun) keepService(name string) {
 	case spec.Job(): // its successor may be running the same schedule
 		mayRun = change.IsKept(&s.next) && s.tie.IsSuccessorGone
 	default:
-		mayRun = isRetained || s.hasServed(name, svc)
+		mayRun = isRetained && svc.Stable != "" || s.hasServed(name, svc)
 	}
 	planned := len(s.plan.Items)
 	if mayRun {

@@ -64,6 +64,8 @@ func isSuperseded(v *state.View, t state.Task, spec *manifest.Service) bool {
 		return false
 	case svc.Stable == "":
 		return true
+	case want == "" && release.Stack.PruneOff && fits(svc.Target): // no later spec will come
+		return false
 	}
 	target := v.Specs.Ref(svc.Target)
 	isHeldBack := target != nil && t.Slot <= target.Value.Service.Partition
