@@ -69,7 +69,7 @@ func incidentsOf(_ context.Context, r Reader, q IncidentQuery) (IncidentList, er
 	return list, nil
 }
 
-// groupByCause puts each effect beneath its cause. One that began much earlier or ended much later stands alone.
+// groupByCause puts each effect beneath its nearest cause. One that began much earlier or ended much later stands alone.
 func groupByCause(entries []journal.Entry, now time.Time) (all []Incident) {
 	const lag = 5 * time.Minute
 	depth := func(e journal.Entry) int {
@@ -83,10 +83,15 @@ func groupByCause(entries []journal.Entry, now time.Time) (all []Incident) {
 		isCause := func(in Incident) bool {
 			return in.Subject == e.CausedBy && (in.Severity.AtLeast(SeverityError) || in.Reason == state.ReasonStandstill)
 		}
-		cause := slices.IndexFunc(all, func(in Incident) bool {
+		distance := func(in Incident) time.Duration { return max(0, in.Began.Sub(e.Began), e.Began.Sub(cmp.Or(in.Ended, now))) }
+		cause := -1
+		for i, in := range all {
 			isAround := in.Began.Before(e.Began.Add(lag)) && !in.EndedBefore(cmp.Or(e.Ended, now).Add(-lag))
-			return isAround && (isCause(in) || slices.ContainsFunc(in.Effects, isCause))
-		})
+			isNearest := cause < 0 || distance(in) < distance(all[cause])
+			if isAround && isNearest && (isCause(in) || slices.ContainsFunc(in.Effects, isCause)) {
+				cause = i
+			}
+		}
 		if cause >= 0 {
 			all[cause].Effects = append(all[cause].Effects, Incident{Fault: e.Fault})
 		} else {

@@ -82,3 +82,26 @@ func TestIncidentsAreGroupedAndScoped(t *testing.T) {
 		t.Errorf("a misspelled stack: %v", err)
 	}
 }
+
+func TestEffectJoinsTheNearestOfRepeatedCauses(t *testing.T) {
+	start := time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC)
+	entry := func(subject, cause string, minute time.Duration) journal.Entry {
+		e := journal.Entry{CausedBy: cause}
+		e.Began = start.Add(minute * time.Minute)
+		e.Ended = e.Began.Add(15 * time.Second)
+		e.Description = journal.Description{Subject: subject, Severity: SeverityError}
+		return e
+	}
+	all := groupByCause([]journal.Entry{
+		entry("shop/web", "shop/migrate", 2), entry("shop/migrate", "", 2),
+		entry("shop/web", "shop/migrate", 0), entry("shop/migrate", "", 0),
+	}, start.Add(time.Hour))
+	if len(all) != 2 {
+		t.Fatalf("got %+v", all)
+	}
+	for _, in := range all {
+		if len(in.Effects) != 1 || !in.Effects[0].Began.Equal(in.Began) {
+			t.Errorf("the incident of %s has the effects %+v", in.Began, in.Effects)
+		}
+	}
+}
