@@ -409,8 +409,10 @@ func (c *cli) reportEnds(ctx context.Context, ends []api.Progress, earlier, unto
 	return exit(codeOfEnds(slices.DeleteFunc(slices.Clone(ends), isEarlier), down))
 }
 
-// hasUnreadyTasks reports whether a deployed stack may not serve fully.
-func hasUnreadyTasks(p *api.Progress) bool { return p.End == api.EndDeployed && p.Ready < p.Desired }
+// hasUnreadyTasks reports whether a deployed stack may not serve fully, and its outcome does not say why.
+func hasUnreadyTasks(p *api.Progress) bool {
+	return p.End == api.EndDeployed && p.Ready < p.Desired && p.LeftOut == ""
+}
 
 // codeOfEnds returns the highest exit code. A stack that has only followed another one's failure does not count.
 func codeOfEnds(ends []api.Progress, down map[string]api.Concern) (code int) {
