@@ -118,9 +118,10 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 	if s.next.Pinned == nil && !s.isOutgoing() { // no guard has checked what a rollback starts
 		return state.Reason{}
 	}
-	w := change.HeirWriting(s.v, s.name, target, mounts, node)
+	w := change.HeirWriting(s.v, s.name, target, mounts, node, false)
 	if w == nil && s.isOutgoing() { // its successor may have started while it had no task
-		heir := change.HeirWriting(s.v, s.name, target, data.Mounts(s.declarations, target, nil), node)
+		wasStopped := svc.Hold != ""
+		heir := change.HeirWriting(s.v, s.name, target, data.Mounts(s.declarations, target, nil), node, wasStopped)
 		if heir != nil && heir.Task.Desired == state.DesiredRun && heir.Task.Made.After(svc.Started) && heir.Task.Stack != s.name {
 			w = heir
 		}
@@ -224,8 +225,8 @@ func (s *serviceRun) stopPredecessors(t rollout.Task, svc *state.Service, target
 	return item, len(inWay) > 0
 }
 
-// handOverData ends a service that pruning leaves alone, once it has no task and another service of the stack begins to
-// use its data. Otherwise a start would give that data two writers. It reports whether this plan records the handover.
+// handOverData ends a service that pruning leaves alone, once it has no task and another service begins to use its
+// data. Otherwise a start would give that data two writers. It reports whether this plan records the handover.
 func (s *stackRun) handOverData(name string) bool {
 	key := state.ServiceKey(s.name, name)
 	e, _ := s.v.Services.Get(key)
@@ -234,13 +235,7 @@ func (s *stackRun) handOverData(name string) bool {
 	if spec == nil || spec.Job() || mayWrite || change.WasHandedOver(&e.Value) {
 		return false
 	}
-	own := data.Mounts(&s.v.ReleaseOf(&s.next, name, e.Value.Target).Stack, spec, nil)
-	takesData := func(other string) bool {
-		next := s.ix.spec(s.release.Services[other])
-		stable := s.ix.spec(lookup.Service(s.v, state.ServiceKey(s.name, other)).Stable)
-		return next != nil && !next.Job() && change.WouldShareData(change.NewlyMounted(&s.release.Stack, stable, next), own, true)
-	}
-	if !slices.ContainsFunc(s.names, takesData) {
+	if !change.IsDataTaken(s.v, &s.next, e.Value.Target) {
 		return false
 	}
 	transition.HandOver(&e.Value)

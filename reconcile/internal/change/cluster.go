@@ -166,14 +166,15 @@ func writtenTarget(v *state.View, t *state.Task, mounts []data.Mount, node strin
 
 // HeirWriting is the filter that keeps a rollback from starting a second writer. It returns a task in another stack that
 // runs the same program on the [NewlyMounted] data of a service, as its successor does after a move, or nil.
-func HeirWriting(v *state.View, stack string, spec *manifest.Service, mounts []data.Mount, node string) *Writer {
+// With isAnyImage, the same path in the container suffices.
+func HeirWriting(v *state.View, stack string, spec *manifest.Service, mounts []data.Mount, node string, isAnyImage bool) *Writer {
 	if len(mounts) == 0 || spec.Job() {
 		return nil
 	}
 	for id := range v.Tasks.All() {
 		t := &v.Tasks.Ref(id).Value
 		other := v.FindSpec(t.Spec)
-		if t.Stack == stack || other == nil || other.Job() || !linkSpecs(spec, other).keepsRepository() {
+		if t.Stack == stack || other == nil || other.Job() || !isAnyImage && !linkSpecs(spec, other).keepsRepository() {
 			continue
 		}
 		if target := writtenTarget(v, t, mounts, node); target != "" && data.MountAt(other.Main(), target) != nil {

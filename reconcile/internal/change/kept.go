@@ -146,6 +146,22 @@ func HasDeployedHeir(v *state.View, stack *state.Stack, e state.Entry[state.Serv
 	return false
 }
 
+// IsDataTaken reports whether a service of any stack has the data of a leaving spec among its [NewlyMounted] data.
+func IsDataTaken(v *state.View, stack *state.Stack, hash string) bool {
+	old := userOf(v, stack, hash)
+	for name := range v.Stacks.All() {
+		applied := lookup.Applied(v, name)
+		for _, next := range lookup.Specs(v, applied) {
+			stable := v.FindSpec(lookup.Service(v, state.ServiceKey(name, next.Name)).Stable)
+			isNear := linkSpecs(old.Spec, next).mayShareMachine()
+			if !next.Job() && WouldShareData(NewlyMounted(&applied.Stack, stable, next), mountsOf(old), isNear) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // successorsOf returns the stacks of Git to which an earlier commit has moved a service under its own name.
 func successorsOf(v *state.View, stack string, old *manifest.Service) []string {
 	return slices.DeleteFunc(slices.Clone(lookup.Ties(lookup.Stack(v, stack)).Awaits), func(name string) bool {
