@@ -83,7 +83,9 @@ func groupByCause(entries []journal.Entry, now time.Time) (all []Incident) {
 		isCause := func(in Incident) bool {
 			return in.Subject == e.CausedBy && (in.Severity.AtLeast(SeverityError) || in.Reason == state.ReasonStandstill)
 		}
-		distance := func(in Incident) time.Duration { return max(0, in.Began.Sub(e.Began), e.Began.Sub(cmp.Or(in.Ended, now))) }
+		distance := func(in Incident) time.Duration {
+			return max(0, in.Began.Sub(e.Began), e.Began.Sub(cmp.Or(in.Ended, now)))
+		}
 		cause := -1
 		for i, in := range all {
 			isAround := in.Began.Before(e.Began.Add(lag)) && !in.EndedBefore(cmp.Or(e.Ended, now).Add(-lag))

@@ -85,9 +85,9 @@ func TestIncidentsAreGroupedAndScoped(t *testing.T) {
 
 func TestEffectJoinsTheNearestOfRepeatedCauses(t *testing.T) {
 	start := time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC)
-	entry := func(subject, cause string, minute time.Duration) journal.Entry {
+	entry := func(subject, cause string, minute int) journal.Entry {
 		e := journal.Entry{CausedBy: cause}
-		e.Began = start.Add(minute * time.Minute)
+		e.Began = start.Add(time.Duration(minute) * time.Minute)
 		e.Ended = e.Began.Add(15 * time.Second)
 		e.Description = journal.Description{Subject: subject, Severity: SeverityError}
 		return e
