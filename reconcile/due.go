@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
 	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
@@ -38,6 +39,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 	builds.AddChangedStacks(v, decided, set)
 	if len(set) > 0 {
 		ix.addWaitingDependents(set)
+		ix.addPossibleSuccessors(set)
 		maps.Copy(set, ix.tiedStacks())
 	}
 	nodes, _ := v.Since(decided, "nodes")
@@ -94,6 +96,24 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 		}
 	}
 	return state.Keys(set)
+}
+
+// addPossibleSuccessors adds the stacks with a prepared task, if one of a set keeps tasks that may be in its way.
+func (ix *Index) addPossibleSuccessors(set map[string]bool) {
+	sources := map[string]bool{}
+	for name := range ix.tiedStacks() {
+		if stack := lookup.Stack(ix.v, name); set[name] && change.IsKeeping(stack) {
+			sources[stack.Source] = true
+		}
+	}
+	if len(sources) == 0 {
+		return
+	}
+	for id := range ix.v.Tasks.All() {
+		if t := &ix.v.Tasks.Ref(id).Value; t.Desired == state.DesiredReady && sources[lookup.Stack(ix.v, t.Stack).Source] {
+			set[t.Stack] = true
+		}
+	}
 }
 
 // addWaitingDependents adds the stacks whose updates may wait for one of a set.
