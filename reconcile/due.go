@@ -101,7 +101,7 @@ func (ix *Index) Due(decided uint64, wakes map[string]time.Time, now time.Time) 
 // addPossibleSuccessors adds the stacks with a prepared task, if one of a set keeps tasks that may be in its way.
 func (ix *Index) addPossibleSuccessors(set map[string]bool) {
 	sources := map[string]bool{}
-	for name := range ix.tiedStacks() {
+	for _, name := range state.Keys(ix.tiedStacks()) {
 		if stack := lookup.Stack(ix.v, name); set[name] && change.IsKeeping(stack) {
 			sources[stack.Source] = true
 		}
