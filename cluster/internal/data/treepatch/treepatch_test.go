@@ -19,6 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
+	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 
 func must(t rapid.TB, errs ...error) {
@@ -208,7 +209,8 @@ func TestCheckClosedFindsAnotherProcess(t *testing.T) {
 	f, err := os.Open(p.Live + "/open")
 	must(t, err)
 	defer f.Close()
-	must(t, p.CheckClosed([]string{"open"})) // only this process has it
+	// Only this process keeps one open. An agent that watches the file system gets each new file from fanotify for a moment.
+	wait.For(t, time.Minute, func() error { return p.CheckClosed([]string{"open", "closed"}) })
 	reader := exec.CommandContext(t.Context(), "sleep", "60")
 	reader.Stdin = f
 	must(t, reader.Start())
