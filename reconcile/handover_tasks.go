@@ -131,7 +131,8 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 	}
 	if w != nil && (s.isKept || !s.goes(w.Task.Key())) {
 		return plan.Reasonf(ReasonDataInUse, "%s now uses the data mounted at %s", w.Task.Key(), w.Target).
-			Advise("run `gitopsctl stop %s` to return the data to this service", w.Task.Key())
+			Advise("run `gitopsctl stop %s` to return the data to this service, and keep it stopped: two writers damage data",
+				w.Task.Key())
 	}
 	return state.Reason{}
 }
