@@ -110,7 +110,7 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 		case isHandedOver, old.Stack == s.name && (mayShare || s.isKept):
 		case w.IsRetained:
 			return plan.Reasonf(ReasonDataInUse, "%s is no longer in Git but still uses the data mounted at %s", old.Key(), w.Target).
-				Advise("run `gitopsctl stop %s` to hand the data over, or set x-gitops.shareData", old.Key())
+				Advise("run `gitopsctl stop %s` to hand the data over and keep it stopped, or set x-gitops.shareData", old.Key())
 		case s.dry == nil: // otherwise it is gone after the plan
 			return plan.Reasonf(ReasonDataInUse, "waiting for %s to stop and release the data mounted at %s", old.ID, w.Target)
 		}
@@ -120,7 +120,7 @@ func (s *serviceRun) dataInUse(node string, svc *state.Service, target *manifest
 	}
 	w := change.HeirWriting(s.v, s.name, target, mounts, node, false)
 	if w == nil && s.isOutgoing() { // its successor may have started while it had no task
-		wasStopped := svc.Hold != ""
+		wasStopped := svc.Hold != "" && !s.isKept // handOverData covers a kept service
 		heir := change.HeirWriting(s.v, s.name, target, data.Mounts(s.declarations, target, nil), node, wasStopped)
 		if heir != nil && heir.Task.Desired == state.DesiredRun && heir.Task.Made.After(svc.Started) && heir.Task.Stack != s.name {
 			w = heir

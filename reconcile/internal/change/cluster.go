@@ -166,15 +166,19 @@ func writtenTarget(v *state.View, t *state.Task, mounts []data.Mount, node strin
 
 // HeirWriting is the filter that keeps a rollback from starting a second writer. It returns a task in another stack that
 // runs the same program on the [NewlyMounted] data of a service, as its successor does after a move, or nil.
-// With isAnyImage, the same path in the container suffices.
-func HeirWriting(v *state.View, stack string, spec *manifest.Service, mounts []data.Mount, node string, isAnyImage bool) *Writer {
+// With matchesName, a service of the same name counts too, whatever its image is.
+func HeirWriting(v *state.View, stack string, spec *manifest.Service, mounts []data.Mount, node string, matchesName bool) *Writer {
 	if len(mounts) == 0 || spec.Job() {
 		return nil
 	}
 	for id := range v.Tasks.All() {
 		t := &v.Tasks.Ref(id).Value
 		other := v.FindSpec(t.Spec)
-		if t.Stack == stack || other == nil || other.Job() || !isAnyImage && !linkSpecs(spec, other).keepsRepository() {
+		if t.Stack == stack || other == nil || other.Job() {
+			continue
+		}
+		l := linkSpecs(spec, other)
+		if isSameProgram := l.keepsRepository() || matchesName && l.passesName(); !isSameProgram {
 			continue
 		}
 		if target := writtenTarget(v, t, mounts, node); target != "" && data.MountAt(other.Main(), target) != nil {
