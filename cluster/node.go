@@ -36,6 +36,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/lease"
 	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/values"
 	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/policy"
@@ -99,6 +100,18 @@ type Node struct {
 
 	unreadable unreadableRecords
 }
+
+// The API and the features find these by type assertions.
+var (
+	_ api.Backups           = (*Node)(nil)
+	_ api.ConditionReporter = (*Node)(nil)
+	_ api.Fresh             = (*Node)(nil)
+	_ api.LocalNode         = (*Node)(nil)
+	_ api.MetricReporter    = (*Node)(nil)
+	_ api.NodeAuthorizer    = (*Node)(nil)
+	_ api.NoticeReporter    = (*Node)(nil)
+	_ values.VariableTester = (*Node)(nil)
+)
 
 // New returns a node and its worker, whose connections to the cluster it fills in. Nothing runs
 // until [Node.Run].

@@ -269,22 +269,15 @@ func (n *Node) addSource(ctx context.Context, op api.Operation) (api.Result, err
 	return api.Result{Index: n.View().Index, Source: src.Name, Message: message}, nil
 }
 
-// describeMergeRisk returns the warnings of a [mergeAdvisor] as a message suffix.
+// describeMergeRisk returns the warnings of a [admission.MergeAdvisor] as a message suffix.
 func (n *Node) describeMergeRisk(ctx context.Context, src Source) string {
-	if advisor, ok := n.cfg.Sources.(mergeAdvisor); ok {
+	if advisor, ok := n.cfg.Sources.(admission.MergeAdvisor); ok {
 		warnings := []string{advisor.MergeWarning(ctx, src), advisor.ChecksWarning(ctx, src).Message}
 		if warning := strings.Trim(strings.Join(warnings, "; "), "; "); warning != "" {
 			return "; warning: " + warning
 		}
 	}
 	return ""
-}
-
-// mergeAdvisor is a [Sources] that can tell whether a source would refuse the commits that its forge creates, or
-// wait for their checks in vain.
-type mergeAdvisor interface {
-	MergeWarning(context.Context, Source) string
-	ChecksWarning(context.Context, Source) state.Reason
 }
 
 // describeForgeLoss returns a warning, as a message suffix, if new settings of a source turn off checks or previews.

@@ -3,6 +3,9 @@ package cluster
 import (
 	"context"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/reach"
+	"github.com/gitopsd/gitopsd/cluster/internal/replication"
+	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
@@ -26,6 +29,12 @@ func (n *Node) newWorker(w worker.Config) *worker.Worker {
 
 // workerLog implements [worker.Log].
 type workerLog struct{ *Node }
+
+var (
+	_ worker.Replica       = workerLog{}
+	_ reach.Gossip         = workerLog{}
+	_ taskrun.StackContent = (*replication.Files)(nil)
+)
 
 // Settled reports whether the replica has caught up. A standalone node has as soon as it is the
 // leader.

@@ -15,7 +15,6 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/feature"
 	"github.com/gitopsd/gitopsd/cluster/internal/data/volumeid"
 	"github.com/gitopsd/gitopsd/cluster/internal/data/writablemount"
-	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/taskops"
 	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile"
@@ -28,11 +27,11 @@ const hostnameFormat = 9
 
 type handlers struct {
 	feature.Host
-	images runtime.Images
+	images Images
 }
 
 // New returns the feature.
-func New(host feature.Host, images runtime.Images) feature.Feature {
+func New(host feature.Host, images Images) feature.Feature {
 	h := handlers{host, images}
 	return feature.Feature{
 		Operations: []feature.Operation{

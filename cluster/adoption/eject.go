@@ -117,18 +117,9 @@ func byPlaceholder(sets []manifest.VariableSet, stack *manifest.Stack) manifest.
 	return out
 }
 
-// layoutExporter is a [runtime.Images] that can write an image as an OCI layout.
-type layoutExporter interface {
-	ExportLayout(ctx context.Context, ref, digest, platform, dir string) error
-}
-
 func (h handlers) exportImage(ctx context.Context, _ api.Reader, q api.ImageExport) (api.Transfer, error) {
-	exporter, canExport := h.images.(layoutExporter)
-	switch {
-	case !api.CallerOf(ctx).IsLocal():
+	if !api.CallerOf(ctx).IsLocal() {
 		return nil, api.Deniedf("", "only root on this node's own socket may export images; run eject there")
-	case !canExport:
-		return nil, api.Conflictf("the runtime of this node cannot export an image")
 	}
 	return func(ctx context.Context, _ io.Reader, out io.Writer) error {
 		ctx, cancel := context.WithTimeout(ctx, pullTimeout)
@@ -144,10 +135,10 @@ func (h handlers) exportImage(ctx context.Context, _ api.Reader, q api.ImageExpo
 			return err
 		}
 		defer os.RemoveAll(dir)
-		err = exporter.ExportLayout(ctx, q.Image, q.Digest, q.Platform, dir)
+		err = h.images.ExportLayout(ctx, q.Image, q.Digest, q.Platform, dir)
 		if errors.Is(err, runtime.ErrNotFound) { // the service runs on another node
 			if _, err = h.images.Ensure(ctx, q.Image, q.Digest, q.Platform); err == nil {
-				err = exporter.ExportLayout(ctx, q.Image, q.Digest, q.Platform, dir)
+				err = h.images.ExportLayout(ctx, q.Image, q.Digest, q.Platform, dir)
 			}
 		}
 		if err != nil {

@@ -14,29 +14,30 @@ import (
 
 const pullTimeout = time.Hour
 
-var errNodeImport = api.Deniedf("", "a node may not import images on another node")
-
-// digestImporter is a [runtime.Images] that can store a pulled image as an imported one.
-type digestImporter interface {
+// Images are the node's images, which adoption imports and ejection exports.
+type Images interface {
+	runtime.Images
+	// ImportDigest pulls an image, and stores it as an imported one.
 	ImportDigest(ctx context.Context, ref, digest, platform string) (runtime.Image, error)
+	// ExportLayout writes an image to dir as an OCI layout.
+	ExportLayout(ctx context.Context, ref, digest, platform, dir string) error
 }
 
+var errNodeImport = api.Deniedf("", "a node may not import images on another node")
+
 func (h handlers) importDigest(ctx context.Context, _ api.Reader, q api.DigestImport) (api.Transfer, error) {
-	importer, canImport := h.images.(digestImporter)
 	stack, exists := h.View().Stacks.Get(q.Stack)
 	switch {
 	case api.CallerOf(ctx).Node != "":
 		return nil, errNodeImport
 	case !exists:
 		return nil, api.NotFoundf("stack", q.Stack, control.Keys(h.View().Stacks))
-	case !canImport:
-		return nil, api.Conflictf("the runtime of this node cannot import an image from a registry")
 	}
 	return func(ctx context.Context, _ io.Reader, out io.Writer) error {
 		ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 		defer cancel()
 		ctx = runtime.PullAs(ctx, team.Scope{Source: stack.Value.Source, Stack: q.Stack})
-		img, err := importer.ImportDigest(ctx, q.Image, q.Digest, q.Platform)
+		img, err := h.images.ImportDigest(ctx, q.Image, q.Digest, q.Platform)
 		if err != nil {
 			return err
 		}

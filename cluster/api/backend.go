@@ -41,6 +41,16 @@ type Fresh interface {
 	Silent() []string
 }
 
+// LocalNode is a backend that knows more of its own node than the log has.
+type LocalNode interface {
+	// NodeID returns the ID of this node.
+	NodeID() string
+	// OwnView returns the view with what this node knows of its tasks and cannot log.
+	OwnView() *state.View
+	// Unheard returns the IDs of the nodes that gossip has lost, also while there is a leader.
+	Unheard() []string
+}
+
 // NodeAuthorizer is a Backend that limits which routes another node may call.
 type NodeAuthorizer interface {
 	// AuthorizeNode returns an error unless the node may call the route with this pattern.

@@ -103,7 +103,7 @@ const maxNamedMissing = 10
 // addConcerns fills in the concerns of a status, and the outages and notices that older clients read.
 func (r Reader) addConcerns(v *state.View, st *Status, isOneStack bool) {
 	q := quorumOf(v, r.backend)
-	if self, ok := r.backend.(interface{ NodeID() string }); ok && q.leader == "" {
+	if self, ok := r.backend.(LocalNode); ok && q.leader == "" {
 		reconcile.ExpireLeases(v, st.Stacks, self.NodeID(), q.age)
 	}
 	for i := range st.Stacks {

@@ -42,7 +42,7 @@ func (r Reader) Status(stack string) (Status, error) {
 		return Status{}, err
 	}
 	v := r.backend.View()
-	if node, ok := r.backend.(interface{ OwnView() *state.View }); ok {
+	if node, ok := r.backend.(LocalNode); ok {
 		v = node.OwnView()
 	}
 	st, err := statusOf(v, r.caller, stack)

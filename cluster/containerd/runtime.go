@@ -130,11 +130,17 @@ type Runtime struct {
 }
 
 var (
-	_ runtime.Runtime      = (*Runtime)(nil)
-	_ runtime.UserResolver = (*Runtime)(nil)
-	_ runtime.Stopper      = (*Runtime)(nil)
-	_ runtime.Images       = (*Runtime)(nil)
-	_ runtime.Inspector    = (*Runtime)(nil)
+	_ runtime.Runtime       = (*Runtime)(nil)
+	_ runtime.UserResolver  = (*Runtime)(nil)
+	_ runtime.Stopper       = (*Runtime)(nil)
+	_ runtime.Images        = (*Runtime)(nil)
+	_ runtime.Inspector     = (*Runtime)(nil)
+	_ runtime.CounterReader = (*Runtime)(nil)
+	_ runtime.LayerKeeper   = (*Runtime)(nil)
+	_ runtime.LayerSizer    = (*Runtime)(nil)
+	_ runtime.ProcessRunner = (*Runtime)(nil)
+	_ runtime.Signaler      = (*Runtime)(nil)
+	_ runtime.SpaceUser     = (*Runtime)(nil)
 )
 
 // maxLookups bounds the concurrent tag lookups in registries.

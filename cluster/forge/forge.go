@@ -130,6 +130,8 @@ type PipelineFinder interface {
 	HeadPipeline(ctx context.Context, number int, head string) (Pipeline, error)
 }
 
+var _ PipelineFinder = (*gitlab)(nil)
+
 // Source is a Git source with its plaintext credentials.
 type Source = admission.Source
 

@@ -24,7 +24,7 @@ const (
 	tcpPush  = 0x08
 )
 
-// DialCheck connects to a task of this node for a check, which [Manager.HasContact] ignores.
+// DialCheck connects to a task of this node for a check, which [Manager.ContactOf] ignores.
 func DialCheck(ctx context.Context, protocol, address string) (net.Conn, error) {
 	dialer := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
 		return raw.Control(func(fd uintptr) {
@@ -105,12 +105,9 @@ type Contact struct {
 	Servers bool
 }
 
-// WatchContact begins to count the packets that bring data to a task.
-func (m *Manager) WatchContact(task string) error { return m.WatchUnit(task, nil, false) }
-
-// WatchUnit is [Manager.WatchContact] for a task that forms a unit with those at some addresses. What a database sends
-// counts too, because it may acknowledge a write that it had received before. The counts begin at zero, and outlast
-// restarts of the task and of the agent, but not of the machine.
+// WatchUnit begins to count the packets that bring data to a task, which forms a unit with those at some addresses.
+// What a database sends counts too, because it may acknowledge a write that it had received before. The counts begin at
+// zero, and outlast restarts of the task and of the agent, but not of the machine.
 func (m *Manager) WatchUnit(task string, members []netip.Addr, isDatabase bool) error {
 	return m.withTables(task, func(conn *nftables.Conn) error {
 		input := taskChain(contactTable, nftables.ChainHookInput)
@@ -151,9 +148,6 @@ func (m *Manager) EndWatch(task string) error {
 		return conn.Flush()
 	})
 }
-
-// HasContact reports whether a task may have received data since [Manager.WatchContact].
-func (m *Manager) HasContact(task string) bool { return m.ContactOf(task, false) != Contact{} }
 
 // ContactOf returns what the counts of a task show. Without them, it may have had any contact.
 func (m *Manager) ContactOf(task string, isDatabase bool) (c Contact) {

@@ -95,7 +95,7 @@ func (n notifier) run(ctx context.Context, leader control.Leader) error {
 
 func (n notifier) gather(v *state.View) api.Evidence {
 	e := api.GatherEvidence(v, n.host.Backend)
-	if gossip, ok := n.host.Backend.(interface{ Unheard() []string }); ok {
+	if gossip, ok := n.host.Backend.(api.LocalNode); ok {
 		unheard := gossip.Unheard()
 		for i := range e.Nodes {
 			e.Nodes[i].Silent = slices.Contains(unheard, e.Nodes[i].ID)

@@ -26,8 +26,8 @@ const planLabel = "gitopsd-plan"
 // obsoleteNote follows a plan whose changes have reached the base.
 const obsoleteNote = "\nThis plan is from before the base branch got these changes.\n"
 
-// signatureChecker is an optional interface of [Repositories].
-type signatureChecker interface {
+// SignatureChecker is an optional interface of [Repositories].
+type SignatureChecker interface {
 	CheckMergeSignature(ctx context.Context, source, head string) ([]manifest.Problem, error)
 }
 
@@ -79,7 +79,7 @@ func (r *reviewer) updatePlan(ctx context.Context, v *state.View, p *pull) error
 	src, _ := v.Sources.Get(r.source)
 	base := src.Value.Seen.Commit
 	plan, stacks, err := r.planMerge(ctx, v, base, p)
-	if checker, ok := r.repos.(signatureChecker); ok && err == nil {
+	if checker, ok := r.repos.(SignatureChecker); ok && err == nil {
 		var problems []manifest.Problem
 		problems, err = checker.CheckMergeSignature(ctx, r.source, p.Head)
 		plan.Problems = append(problems, plan.Problems...)

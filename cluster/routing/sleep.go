@@ -8,6 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/cluster/network/ingress"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/routes"
@@ -25,6 +26,8 @@ const minIdleCheck = time.Second
 type waitingProxy interface {
 	Awaited(context.Context) ([]string, error)
 }
+
+var _ waitingProxy = (*ingress.Supervisor)(nil)
 
 func sleepPolicy(v *state.View, key string) *manifest.Sleep {
 	if e := v.Services.Ref(key); e != nil {

@@ -16,8 +16,8 @@ import (
 // trialTimeout limits the renderings for one request.
 const trialTimeout = 20 * time.Second
 
-// variableTester is an optional interface of the host's planner.
-type variableTester interface {
+// VariableTester is an optional interface of the host's planner.
+type VariableTester interface {
 	TryVariables(context.Context, manifest.VariableSet) ([]manifest.Problem, error)
 }
 
@@ -83,7 +83,7 @@ func (s store) noteAbsentFiles(ctx context.Context, e *edit) (note string) {
 
 // tryEdit returns the problems that the source would have after an edit.
 func (s store) tryEdit(ctx context.Context, e *edit) ([]manifest.Problem, error) {
-	tester, ok := s.Planner.(variableTester)
+	tester, ok := s.Planner.(VariableTester)
 	if !ok {
 		return nil, nil
 	}

@@ -529,6 +529,8 @@ type fakeFreezer struct {
 	site *testSite
 }
 
+func (fakeFreezer) ExpectPause(time.Duration) bool { return true }
+
 func (f fakeFreezer) Pause(ctx context.Context, _ []string, _ time.Duration, work func(context.Context) error) error {
 	s := f.site
 	db := s.runningTasks()["db"]

@@ -122,6 +122,8 @@ type stackOriginals interface {
 	LaidOutFor(stack, digest string, isDir, exec bool) string
 }
 
+var _ stackOriginals = (*blob.Store)(nil)
+
 func (w *Worker) laidOut(stack string, m manifest.Mount) string {
 	if originals, ok := w.cfg.Originals.(stackOriginals); ok {
 		return originals.LaidOutFor(stack, m.Digest, m.Dir, m.Mode&0o111 != 0)

@@ -22,10 +22,8 @@ func (w *Worker) CheckImage(ctx context.Context, image GatedImage) *Refusal {
 // CheckSignature applies only the signature rules, which need not be in force. Unlike a scan, that needs no local copy
 // of the image. It may be called from any goroutine.
 func (w *Worker) CheckSignature(ctx context.Context, rules model.NodeRules, image GatedImage) *Refusal {
-	gate, ok := w.host.ImageGate.(interface {
-		CheckSignature(context.Context, model.NodeRules, GatedImage) *Refusal
-	})
-	if !ok || len(rules.Signatures) == 0 {
+	gate := w.host.ImageGate
+	if gate == nil || len(rules.Signatures) == 0 {
 		return nil
 	}
 	return gate.CheckSignature(ctx, rules, image)

@@ -13,8 +13,8 @@ import (
 
 // This file routes traffic by the node's own reports while no leader takes them.
 
-// replica is the optional part of a [Log] that lets a node act without a leader.
-type replica interface {
+// Replica is the optional part of a [Log] that lets a node act without a leader.
+type Replica interface {
 	// Age returns the time since the last contact with the leader.
 	Age() time.Duration
 	// SyncView makes sure that no power cut takes the replica back before its current view.
@@ -22,7 +22,7 @@ type replica interface {
 }
 
 func (w *Worker) timeWithoutLeader() time.Duration {
-	if r, ok := w.cfg.Log.(replica); ok {
+	if r, ok := w.cfg.Log.(Replica); ok {
 		return r.Age()
 	}
 	return 0

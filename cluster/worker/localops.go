@@ -66,7 +66,7 @@ func (w *Worker) StoppedServices(ctx context.Context, keys []string) ([]string, 
 
 // ReleaseServices ends the stops of services. Their outdated tasks stay stopped until the leader has replaced them.
 func (w *Worker) ReleaseServices(ctx context.Context, keys []string) error {
-	if r, ok := w.cfg.Log.(replica); ok {
+	if r, ok := w.cfg.Log.(Replica); ok {
 		if err := r.SyncView(); err != nil { // or a power cut could make an outdated task look current
 			return fmt.Errorf("record the start: %w", err)
 		}

@@ -160,6 +160,8 @@ type linkRepairer interface {
 	RepairLinks(ctx context.Context, e network.Endpoint) (problem string, err error)
 }
 
+var _ linkRepairer = (*network.Manager)(nil)
+
 // checkLinks repairs the links of running tasks, and records an event for each that was broken.
 func (w *Worker) checkLinks(ctx context.Context, view *state.View) {
 	repairer, ok := w.cfg.Network.(linkRepairer)

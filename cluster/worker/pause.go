@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/lease"
 )
 
 // This file pauses tasks briefly, and keeps that from counting as drift or as a failed health check.
@@ -16,7 +17,10 @@ import (
 // pauser is the optional part of [Leases] that pauses control groups, and resumes them even if this agent fails.
 type pauser interface {
 	Pause(ctx context.Context, cgroups []string, limit time.Duration, f func(context.Context) error) error
+	ExpectPause(lifetime time.Duration) bool
 }
+
+var _ pauser = (*lease.Book)(nil)
 
 // pauses records when containers were paused. It is safe for concurrent use.
 type pauses struct {

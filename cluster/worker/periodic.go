@@ -56,6 +56,8 @@ type linkWatcher interface {
 	WatchLinks(ctx context.Context, changed func()) error
 }
 
+var _ linkWatcher = (*network.Manager)(nil)
+
 // linkEvents says whether the links of the node and its tasks need a check.
 type linkEvents struct {
 	isWatched  atomic.Bool

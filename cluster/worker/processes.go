@@ -17,11 +17,6 @@ import (
 // forkMemory is how long a task is reported after the last process that it was refused.
 const forkMemory = 10 * time.Minute
 
-// forkCounter is an optional interface of an [Inspector].
-type forkCounter interface {
-	RefusedForks(ctx context.Context, id string) (int64, error)
-}
-
 // refusedForks counts the processes and threads that a container could not start.
 type refusedForks struct {
 	count int64
@@ -30,7 +25,7 @@ type refusedForks struct {
 
 // countRefusedForks reads the counts of the running containers in the background.
 func (w *Worker) countRefusedForks(ctx context.Context, group *sync.WaitGroup) {
-	counter, ok := w.cfg.Inspector.(forkCounter)
+	counter, ok := w.cfg.Inspector.(CounterReader)
 	if !ok {
 		return
 	}

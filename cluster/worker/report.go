@@ -65,7 +65,7 @@ func (w *Worker) proposeReports(
 	events, found := w.pendingEvents[:nEvents:nEvents], w.volumes.unreported[:vols:vols]
 	w.reporting, w.pendingEvents, w.volumes.unreported = true, w.pendingEvents[nEvents:], w.volumes.unreported[vols:]
 	group.Go(func() {
-		if keeper, ok := w.host.DataKeeper.(checkpointReporter); ok {
+		if keeper := w.host.DataKeeper; keeper != nil {
 			items = append(keeper.UnreportedCheckpoints(), items...)
 		}
 		err := w.cfg.Log.Report(ctx, items, events)

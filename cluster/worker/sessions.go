@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/console"
+	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
@@ -22,12 +23,6 @@ import (
 // eventCommand is the kind of the events about a command without a client.
 const eventCommand = "command"
 
-// processRuntime is an optional interface of a [Runtime].
-type processRuntime interface {
-	StartProcess(ctx context.Context, container, name string, req ExecRequest, pipes console.Pipes) (console.Process, error)
-	FindProcess(container, name string) console.Process
-}
-
 // ErrNotStarted is matched by the errors of a session whose command has not run.
 var ErrNotStarted = errors.New("the command did not start")
 
@@ -36,7 +31,7 @@ var ErrNoSessions = fmt.Errorf("%w: this container runtime does not support it",
 
 // RunSession runs a command and returns its exit code. The end of ctx means that its client has disconnected.
 func (w *Worker) RunSession(ctx context.Context, request Session) (int, error) {
-	if _, ok := w.cfg.Runtime.(processRuntime); !ok {
+	if _, ok := w.cfg.Runtime.(runtime.ProcessRunner); !ok {
 		return 0, ErrNoSessions
 	}
 	s := &taskrun.ActiveSession{
@@ -77,7 +72,7 @@ func (w *Worker) consoleDir(name string) string { return filepath.Join(w.cfg.Run
 
 // runSessionLoop resumes the commands of the previous agent, and serves new ones.
 func (w *Worker) runSessionLoop(ctx context.Context) {
-	runtime, ok := w.cfg.Runtime.(processRuntime)
+	runner, ok := w.cfg.Runtime.(runtime.ProcessRunner)
 	if !ok {
 		return
 	}
@@ -93,7 +88,7 @@ func (w *Worker) runSessionLoop(ctx context.Context) {
 		endAccess := w.BeginAccess(c.Task)
 		serving.Go(func() {
 			defer endAccess()
-			res := c.Serve(ctx, runtime.FindProcess(c.Container, c.Exec), console.Client{})
+			res := c.Serve(ctx, runner.FindProcess(c.Container, c.Exec), console.Client{})
 			w.reportCommand(ctx, c, res.Summary)
 		})
 	}
@@ -105,20 +100,20 @@ func (w *Worker) runSessionLoop(ctx context.Context) {
 			serving.Go(func() {
 				defer w.host.Sessions.Delete(s.ID)
 				defer w.BeginAccess(s.Task)()
-				s.Results <- w.serveSession(ctx, runtime, s)
+				s.Results <- w.serveSession(ctx, runner, s)
 			})
 		}
 	}
 }
 
-func (w *Worker) serveSession(ctx context.Context, runtime processRuntime, s *taskrun.ActiveSession) console.Result {
+func (w *Worker) serveSession(ctx context.Context, runner runtime.ProcessRunner, s *taskrun.ActiveSession) console.Result {
 	c, err := console.Create(w.consoleDir(taskrun.FileName(s.ID)), w.commandOf(s))
 	if err != nil {
 		return console.Result{Err: fmt.Errorf("create the command's pipes: %w", err)}
 	}
 	s.Pipes = c.Pipes()
 	s.Pipes.Size = s.Size
-	process, err := w.startSession(ctx, runtime, s, c)
+	process, err := w.startSession(ctx, runner, s, c)
 	if err != nil {
 		c.Remove()
 		return console.Result{Err: fmt.Errorf("%w: %w", ErrNotStarted, err)}
@@ -152,15 +147,15 @@ func (w *Worker) commandOf(s *taskrun.ActiveSession) console.Command {
 }
 
 func (w *Worker) startSession(
-	ctx context.Context, runtime processRuntime, s *taskrun.ActiveSession, c *console.Console,
+	ctx context.Context, runner runtime.ProcessRunner, s *taskrun.ActiveSession, c *console.Console,
 ) (console.Process, error) {
 	if c.Exec == "" {
-		return runtime.FindProcess(c.Container, ""), w.awaitOneOffStart(ctx, s)
+		return runner.FindProcess(c.Container, ""), w.awaitOneOffStart(ctx, s)
 	}
 	for {
 		began := time.Now()
 		w.pauses.await(ctx, c.Container)
-		process, err := runtime.StartProcess(ctx, c.Container, c.Exec, s.ExecRequest, s.Pipes)
+		process, err := runner.StartProcess(ctx, c.Container, c.Exec, s.ExecRequest, s.Pipes)
 		metPause := errors.Is(err, ErrNotFound) && w.pauses.since(c.Container, began) > 0
 		if !metPause || ctx.Err() != nil {
 			return process, err

@@ -86,7 +86,7 @@ func (w *Worker) abandon(backup string, now time.Time) (bool, error) {
 
 // startSuccessors lets the authorized tasks run that may. It returns when to try the others again, or zero.
 func (w *Worker) startSuccessors(view *state.View, assigned []converge.Assignment, now time.Time) (wake time.Time) {
-	r, ok := w.cfg.Log.(replica)
+	r, ok := w.cfg.Log.(Replica)
 	if !ok || w.isBehind {
 		return wake
 	}

@@ -19,6 +19,8 @@ import (
 // Reader is one of the formats. It implements [render.Reader].
 type Reader string
 
+var _ render.ProblemFilter = Reader("")
+
 // The formats.
 const (
 	Manifests Reader = "kubernetes"

@@ -34,6 +34,7 @@ const (
 // Runtime gives other programs access to images. cluster/containerd implements it.
 type Runtime interface {
 	RegistryAccess(ctx context.Context, host string) (user, password, certDir string, plain bool, err error)
+	ImageLogin(ctx context.Context, ref string) (user, password string, err error)
 	ExportLayout(ctx context.Context, ref, digest, platform, dir string) error
 }
 

@@ -141,19 +141,15 @@ func runCosign(ctx context.Context, dir string, env, args []string, ref string) 
 	return interpretCosign(out.data, err, ref)
 }
 
-// loginChooser is a [Runtime] that may have several logins for a registry.
-type loginChooser interface {
-	ImageLogin(ctx context.Context, ref string) (user, password string, err error)
-}
-
 // prepareCosign writes the files that cosign needs to dir, and returns its arguments and variables.
 func (g *gate) prepareCosign(
 	ctx context.Context, dir, registry, ref string, s policy.Signer,
 ) (args, env []string, _ error) {
-	user, password, certDir, plain, err := g.cfg.Runtime.RegistryAccess(ctx, registry)
-	if chooser, ok := g.cfg.Runtime.(loginChooser); ok && err == nil {
-		user, password, err = chooser.ImageLogin(ctx, ref)
+	_, _, certDir, plain, err := g.cfg.Runtime.RegistryAccess(ctx, registry)
+	if err != nil {
+		return nil, nil, err
 	}
+	user, password, err := g.cfg.Runtime.ImageLogin(ctx, ref)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -33,6 +33,8 @@ type openRegistry struct{ Runtime }
 
 func (openRegistry) RegistryAccess(context.Context, string) (_, _, _ string, _ bool, _ error) { return }
 
+func (openRegistry) ImageLogin(context.Context, string) (_, _ string, _ error) { return }
+
 func TestCosignVariants(t *testing.T) {
 	const claim = `{"critical": {"type": "cosign container image signature", "image": {"docker-manifest-digest": "sha256:a"}}}`
 	for name, script := range map[string]string{

@@ -28,8 +28,8 @@ var problemAfter = map[string]time.Duration{
 	state.ReasonCheckPending: 6 * time.Hour,
 }
 
-// checkReader is an optional interface of [Sources].
-type checkReader interface {
+// CheckReader is an optional interface of [Sources].
+type CheckReader interface {
 	// FindPassed returns the newest revision from seen to tip that has passed its checks, and why tip has not.
 	FindPassed(ctx context.Context, src Source, seen, tip manifest.Revision) (manifest.Revision, state.Reason)
 }
@@ -48,7 +48,7 @@ func (p *Pipeline) ResolvePassed(
 		if err == nil {
 			src.Values, err = p.cfg.Secrets.Values(p.View(), s.Name)
 		}
-		reader, canRead := p.cfg.Sources.(checkReader)
+		reader, canRead := p.cfg.Sources.(CheckReader)
 		if err != nil || !canRead {
 			return manifest.Revision{}, wait, cmp.Or(err, errors.ErrUnsupported)
 		}

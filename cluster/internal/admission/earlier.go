@@ -17,8 +17,8 @@ import (
 // earlierTimeout limits the search for a commit, its rendering and the replication of its files.
 const earlierTimeout = 4 * time.Minute
 
-// ancestorFinder is an optional interface of [Sources].
-type ancestorFinder interface {
+// AncestorFinder is an optional interface of [Sources].
+type AncestorFinder interface {
 	// FindAncestors returns the commits with a prefix that are reachable from tip, which is included.
 	FindAncestors(ctx context.Context, src Source, tip, prefix string) ([]string, error)
 }
@@ -74,7 +74,7 @@ func (rv *Reviewer) RenderEarlier(ctx context.Context, stack *state.Stack, prefi
 
 func (rv *Reviewer) findEarlierCommit(ctx context.Context, src Source, tip manifest.Revision, prefix string) (string, error) {
 	var found []string
-	if finder, ok := rv.cfg.Sources.(ancestorFinder); ok && !api.IsPreviewSource(src.Name) {
+	if finder, ok := rv.cfg.Sources.(AncestorFinder); ok && !api.IsPreviewSource(src.Name) {
 		var err error
 		if found, err = finder.FindAncestors(ctx, src, tip.Commit, prefix); err != nil {
 			return "", api.Conflictf("%v", err)

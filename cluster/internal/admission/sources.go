@@ -290,3 +290,10 @@ func (p *Pipeline) ReloadAll() {
 	clear(p.accepted)
 	p.cfg.Sources.Trigger("")
 }
+
+// MergeAdvisor is a [Sources] that can tell whether a source would refuse the commits that its forge creates, or
+// wait for their checks in vain.
+type MergeAdvisor interface {
+	MergeWarning(context.Context, Source) string
+	ChecksWarning(context.Context, Source) state.Reason
+}

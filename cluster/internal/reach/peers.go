@@ -29,11 +29,16 @@ func (m *Manager) UnreachablePeers(view *state.View) []string {
 	return slices.Clone(self.Value.Unreachable)
 }
 
+// Gossip is the optional part of a node's log that lists the nodes that are lost while there is no leader.
+type Gossip interface {
+	Silent() []string
+}
+
 // WatchPeers finds the nodes to avoid, until ctx ends: those that fail overlay probes, and those that gossip has lost
 // while there is no leader to declare them gone. It has its own goroutine; post runs a function in the worker's loop.
 func (m *Manager) WatchPeers(ctx context.Context, log periodic.Log, post func(context.Context, func())) {
 	balancer, canProbe := m.cfg.Network.(Balancer)
-	gossip, hasGossip := log.(interface{ Silent() []string })
+	gossip, hasGossip := log.(Gossip)
 	failures := probeFailures{}
 	for _, id := range m.UnreachablePeers(log.View()) {
 		failures[id] = time.Time{}

@@ -10,6 +10,8 @@ type CounterReader interface {
 	// Counters reads the kernel's accounting of a running container. It returns [ErrNotFound] if
 	// the container has exited.
 	Counters(ctx context.Context, c Container) (Counters, error)
+	// RefusedForks counts the processes and threads that a container could not start.
+	RefusedForks(ctx context.Context, id string) (int64, error)
 }
 
 // Counters is the resource usage of one container. Totals count from its start.

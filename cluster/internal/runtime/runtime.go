@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/gitopsd/gitopsd/cluster/internal/console"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 
@@ -19,6 +20,8 @@ type LayerSizer interface {
 type LayerKeeper interface {
 	// RemoveLayer deletes a layer that no container has. Removing a missing layer is not an error.
 	RemoveLayer(ctx context.Context, layer string) error
+	// LayerDir returns a directory with only the files that containers have written, or "".
+	LayerDir(ctx context.Context, layer string) (string, error)
 }
 
 // Signaler is an optional interface of a [Runtime]. Without it, files cannot be reloaded.
@@ -80,4 +83,15 @@ type Stopper interface {
 	Exec(ctx context.Context, id string, req ExecRequest) (int, error)
 	// DiscardExit deletes a stopped container's exit status, so that it is [Lost], as after a reboot.
 	DiscardExit(ctx context.Context, id string) error
+}
+
+// ProcessRunner is an optional interface of a [Runtime], for commands that outlive their client.
+type ProcessRunner interface {
+	StartProcess(ctx context.Context, container, name string, req ExecRequest, pipes console.Pipes) (console.Process, error)
+	FindProcess(container, name string) console.Process
+}
+
+// SpaceUser is an optional interface of a [Runtime] that asks for room when an image does not fit.
+type SpaceUser interface {
+	UseSpaceFreer(free func(ctx context.Context, dir string) bool)
 }

@@ -39,14 +39,14 @@ func CopyPath(taskDir string, c *manifest.Container, m manifest.Mount) string {
 	return filepath.Join(taskDir, c.Name, url.PathEscape(m.Target))
 }
 
-// stackContent is a [Content] that gives each stack files of its own.
-type stackContent interface {
+// StackContent is a [Content] that gives each stack files of its own.
+type StackContent interface {
 	MaterialiseFor(ctx context.Context, stack, digest string, dir, exec bool) (path string, err error)
 }
 
 func (j *Job) fetchContent(ctx context.Context, m manifest.Mount) (string, error) {
 	runtime.BeginCall(ctx, ReasonPreparing, "fetching repository files for %s", m.Target)
-	if content, ok := j.cfg.Content.(stackContent); ok {
+	if content, ok := j.cfg.Content.(StackContent); ok {
 		return content.MaterialiseFor(ctx, j.Task.Stack, m.Digest, m.Dir, m.Mode&0o111 != 0)
 	}
 	return j.cfg.Content.Materialise(ctx, m.Digest, m.Dir, m.Mode&0o111 != 0)

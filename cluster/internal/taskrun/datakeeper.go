@@ -56,12 +56,11 @@ type DataKeeper interface {
 	KeepLayer(ctx context.Context, task state.Task, container, dir string) error
 	// HasData reports whether a layer has more than what its container wrote when it started.
 	HasData(ctx context.Context, dir string, started time.Time) bool
-}
-
-// layerLocator is the optional part of a [LayerKeeper] that finds the files of a layer.
-type layerLocator interface {
-	// LayerDir returns a directory with only the files that containers have written, or "".
-	LayerDir(ctx context.Context, layer string) (string, error)
+	// FreeSpace makes room for an image on the disk of dir, and reports whether it deleted anything.
+	FreeSpace(ctx context.Context, dir string) bool
+	// UnreportedCheckpoints returns checkpoints such as those that were taken without a leader. They go before the
+	// reports of tasks, because the advice on a failed task depends on them.
+	UnreportedCheckpoints() []state.Item
 }
 
 func (j *Job) imageDigests(pulled map[string]runtime.Image) map[string]string {
@@ -103,7 +102,7 @@ func (j *Job) keepDataBeforeStart(ctx context.Context) error {
 }
 
 func (h *Host) keepLayer(ctx context.Context, layer unneededLayer) error {
-	locator, ok := h.cfg.Runtime.(layerLocator)
+	locator, ok := h.cfg.Runtime.(runtime.LayerKeeper)
 	if !ok || h.DataKeeper == nil || layer.Task.ID == "" || layer.Spec.Job() || converge.IsOneOff(&layer.Task) {
 		return nil
 	}
@@ -118,7 +117,7 @@ func (h *Host) keepLayer(ctx context.Context, layer unneededLayer) error {
 func (j *Job) needsFilesOf(ctx context.Context, layer string, rec *layerRecord) bool {
 	spec := &j.Task.Spec
 	mustOverlap := spec.ShareData || spec.Replicas > 1 || len(spec.Canary) > 0 || spec.BlueGreen != nil
-	locator, ok := j.cfg.Runtime.(layerLocator)
+	locator, ok := j.cfg.Runtime.(runtime.LayerKeeper)
 	if mustOverlap || !ok || j.DataKeeper == nil {
 		return false
 	}

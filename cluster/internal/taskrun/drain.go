@@ -34,6 +34,8 @@ type idleFinder interface {
 	IdleClients(task string, quiet time.Duration) (map[netip.AddrPort]bool, error)
 }
 
+var _ idleFinder = (*network.Manager)(nil)
+
 // hasBusyFlow reports whether one of a task's flows is open, and is not known to be idle.
 func (j *Job) hasBusyFlow(flows []network.Flow, quiet time.Duration) bool {
 	var idle map[netip.AddrPort]bool

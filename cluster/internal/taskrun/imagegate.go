@@ -7,6 +7,7 @@ import (
 	"maps"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
+	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
@@ -17,6 +18,8 @@ type ImageGate interface {
 	IsActive() bool
 	// Check returns nil if the image may start.
 	Check(ctx context.Context, image GatedImage) *Refusal
+	// CheckSignature applies only the signature rules, which need not be in force.
+	CheckSignature(ctx context.Context, rules model.NodeRules, image GatedImage) *Refusal
 }
 
 // GatedImage is the exact image that a stack is about to start.

@@ -38,6 +38,10 @@ type Reviews struct {
 	loaded    chan struct{}
 }
 
+var (
+	_ pullrequest.SignatureChecker = (*Reviews)(nil)
+)
+
 // loadedSource is what the latest Load of a followed revision saw.
 type loadedSource struct {
 	cluster.Source

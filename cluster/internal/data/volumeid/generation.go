@@ -45,6 +45,8 @@ type GenerationDisk interface {
 	HasChanged(vol state.Volume, id Identity) bool
 }
 
+var _ GenerationDisk = Dir("")
+
 // Advance implements [GenerationDisk].
 func (d Dir) Advance(vol state.Volume, id Identity, next Generation) (Generation, error) {
 	data, file := locate(string(d), id.Root, vol)
