@@ -65,8 +65,8 @@ linters:
           files: ["!**/cluster/**", "!**/cmd/gitops-keeper/**", "!**/fixtures/**", "!$test"]
           deny:
             - {pkg: github.com/hashicorp/raft, desc: "only cluster/store uses it; its types stop there"}
-            - {pkg: github.com/hashicorp/memberlist, desc: "only cluster/gossip uses it; its types stop there"}
-            - {pkg: github.com/containerd/containerd, desc: "only cluster/containerd uses it; its types stop there"}
+            - {pkg: github.com/hashicorp/memberlist, desc: "only cluster/transport/gossip uses it; its types stop there"}
+            - {pkg: github.com/containerd/containerd, desc: "only cluster/runtime/containerd uses it; its types stop there"}
         tests:
           files: ["!**/fixtures/**", "!$test"]
           deny:

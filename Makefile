@@ -26,7 +26,7 @@ export RAPID_SEED ?= 1
 
 folders   := $(wildcard cmd sync reconcile cluster policy fixtures)
 # Packages whose long tests need root. `make test` runs their short tests, and `make lab` all of them.
-as-root   := cluster/containerd cluster/network
+as-root   := cluster/runtime/containerd cluster/network
 sim       := $(wildcard fixtures/sim)
 # What runs the built programs: go test can't see that they changed, so its cache must not answer. Each keeps two cores busy.
 whole     := /fixtures/(lab|demo/tour)$$
@@ -153,7 +153,7 @@ groups: ## list the groups of acceptance tests
 current: check deps ## run the core of the lab, the host tests and adoption with containerd 2 and a current Docker
 	@GO=$(GO) .ci/peers .ci/current .ci/test -tags acceptance -count=1 -p 1 -timeout 30m \
 		-run '$(lab-core)|Host|Adopt' $(TESTFLAGS) ./fixtures/acceptance ./fixtures/conform/engine ./fixtures/lab
-	@GO=$(GO) .ci/current .ci/test -count=1 $(TESTFLAGS) ./cluster/containerd
+	@GO=$(GO) .ci/current .ci/test -count=1 $(TESTFLAGS) ./cluster/runtime/containerd
 
 kubernetes: check deps ## run the conformance cases on real Kubernetes too; needs root and micromamba
 	@GO=$(GO) GITOPSD_KUBERNETES=1 .ci/peers .ci/test -tags acceptance -count=1 -timeout 30m $(TESTFLAGS) ./fixtures/conform/kubernetes

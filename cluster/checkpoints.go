@@ -3,8 +3,8 @@ package cluster
 import (
 	"context"
 
-	"github.com/gitopsd/gitopsd/cluster/volumeops"
-	"github.com/gitopsd/gitopsd/cluster/volumeops/workflow"
+	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
+	"github.com/gitopsd/gitopsd/cluster/data/workflow"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/gossip"
-	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
+	"github.com/gitopsd/gitopsd/cluster/member/recovery"
+	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
+	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

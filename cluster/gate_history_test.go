@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/taskops"
+	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -8,7 +8,7 @@ import (
 	"testing/fstest"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/taskops"
+	"github.com/gitopsd/gitopsd/cluster/tasks/taskops"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/policy"
 	"github.com/gitopsd/gitopsd/reconcile"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/cluster/lease"
+	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/lease"
+	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

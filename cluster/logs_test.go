@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/logs"
-	"github.com/gitopsd/gitopsd/cluster/tasklog"
+	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
+	"github.com/gitopsd/gitopsd/cluster/observe/logs"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

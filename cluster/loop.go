@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/membership"
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
+	"github.com/gitopsd/gitopsd/cluster/member/membership"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/feature/diff"
+	"github.com/gitopsd/gitopsd/cluster/control/peer"
+	"github.com/gitopsd/gitopsd/cluster/deploy/diff"
+	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
-	"github.com/gitopsd/gitopsd/cluster/internal/peer"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

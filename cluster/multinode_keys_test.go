@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/gossip"
-	"github.com/gitopsd/gitopsd/cluster/internal/membership"
-	"github.com/gitopsd/gitopsd/cluster/seal"
+	"github.com/gitopsd/gitopsd/cluster/member/membership"
+	"github.com/gitopsd/gitopsd/cluster/store/seal"
+	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

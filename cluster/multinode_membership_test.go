@@ -13,10 +13,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/gossip"
-	"github.com/gitopsd/gitopsd/cluster/internal/membership"
-	"github.com/gitopsd/gitopsd/cluster/internal/secrets"
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/cluster/member/membership"
+	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

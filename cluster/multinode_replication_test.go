@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/blob"
+	"github.com/gitopsd/gitopsd/cluster/store/blob"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/membership"
+	"github.com/gitopsd/gitopsd/cluster/member/membership"
 )
 
 // membershipHandler returns a handler that commits a change prepared by package membership.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
+	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 )
 
 // restoreWait is how long an operation waits for a restored cluster to resume by itself.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/admission"
-	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
+	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

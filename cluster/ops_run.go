@@ -10,7 +10,7 @@ import (
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/oneoff"
+	"github.com/gitopsd/gitopsd/cluster/tasks/oneoff"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"

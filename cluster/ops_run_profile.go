@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/admission"
-	"github.com/gitopsd/gitopsd/cluster/internal/filediff"
-	"github.com/gitopsd/gitopsd/cluster/internal/oneoff"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
+	"github.com/gitopsd/gitopsd/cluster/deploy/filediff"
+	"github.com/gitopsd/gitopsd/cluster/tasks/oneoff"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

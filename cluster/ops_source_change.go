@@ -8,10 +8,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/forge"
-	"github.com/gitopsd/gitopsd/cluster/internal/admission"
-	"github.com/gitopsd/gitopsd/cluster/internal/localsource"
-	"github.com/gitopsd/gitopsd/cluster/internal/sourceedit"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
+	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
+	"github.com/gitopsd/gitopsd/cluster/deploy/localsource"
+	"github.com/gitopsd/gitopsd/cluster/deploy/sourceedit"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

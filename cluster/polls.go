@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/internal/admission"
-	"github.com/gitopsd/gitopsd/cluster/internal/peer"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/control/peer"
+	"github.com/gitopsd/gitopsd/cluster/deploy/admission"
 )
 
 func (n *Node) pollFeature() feature.Feature {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster/api"
 	"github.com/gitopsd/gitopsd/cluster/control"
-	"github.com/gitopsd/gitopsd/cluster/internal/recovery"
+	"github.com/gitopsd/gitopsd/cluster/member/recovery"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/blob"
-	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/store/blob"
+	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/scenario"
 	"github.com/gitopsd/gitopsd/fixtures/wait"

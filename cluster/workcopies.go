@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/internal/data/disklook"
-	"github.com/gitopsd/gitopsd/cluster/internal/data/writtenfiles"
+	"github.com/gitopsd/gitopsd/cluster/data/disklook"
+	"github.com/gitopsd/gitopsd/cluster/data/writtenfiles"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

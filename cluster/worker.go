@@ -3,10 +3,10 @@ package cluster
 import (
 	"context"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/reach"
-	"github.com/gitopsd/gitopsd/cluster/internal/replication"
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/control/transfer"
+	"github.com/gitopsd/gitopsd/cluster/network/reach"
 	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

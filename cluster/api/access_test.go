@@ -17,7 +17,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

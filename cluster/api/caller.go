@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

@@ -12,5 +12,5 @@ func TestWebUIHasTheComposeKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	golden.File(t, "../web/ui/src/api/compose-keys.json", string(table)+"\n", *update)
+	golden.File(t, "web/ui/src/api/compose-keys.json", string(table)+"\n", *update)
 }

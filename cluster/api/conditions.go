@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

@@ -6,7 +6,7 @@ import (
 	"io"
 	"reflect"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

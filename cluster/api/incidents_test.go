@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/journal"
+	"github.com/gitopsd/gitopsd/cluster/status/journal"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

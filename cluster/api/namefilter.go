@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/gitopsd/gitopsd/cluster/api/explain"
+	"github.com/gitopsd/gitopsd/cluster/status/explain"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 )

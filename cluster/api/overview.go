@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/cluster/api/explain"
-	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+	"github.com/gitopsd/gitopsd/cluster/status/explain"
+	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 )
 
 // Proto is the ALPN protocol on a node's TLS 1.3 port for callers with an access token.

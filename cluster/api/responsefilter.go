@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

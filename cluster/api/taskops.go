@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/cluster/internal/verdict"
+	"github.com/gitopsd/gitopsd/cluster/status/verdict"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/cluster/internal/clip"
-	"github.com/gitopsd/gitopsd/cluster/volume"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

@@ -21,7 +21,7 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/cluster/keeper/names"
 )
 
 // A lab test runs in a child of the test binary that has its own network and mount namespace: nothing of it touches the machine.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/nftables/expr"
 
-	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/cluster/keeper/names"
 )
 
 // This file keeps forwarded clients from passing an allow list of private addresses. A node forwards clients with a

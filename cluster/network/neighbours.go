@@ -12,7 +12,7 @@ import (
 	"github.com/google/nftables/userdata"
 	"github.com/google/nftables/xt"
 
-	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/cluster/keeper/names"
 )
 
 // Neighbours describes the other firewalls on the host.

@@ -22,7 +22,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/cluster/keeper/names"
 )
 
 // Config configures a node's networking. Two agents on one kernel need different names and directories.

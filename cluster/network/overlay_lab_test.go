@@ -28,7 +28,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
-	"github.com/gitopsd/gitopsd/cluster/network/tunnel"
+	"github.com/gitopsd/gitopsd/cluster/keeper/tunnel"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 

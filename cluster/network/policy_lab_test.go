@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/cluster/keeper/names"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/cluster/keeper/names"
 )
 
 // Protocol of a published port.

@@ -14,7 +14,7 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
-	"github.com/gitopsd/gitopsd/cluster/network/tunnel"
+	"github.com/gitopsd/gitopsd/cluster/keeper/tunnel"
 )
 
 // This file manages the overlay key and configures WireGuard, in the kernel or in the keeper.

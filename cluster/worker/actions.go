@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/reach"
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/network/reach"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

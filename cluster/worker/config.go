@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/policy/model"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
@@ -74,7 +74,7 @@ type Names interface {
 	Requests(ctx context.Context, task string) (network.Requests, error)
 }
 
-// Content provides repository files for containers to mount. cluster/blob implements it.
+// Content provides repository files for containers to mount. cluster/store/blob implements it.
 type Content interface {
 	// Materialise returns the path of a read-only file, or directory tree, with the content of the digest.
 	Materialise(ctx context.Context, digest string, dir, exec bool) (path string, err error)
@@ -92,7 +92,7 @@ type Log interface {
 	Report(ctx context.Context, items []state.Item, events []state.Event) error
 }
 
-// Leases limit how long the exclusive tasks of this node may run. cluster/lease implements it.
+// Leases limit how long the exclusive tasks of this node may run. cluster/keeper/lease implements it.
 type Leases interface {
 	// Left returns how much longer a task may run. Zero or less means that it may not.
 	Left(task string) time.Duration

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 )
 
 // Sample is a running container with its counters.

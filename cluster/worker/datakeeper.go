@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 )
 
 // UseDataKeeper sets the keeper. Call it before Run.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 )
 

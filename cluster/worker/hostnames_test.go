@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 )
 
 func TestHostNamesLeaveOtherLinesAlone(t *testing.T) {

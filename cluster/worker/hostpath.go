@@ -5,8 +5,8 @@ import (
 	"os"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
-	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

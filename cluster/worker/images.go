@@ -3,8 +3,8 @@ package worker
 import (
 	"context"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

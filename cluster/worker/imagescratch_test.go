@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 )
 
 func TestOnlyNewFilesInImageVolumesCountAsData(t *testing.T) {

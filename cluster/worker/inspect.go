@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

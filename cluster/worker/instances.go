@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/reach"
+	"github.com/gitopsd/gitopsd/cluster/network/reach"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/endpoints"
 	"github.com/gitopsd/gitopsd/reconcile/state"

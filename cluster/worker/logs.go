@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/journal"
-	"github.com/gitopsd/gitopsd/cluster/tasklog"
+	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
+	"github.com/gitopsd/gitopsd/cluster/status/journal"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
-	"github.com/gitopsd/gitopsd/cluster/lease"
+	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 )
 
 // This file pauses tasks briefly, and keeps that from counting as drift or as a failed health check.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/cluster/internal/reach"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/network/reach"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -17,9 +17,9 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/outbound"
-	"github.com/gitopsd/gitopsd/cluster/internal/reach"
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/network/reach"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 )
 

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

@@ -3,7 +3,7 @@ package worker
 import (
 	"context"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/reach"
+	"github.com/gitopsd/gitopsd/cluster/network/reach"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

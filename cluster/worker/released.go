@@ -4,9 +4,9 @@ import (
 	"context"
 	"os"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/reach"
-	"github.com/gitopsd/gitopsd/cluster/internal/runtime"
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/network/reach"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile/team"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
-	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/cluster/keeper/names"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile"
 )
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/data/writablemount"
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
+	"github.com/gitopsd/gitopsd/cluster/disk/writablemount"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

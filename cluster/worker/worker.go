@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/internal/periodic"
-	"github.com/gitopsd/gitopsd/cluster/internal/reach"
-	"github.com/gitopsd/gitopsd/cluster/internal/taskrun"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/network/reach"
+	"github.com/gitopsd/gitopsd/cluster/worker/taskrun"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/converge"
 	"github.com/gitopsd/gitopsd/reconcile/state"

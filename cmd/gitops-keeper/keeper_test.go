@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/tasklog"
+	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/lease"
+	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 )
 

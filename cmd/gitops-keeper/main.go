@@ -25,12 +25,12 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/gitopsd/gitopsd/cluster/dockerapi/fdstore"
-	"github.com/gitopsd/gitopsd/cluster/gossip/vouch"
-	"github.com/gitopsd/gitopsd/cluster/lease"
-	"github.com/gitopsd/gitopsd/cluster/network/names"
-	"github.com/gitopsd/gitopsd/cluster/network/tunnel"
-	"github.com/gitopsd/gitopsd/cluster/tasklog"
+	"github.com/gitopsd/gitopsd/cluster/keeper/fdstore"
+	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
+	"github.com/gitopsd/gitopsd/cluster/keeper/names"
+	"github.com/gitopsd/gitopsd/cluster/keeper/tasklog"
+	"github.com/gitopsd/gitopsd/cluster/keeper/tunnel"
+	"github.com/gitopsd/gitopsd/cluster/keeper/vouch"
 	"github.com/gitopsd/gitopsd/cmd/gitops-keeper/sidecar"
 )
 

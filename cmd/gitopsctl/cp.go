@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/tarcopy"
+	"github.com/gitopsd/gitopsd/cluster/tasks/tarcopy"
 )
 
 // taskPath matches STACK/SERVICE:PATH. A local path with a colon can be written with a leading "./".

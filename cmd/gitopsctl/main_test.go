@@ -21,7 +21,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/fixtures/golden"
 	"github.com/gitopsd/gitopsd/fixtures/wait"
 	"github.com/gitopsd/gitopsd/reconcile/state"

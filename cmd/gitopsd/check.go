@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/cluster/volumeops"
 	"github.com/gitopsd/gitopsd/cmd/internal/preflight"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
-	"github.com/gitopsd/gitopsd/cluster/containerd"
+	"github.com/gitopsd/gitopsd/cluster/runtime/containerd"
 	"github.com/gitopsd/gitopsd/cmd/internal/downloads"
 	"github.com/gitopsd/gitopsd/cmd/internal/sources"
 )

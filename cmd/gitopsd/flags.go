@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/gitopsd/gitopsd/cluster/gossip"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/cmd/internal/service"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )

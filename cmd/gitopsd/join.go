@@ -17,7 +17,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

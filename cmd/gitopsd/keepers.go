@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"path/filepath"
 
-	"github.com/gitopsd/gitopsd/cluster/containerd"
-	"github.com/gitopsd/gitopsd/cluster/lease"
+	"github.com/gitopsd/gitopsd/cluster/keeper/lease"
 	"github.com/gitopsd/gitopsd/cluster/network"
 	"github.com/gitopsd/gitopsd/cluster/network/ingress"
+	"github.com/gitopsd/gitopsd/cluster/runtime/containerd"
 	"github.com/gitopsd/gitopsd/cmd/internal/supervisor"
 )
 

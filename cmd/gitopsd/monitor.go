@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/monitor"
+	"github.com/gitopsd/gitopsd/cluster/observe/monitor"
 )
 
 const maxMetricsToken = 4096

@@ -16,7 +16,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/cluster/seal"
+	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

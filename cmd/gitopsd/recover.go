@@ -16,9 +16,9 @@ import (
 	"golang.org/x/term"
 
 	"github.com/gitopsd/gitopsd/cluster"
-	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/store"
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/store/blob"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 )
 
 func recoverCmd(o *options) *cobra.Command {

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/backup"
-	"github.com/gitopsd/gitopsd/cluster/blob"
-	"github.com/gitopsd/gitopsd/cluster/seal"
+	"github.com/gitopsd/gitopsd/cluster/member/backup"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/store/blob"
+	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 )
 
 // rejoin uses the join token to replace a certificate that is too old to renew itself. A refusal is only logged: the

@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster"
-	"github.com/gitopsd/gitopsd/cluster/blob"
-	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/store/blob"
+	"github.com/gitopsd/gitopsd/cluster/store/seal"
 )
 
 // maxRestoredFile is the highest --max-file-size that the cluster of a backup can have used.

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/volumeops"
+	"github.com/gitopsd/gitopsd/cluster/data/volumeops"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -15,9 +15,9 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/containerd"
-	"github.com/gitopsd/gitopsd/cluster/gossip"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/runtime/containerd"
+	"github.com/gitopsd/gitopsd/cluster/transport/gossip"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/cmd/internal/sources"
 	"github.com/gitopsd/gitopsd/cmd/internal/supervisor"

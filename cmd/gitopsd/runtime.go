@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/gitopsd/gitopsd/cluster/containerd"
+	"github.com/gitopsd/gitopsd/cluster/runtime/containerd"
 	"github.com/gitopsd/gitopsd/cmd/internal/supervisor"
 )
 

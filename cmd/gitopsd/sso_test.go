@@ -22,7 +22,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc/oidctest"
 	"github.com/spf13/pflag"
 
-	"github.com/gitopsd/gitopsd/cluster/web"
+	"github.com/gitopsd/gitopsd/cluster/api/web"
 )
 
 // mockProvider is an OIDC provider that rejects the scopes that it does not list.

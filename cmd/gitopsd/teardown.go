@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/containerd"
-	"github.com/gitopsd/gitopsd/cluster/feature/datasafety"
+	"github.com/gitopsd/gitopsd/cluster/data/datasafety"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/runtime/containerd"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 )
 

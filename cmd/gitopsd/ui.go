@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/web"
+	"github.com/gitopsd/gitopsd/cluster/api/web"
 )
 
 // uiOptions are the flags of the web UI.

@@ -1,5 +1,5 @@
 // Package catalog has a row for each ID that can become a reason or a concern. Code looks an ID up here, instead of
-// keeping a list or testing a prefix. The texts of `gitopsctl explain` are in cluster/api/explain.
+// keeping a list or testing a prefix. The texts of `gitopsctl explain` are in cluster/status/explain.
 package catalog
 
 import (

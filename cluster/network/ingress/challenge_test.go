@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/certs"
+	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

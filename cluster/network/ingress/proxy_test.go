@@ -25,7 +25,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/gitopsd/gitopsd/cluster/internal/certs"
+	"github.com/gitopsd/gitopsd/cluster/traffic/certs"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

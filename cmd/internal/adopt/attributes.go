@@ -7,7 +7,7 @@ import (
 	"path"
 	"path/filepath"
 
-	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

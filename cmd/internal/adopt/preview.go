@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/volume"
+	"github.com/gitopsd/gitopsd/cluster/disk/volume"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/compose"

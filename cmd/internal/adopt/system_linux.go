@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
-	"github.com/gitopsd/gitopsd/cluster/volume/filetree"
+	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
 	"github.com/gitopsd/gitopsd/cmd/internal/output"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/google/renameio/v2/maybe"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/trust"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
 )
 
 // Local is the reserved name of the context that uses the daemon's socket.

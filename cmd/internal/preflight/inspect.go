@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gitopsd/gitopsd/cluster/containerd"
+	"github.com/gitopsd/gitopsd/cluster/keeper/names"
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/cluster/network/names"
+	"github.com/gitopsd/gitopsd/cluster/runtime/containerd"
 	"github.com/gitopsd/gitopsd/cmd/internal/supervisor"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing/fstest"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/containerd"
 	"github.com/gitopsd/gitopsd/cluster/network"
+	"github.com/gitopsd/gitopsd/cluster/runtime/containerd"
 )
 
 func TestEveryProblemNamesAFix(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/blob"
 	"github.com/gitopsd/gitopsd/cluster/network"
-	"github.com/gitopsd/gitopsd/cluster/seal"
 	"github.com/gitopsd/gitopsd/cluster/store"
+	"github.com/gitopsd/gitopsd/cluster/store/blob"
+	"github.com/gitopsd/gitopsd/cluster/store/seal"
 	"github.com/gitopsd/gitopsd/cluster/worker"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/policy"

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 )
 
 func TestGitHubMergeAwaitsRequiredChecks(t *testing.T) {

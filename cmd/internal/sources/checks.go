@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster"
-	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/feature"
-	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"

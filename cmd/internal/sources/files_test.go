@@ -9,7 +9,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

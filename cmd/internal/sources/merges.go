@@ -8,7 +8,7 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"

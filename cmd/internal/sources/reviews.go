@@ -13,8 +13,8 @@ import (
 
 	"github.com/gitopsd/gitopsd/cluster"
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/forge"
-	"github.com/gitopsd/gitopsd/cluster/pullrequest"
+	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
+	"github.com/gitopsd/gitopsd/cluster/deploy/pullrequest"
 	"github.com/gitopsd/gitopsd/reconcile"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/git"

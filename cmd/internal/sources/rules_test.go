@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/gitopsd/gitopsd/cluster/api"
-	"github.com/gitopsd/gitopsd/cluster/forge"
+	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
 	"github.com/gitopsd/gitopsd/cmd/internal/formats"
 	"github.com/gitopsd/gitopsd/fixtures/repo"
 	"github.com/gitopsd/gitopsd/reconcile"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/cluster"
-	"github.com/gitopsd/gitopsd/cluster/forge"
-	"github.com/gitopsd/gitopsd/cluster/writeback"
+	"github.com/gitopsd/gitopsd/cluster/deploy/forge"
+	"github.com/gitopsd/gitopsd/cluster/deploy/writeback"
 	"github.com/gitopsd/gitopsd/sync/compose"
 	"github.com/gitopsd/gitopsd/sync/git"
 	"github.com/gitopsd/gitopsd/sync/manifest"

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gitopsd/gitopsd/cluster/gossip/vouch"
+	"github.com/gitopsd/gitopsd/cluster/keeper/vouch"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

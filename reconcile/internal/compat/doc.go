@@ -69,7 +69,7 @@
 //
 //   - reconcile: stalledByOutage reads an outage that was stored as a Stalled outcome, and rollbackReason a cause that
 //     only the outcome has.
-//   - cluster/api and cluster/internal/secrets: a secret without SetAt gets the time of its entry.
+//   - cluster/api and cluster/control/vault: a secret without SetAt gets the time of its entry.
 //   - cluster/worker: readStopPlan uses Compose's defaults for a task without a stop plan.
 //   - cluster/network: filterBridge also runs on existing bridges.
 //   - cmd/internal/sources: Tidy removes the old checkouts.
@@ -77,11 +77,11 @@
 // # State, files and processes that 0.2.0 left
 //
 //   - cluster/network: ForwardingLegacy is the default on an upgraded node. It also keeps outbound IPv6 off.
-//   - cluster/network/names: the DNS server also listens on port 53 until the firewall has the redirect.
+//   - cluster/keeper/names: the DNS server also listens on port 53 until the firewall has the redirect.
 //   - cluster/network/ingress: a proxy that reports a lower level is not asked for the services that requests await.
 //   - cluster/worker: replaceHostNames leaves a hosts file without the managed section alone.
-//   - cluster/volumeops/workflow: a backup history may lack the list of saved volumes.
-//   - cluster/notify: an open "blocked" problem has no recovery text (trackProblem).
+//   - cluster/data/workflow: a backup history may lack the list of saved volumes.
+//   - cluster/observe/notify: an open "blocked" problem has no recovery text (trackProblem).
 //   - cmd/internal/adopt: a journal may lack its stacks.
 //   - cmd/internal/supervisor: a keeper or proxy that runs another binary is replaced, except for the log keeper.
 //
@@ -90,8 +90,8 @@
 //   - reconcile: hasRevertEntry tells a history that lacks the entry of a reverted deployment, and the index counts the
 //     addresses that finished runs kept.
 //   - cluster/api: progress reads the rollback of a value that has no outcome.
-//   - cluster/internal/data/writablemount: a copy may lack its OwnerService and MountPoints.
-//   - cluster/internal/data/volumeid: an identity or marker may lack its generation.
+//   - cluster/disk/writablemount: a copy may lack its OwnerService and MountPoints.
+//   - cluster/disk/volumeid: an identity or marker may lack its generation.
 //
 // # Nodes and clients of an earlier release
 //
@@ -104,10 +104,10 @@
 //     parses them.
 //   - Up to 0.4.0, reasons did not declare their next step, which package sentence finds in their text. Daemons sent no
 //     verdict (api.VerdictOf), and refuse a plan with lifetimes (withoutLifetimes in cluster/api).
-//   - 0.1.0 looks up only the latest value of a secret (usedBySpec in cluster/internal/secrets), and its leader seals
+//   - 0.1.0 looks up only the latest value of a secret (usedBySpec in cluster/control/vault), and its leader seals
 //     only that value for a new node (the fallback in the worker).
-//   - 0.1.0 forwards a request to rotate the CA without starting the rotation (cluster/internal/membership).
-//   - 0.1.0 drops the vouchers of cluster/gossip as packets that it cannot decrypt, which their prefix ensures.
+//   - 0.1.0 forwards a request to rotate the CA without starting the rotation (cluster/member/membership).
+//   - 0.1.0 drops the vouchers of cluster/transport/gossip as packets that it cannot decrypt, which their prefix ensures.
 //   - 0.1.0 clients resume the event stream by key alone (eventCursor in cluster/api).
 //   - 0.2.0 clients read outages and notices instead of concerns (addConcerns in cluster/api).
 //

@@ -1,0 +1,271 @@
+// Package disklook asks the nodes what is on their disks: whether a revision that changes mounts would leave files
+// behind, and which of them have the files of a service.
+package disklook
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/control/peer"
+	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/cluster/internal/clip"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const (
+	askTimeout = 10 * time.Second
+	// maxChanges limits the changes that one node compares. Further ones wait for approval.
+	maxChanges = 1000
+	// maxPath limits the paths in a finding, which may come from a restricted worker.
+	maxPath = 500
+)
+
+// Ask returns the value of [reconcile.Intake.Mounts]. It looks only at paths that are mounted now, and at those
+// that policy has allowed. A node that does not answer may have files.
+func Ask(
+	ctx context.Context, host feature.Host, b *manifest.Bundle, reviews map[string]reconcile.Review,
+) map[reconcile.MountChange]reconcile.MountFinding {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	v := host.View()
+	stacks := stacksWithNewMounts(v, b, reviews)
+	if len(stacks) == 0 || v.Volumes.Len() == 0 {
+		return nil
+	}
+	changes := reconcile.MountChanges(v, b, stacks)
+	findings := map[reconcile.MountChange]reconcile.MountFinding{}
+	own := byNode(v, changes)
+	ask := func(node string) ([]reconcile.MountFinding, error) {
+		return askNode(ctx, host, node, api.MountChanges{Source: b.Source, Changes: own[node][:min(len(own[node]), maxChanges)]})
+	}
+	for _, a := range peer.Each(v, state.Keys(own), ask) {
+		if a.Err != nil {
+			host.Logger.Warn("failed to inspect changed mounts", "node", v.NodeName(a.ID), "err", a.Err)
+		}
+		for i, change := range own[a.ID] {
+			var found reconcile.MountFinding
+			if i < len(a.Value) {
+				found = a.Value[i]
+			}
+			found.InUse = clip.Marked(found.InUse, maxPath)
+			found.NewerFile = clip.Marked(found.NewerFile, maxPath)
+			if other, isKnown := findings[change]; !isKnown || isWorse(found, other) {
+				findings[change] = found
+			}
+		}
+	}
+	return findings
+}
+
+// isWorse orders the findings of several nodes, so that the result does not depend on which answers first.
+func isWorse(a, b reconcile.MountFinding) bool {
+	if a.KeepsFiles != b.KeepsFiles {
+		return b.KeepsFiles
+	}
+	return cmp.Or(cmp.Compare(a.NewerFile, b.NewerFile), cmp.Compare(a.InUse, b.InUse)) > 0
+}
+
+// byNode assigns each change to the nodes that have its data. A host path on a machine that the service does not use
+// is other data.
+func byNode(v *state.View, changes []reconcile.MountChange) map[string][]reconcile.MountChange {
+	nodes := map[string][]reconcile.MountChange{}
+	for _, change := range changes {
+		var all, used []string
+		for key, e := range v.Volumes.All() {
+			if e.Value.Kind != change.Kind || e.Value.Name != change.Volume {
+				continue
+			}
+			all = append(all, e.Value.Node)
+			if users, _ := reconcile.VolumeUsers(v, key); slices.Contains(users, state.ServiceKey(change.Stack, change.Service)) {
+				used = append(used, e.Value.Node)
+			}
+		}
+		if change.Kind == manifest.MountBind && len(used) > 0 {
+			all = used
+		}
+		for _, node := range all {
+			nodes[node] = append(nodes[node], change)
+		}
+	}
+	return nodes
+}
+
+func askNode(ctx context.Context, host feature.Host, node string, in api.MountChanges) ([]reconcile.MountFinding, error) {
+	if node != host.ID && (host.Peers.IsStandalone() || reconcile.IsNodeLost(host.View(), node)) {
+		return nil, nil
+	}
+	local := func(ctx context.Context, in api.MountChanges) ([]reconcile.MountFinding, error) {
+		return inspect(ctx, host, in)
+	}
+	return peer.Call(ctx, host.Peers.Node(node), requestFindings, in, local)
+}
+
+func requestFindings(ctx context.Context, client *api.Client, in api.MountChanges) ([]reconcile.MountFinding, error) {
+	findings, err := api.NodeMountFindings.Call(ctx, client, in)
+	if err == nil {
+		return findings, nil
+	}
+	answers, err := api.NodeMountChanges.Call(ctx, client, in) // the node may have an earlier release
+	for _, keeps := range answers {
+		findings = append(findings, reconcile.MountFinding{KeepsFiles: keeps})
+	}
+	return findings, err
+}
+
+// MountRoutes returns the routes that answer [Ask], also for a leader with an earlier release.
+func MountRoutes(host feature.Host) []api.Route {
+	return []api.Route{
+		api.NodeMountFindings.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) ([]reconcile.MountFinding, error) {
+			return inspect(ctx, host, in)
+		}),
+		api.NodeMountChanges.Handle(func(ctx context.Context, _ api.Reader, in api.MountChanges) (answers []bool, err error) {
+			findings, err := inspect(ctx, host, in)
+			for _, found := range findings {
+				answers = append(answers, found.KeepsFiles)
+			}
+			return answers, err
+		}),
+	}
+}
+
+// stacksWithNewMounts spares most commits the search for changes. It leaves out the stacks that policy denies.
+func stacksWithNewMounts(v *state.View, b *manifest.Bundle, reviews map[string]reconcile.Review) (stacks []*manifest.Stack) {
+	isSameMount := func(a, b manifest.Mount) bool {
+		return a.Kind == b.Kind && a.Source == b.Source && a.Target == b.Target
+	}
+	isSame := func(a, b manifest.Container) bool {
+		return slices.EqualFunc(a.Mounts, b.Mounts, isSameMount) && a.Env["PGDATA"] == b.Env["PGDATA"]
+	}
+	for i := range b.Stacks {
+		stack := &b.Stacks[i]
+		isChanged := slices.ContainsFunc(stack.Services, func(next manifest.Service) bool {
+			svc, _ := v.Services.Get(state.ServiceKey(stack.Name, next.Name))
+			return !slices.EqualFunc(v.ServiceSpec(svc.Value.Target).Containers, next.Containers, isSame)
+		})
+		if isChanged && !reviews[stack.Name].Deny {
+			stacks = append(stacks, stack)
+		}
+	}
+	return stacks
+}
+
+// inspect compares the files of changed mounts on this node.
+func inspect(ctx context.Context, host feature.Host, in api.MountChanges) ([]reconcile.MountFinding, error) {
+	if len(in.Changes) > maxChanges {
+		return nil, api.Invalidf("more than %d changed mounts", maxChanges)
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	result := make(chan []reconcile.MountFinding, 1)
+	go func() { // a file server may hang
+		var answers []reconcile.MountFinding
+		for _, change := range in.Changes {
+			answers = append(answers, inspectChange(ctx, host, in.Source, change))
+		}
+		result <- answers
+	}()
+	select {
+	case answers := <-result:
+		return answers, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func inspectChange(ctx context.Context, host feature.Host, source string, change reconcile.MountChange) reconcile.MountFinding {
+	v := host.View()
+	e, _ := v.Volumes.Get(state.VolumeKey(host.ID, change.Kind, change.Volume))
+	dir := locate(v, e.Value)
+	if dir == "" || !staysInside(dir, change.Below) {
+		return reconcile.MountFinding{}
+	}
+	old, next := filepath.Join(dir, change.Below), change.HostPath
+	if change.IsNewPGDATA { // like a switch to another existing volume
+		_, err := os.Lstat(filepath.Join(old, "PG_VERSION"))
+		return reconcile.MountFinding{KeepsFiles: err == nil}
+	}
+	if change.Kind == manifest.MountBind && next == "" && hostpath.IsSystem(old) && !manifest.IsWithin(old, "/tmp") {
+		return reconcile.MountFinding{KeepsFiles: true} // only /tmp may hold data, until a reboot
+	}
+	if logDirectory.MatchString(change.Target) && hostpath.HasOnly(ctx, old, logFile.MatchString) {
+		return reconcile.MountFinding{KeepsFiles: true}
+	}
+	if next != "" {
+		var err error
+		if next, err = host.Worker.ResolveHostPath(source, change.Stack, change.Service, next); err != nil {
+			return reconcile.MountFinding{}
+		}
+	}
+	_, hadFiles := volumeid.Get(v, e.Value)
+	return compareFiles(ctx, old, next, hadFiles)
+}
+
+// A mount holds only logs if both its path and the names of its files say so. Databases number their logs.
+var (
+	logDirectory = regexp.MustCompile(`/logs?(/|$)`)
+	logFile      = regexp.MustCompile(`/[a-zA-Z][^/]*[._]log([.-][0-9-]+)?(\.gz)?$`)
+)
+
+// locate returns the directory of a volume on its node. It returns "" if the files there do not tell what the volume
+// holds: for a device, the volumes of replicas, a work copy, and managed data that is missing.
+func locate(v *state.View, vol state.Volume) string {
+	if vol.Kind == manifest.MountBind {
+		return vol.Name
+	}
+	node, _ := v.Nodes.Get(vol.Node)
+	stack, _ := v.Stacks.Get(vol.Stack)
+	release := v.AppliedRelease(&stack.Value)
+	isPlain := vol.Kind == manifest.MountVolume || vol.Kind == manifest.MountData
+	if !isPlain || release == nil || !reconcile.IsPortable(&release.Stack, vol) {
+		return ""
+	}
+	dir := volume.Dir(node.Value.DataRoot, release.Stack.DataRoot, vol)
+	if !filepath.IsAbs(dir) || hostpath.IsMissing(dir) || volumeid.Check(v, node.Value.DataRoot, release.Stack.DataRoot, vol) != nil {
+		return ""
+	}
+	return dir
+}
+
+// staysInside reports whether no link leads a relative path out of a directory.
+func staysInside(dir, rel string) bool {
+	if rel == "." {
+		return true
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return false
+	}
+	defer root.Close()
+	_, err = root.Stat(rel)
+	return filepath.IsLocal(rel) && (err == nil || errors.Is(err, os.ErrNotExist))
+}
+
+// compareFiles finds out whether a program loses files if next, which may be empty, replaces old.
+func compareFiles(ctx context.Context, old, next string, hadFiles bool) (found reconcile.MountFinding) {
+	hasFiles, err := hostpath.HasFiles(ctx, old)
+	switch {
+	case err != nil:
+	case next == "":
+		found.KeepsFiles = !hasFiles
+	case hasFiles:
+		hasCopies, newer := hostpath.Compare(ctx, next, old)
+		found = reconcile.MountFinding{KeepsFiles: hasCopies && newer == "", InUse: old, NewerFile: newer}
+	case hadFiles && hostpath.IsMissing(old): // it was moved, but perhaps not to next
+		found.KeepsFiles, _ = hostpath.HasFiles(ctx, next)
+	default:
+		found.KeepsFiles = true
+	}
+	return found
+}

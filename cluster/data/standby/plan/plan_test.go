@@ -1,0 +1,470 @@
+package plan
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const oldTask = "shop/db.1.1"
+
+// world is a database on n1 with an automatic standby. Only the planner and the test change it.
+type world struct {
+	*state.State
+	t      *testing.T
+	now    reconcile.Now
+	format int // of the log; 0 leaves it
+}
+
+func newWorld(t *testing.T) *world {
+	start := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	w := &world{State: state.New(), t: t, now: reconcile.Now{Log: start, Wall: start}}
+	db := manifest.Service{
+		Name: "db", Replicas: 1, Exclusive: true,
+		Standby:    &manifest.Standby{MaxAge: manifest.Duration(time.Minute), Automatic: true},
+		Containers: []manifest.Container{{Name: "db", Mounts: []manifest.Mount{{Kind: manifest.MountVolume, Source: "pg"}}}},
+	}
+	unleased := db
+	unleased.Exclusive, unleased.Standby = false, nil
+	w.put(state.Set("n1", state.Node{Name: "n1"}), state.Set("n2", state.Node{Name: "n2"}),
+		state.Set("db", state.Spec{Service: db}), state.Set("unleased", state.Spec{Service: unleased}),
+		state.Set("r", state.Release{
+			Stack: manifest.Stack{Name: "shop", HasStandby: true}, Services: map[string]string{"db": "db"},
+		}),
+		state.Set("shop", state.Stack{Name: "shop", Applied: &state.Applied{Release: "r"}}),
+		state.Set("n1/volume/pg", state.Volume{Name: "pg", Kind: manifest.MountVolume, Stack: "shop", Node: "n1"}),
+		task("shop", "db"))
+	w.after(0)
+	return w
+}
+
+func task(stack, spec string) state.Change {
+	id := state.TaskID(stack, "db", 1, 1)
+	return state.Set(id, state.Task{
+		ID: id, Stack: stack, Service: "db", Slot: 1, Gen: 1, Node: "n1", Spec: spec, Desired: state.DesiredRun,
+	})
+}
+
+func (w *world) put(changes ...state.Change) {
+	w.t.Helper()
+	data, err := state.Encode(state.Command{Format: w.format, At: w.now.Log, Items: []state.Item{changes}})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	if res, err := w.Apply(w.View().Index+1, 1, data); err != nil || len(res.Refused) > 0 {
+		w.t.Fatal(res, err)
+	}
+}
+
+// after lets time pass and runs the planner until it rests.
+func (w *world) after(d time.Duration) {
+	w.now.Log, w.now.Wall = w.now.Log.Add(d), w.now.Wall.Add(d)
+	for {
+		items, _ := Step(w.View(), w.now, []string{"shop"})
+		if len(items) == 0 {
+			return
+		}
+		for _, item := range items {
+			w.put(item...)
+		}
+	}
+}
+
+func (w *world) standby() (s Standby) {
+	for _, e := range Standbys.All(w.View()) {
+		s = e.Value
+	}
+	return s
+}
+
+func (w *world) report(taken time.Time) {
+	s := w.standby()
+	w.put(Reports.OnNode("n2").Set(s.ID, Report{
+		Phase: s.Phase, Since: s.Since, Done: s.Phase != Copying, Copy: Copy{Taken: taken},
+	}))
+	w.after(0)
+}
+
+func (w *world) setGone(gone *state.Gone) {
+	w.put(state.Set("n1", state.Node{Name: "n1", Gone: gone}))
+	w.after(0)
+}
+
+func (w *world) expect(phase Phase, reason string) {
+	w.t.Helper()
+	var ids []string
+	for _, n := range Notices(w.View(), w.now) {
+		ids = append(ids, n.ID)
+	}
+	if s := w.standby(); s.Phase != phase || strings.Join(ids, " ") != reason {
+		w.t.Fatalf("got %s with %v, want %s with %q", s.Phase, Notices(w.View(), w.now), phase, reason)
+	}
+}
+
+func TestFailoverWaitsForTheLeaseAndEndsItForGood(t *testing.T) {
+	w := newWorld(t)
+	w.expect(Copying, ReasonMissing)
+	taken := w.now.Wall
+	w.report(taken)
+	w.expect(Copying, "")
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.report(taken)
+	w.after(12 * time.Second)
+	w.expect(Preparing, ReasonHeld)
+	w.after(time.Second)
+	w.expect(Installing, ReasonHeld)
+	if loss := w.standby().Failover.Loss.Std(); loss != 13*time.Second {
+		t.Errorf("the stated loss is %s, want 13s", loss)
+	}
+	w.put(state.Set(oldTask, state.Report{Node: "n1", Phase: state.PhaseRunning}))
+	if w.setGone(nil); reconcile.Leasable(w.View(), "n1", oldTask) {
+		t.Error("the old task gets a lease when its node returns")
+	}
+}
+
+func TestStaleCopyNeedsAnOperator(t *testing.T) {
+	w := newWorld(t)
+	w.report(w.now.Wall.Add(time.Hour)) // a clock that is ahead does not make a copy younger
+	w.after(2 * time.Minute)
+	w.expect(Copying, ReasonStale)
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.after(time.Minute)
+	w.expect(Copying, ReasonAvailable)
+	if _, _, err := RequestFailover(w.View(), w.now, api.StandbyRef{ID: w.standby().ID}, "admin"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestUserWithoutALeaseBlocksAFailover(t *testing.T) {
+	w := newWorld(t)
+	w.report(w.now.Wall)
+	w.put(task("other", "unleased"))
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.after(20 * time.Second)
+	w.expect(Copying, ReasonBlocked)
+	_, _, err := RequestFailover(w.View(), w.now, api.StandbyRef{ID: w.standby().ID}, "admin")
+	if api.KindOf(err) != api.Conflict {
+		t.Errorf("got %v, want a conflict", err)
+	}
+}
+
+func TestCopyOfALostNodeOutlivesItsStack(t *testing.T) {
+	w := newWorld(t)
+	w.report(w.now.Wall)
+	w.put(state.Set("shop", state.Stack{Name: "shop", Removing: true}))
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.expect(Copying, ReasonAvailable)
+	w.setGone(nil)
+	w.expect(Dropping, "")
+	if w.report(time.Time{}); w.View().Records.Len() > 0 {
+		t.Error("records are left")
+	}
+}
+
+func TestCopyIsDroppedOnlyAfterAPassHasFoundTheOriginal(t *testing.T) {
+	w := newRoomyWorld(t)
+	w.put(state.Set("shop", state.Stack{Name: "shop", Removing: true}))
+	w.after(time.Second)
+	w.after(time.Minute) // n1 is off, but not declared gone
+	if s := w.standby(); s.Phase != Copying || s.LastChange(w.View()).IsZero() {
+		t.Fatalf("got %+v, want a copy that asks for a pass", s)
+	}
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.after(2 * confirmTimeout)
+	w.setGone(nil)
+	w.after(time.Second)
+	if s := w.standby(); s.Phase != Copying {
+		t.Fatalf("the copy is %s before n1 has shown its data", s.Phase)
+	}
+	if w.reportOn("n2", Report{Copy: Copy{Taken: w.now.Wall, Began: w.now.Log}}); w.standby().Phase != Dropping {
+		t.Errorf("the copy is %s after a pass", w.standby().Phase)
+	}
+}
+
+func TestUnwantedStandbyWithoutACopyIsDropped(t *testing.T) {
+	w := newWorld(t)
+	w.put(state.Set("shop", state.Stack{Name: "shop", Removing: true}))
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.expect(Dropping, "")
+}
+
+// restore records a finished restore of the database.
+func (w *world) restore(failure string) {
+	w.after(time.Second)
+	w.put(workflow.Operations.Set("restore", workflow.Operation{
+		ID: "restore", Kind: workflow.Restore, Stack: "shop", Phase: workflow.Done, HeldAt: w.now.Log, Error: failure,
+		Parts: []workflow.Part{{Node: "n1", Volumes: w.standby().Volumes}},
+	}))
+}
+
+func TestFailoverDoesNotUndoARestoreUnasked(t *testing.T) {
+	w := newWorld(t)
+	taken := w.now.Wall.Add(time.Hour) // wall clocks do not decide which came first
+	w.report(taken)
+	w.restore("")
+	if st := Status(w.View(), w.now)[0]; st.State != api.StandbyStale || !st.BeforeRestore {
+		t.Errorf("got %+v, want a stale copy from before the restore", st)
+	}
+	w.setGone(&state.Gone{Since: w.now.Log})
+	op, _ := workflow.Operations.Get(w.View(), "restore")
+	w.put(workflow.Operations.Delete("restore", op.Version))
+	w.after(20 * time.Second)
+	w.expect(Copying, ReasonStale)
+
+	ref := api.StandbyRef{ID: w.standby().ID}
+	if _, _, err := RequestFailover(w.View(), w.now, ref, "admin"); api.KindOf(err) != api.Conflict {
+		t.Fatalf("got %v, want a conflict", err)
+	}
+	ref.UndoRestore = true
+	change, _, err := RequestFailover(w.View(), w.now, ref, "admin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.put(change)
+	w.report(taken)
+	w.expect(Installing, ReasonHeld)
+	if text := describeFailover(w.View(), new(w.standby())); !strings.Contains(text, "undid a restore") {
+		t.Errorf("%q does not mention the restore", text)
+	}
+}
+
+func TestPassAfterARestoreIsCurrent(t *testing.T) {
+	w := newWorld(t)
+	w.report(w.now.Wall)
+	w.restore("the snapshot is damaged")
+	w.expect(Copying, "")
+	w.restore("")
+	w.expect(Copying, ReasonStale)
+	s := w.standby()
+	w.put(Reports.OnNode("n2").Set(s.ID, Report{
+		Phase: s.Phase, Since: s.Since, Copy: Copy{Taken: w.now.Wall, Restored: s.LastRestore(w.View())},
+	}))
+	w.expect(Copying, "")
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.expect(Preparing, ReasonHeld)
+}
+
+func TestUnreadableStandbyIsNotReplaced(t *testing.T) {
+	w := newWorld(t)
+	for id := range Standbys.All(w.View()) {
+		w.put(state.Set(Standbys.Key(id), state.Record{Data: []byte(`{"phase":7}`)}))
+	}
+	if items, _ := Step(w.View(), w.now, []string{"shop"}); !Standbys.HasUnreadable(w.View()) || len(items) > 0 {
+		t.Errorf("the planner wants %s", manifest.Canonical(items))
+	}
+}
+
+func TestRestoreOnALostNodeDoesNotBlockAFailover(t *testing.T) {
+	w := newWorld(t)
+	taken := w.now.Wall
+	w.report(taken)
+	restore := workflow.Operation{
+		ID: "restore", Kind: workflow.Restore, Stack: "shop", Phase: workflow.Aborting, Error: "n1 is unreachable",
+		Parts: []workflow.Part{{Node: "n1", Volumes: w.standby().Volumes}},
+	}
+	w.put(workflow.Operations.Set("restore", restore))
+	w.expect(Copying, ReasonBlocked)
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.report(taken)
+	w.after(13 * time.Second)
+	w.expect(Installing, ReasonHeld)
+
+	restore.Phase = workflow.Cleaning
+	w.put(workflow.Operations.Set("restore", restore), state.Set(oldTask, state.Report{Phase: state.PhaseGone}))
+	s := w.standby()
+	if s.CanRetire(w.View()) {
+		t.Error("n1 may set the half-restored data aside")
+	}
+	w.put(workflow.Reports.OnNode("n1").Set("restore", workflow.Report{Phase: workflow.Cleaning, Done: true}))
+	if !s.CanRetire(w.View()) {
+		t.Error("n1 may not set its data aside after the restore was undone")
+	}
+}
+
+func TestCopyOfMissingDataIsKeptAndNotGivenUpUnasked(t *testing.T) {
+	w := newWorld(t)
+	w.report(w.now.Wall)
+	s, forget := w.standby(), api.Operation{Kind: api.OpVolumeForget, Volume: "n1/volume/pg"}
+	if err := GuardLastCopy(w.View(), forget); err != nil {
+		t.Errorf("with the original in place: %v", err)
+	}
+	w.put(volumeid.Put(s.Volumes[0], 0, volumeid.Identity{ID: "a", Problem: "it does not exist"}),
+		state.Set("n2", state.Node{Name: "n2", Availability: state.Drained}), state.Set("n3", state.Node{Name: "n3"}))
+	w.after(time.Second)
+	w.expect(Copying, ReasonBlocked)
+	w.put(state.Set("n2", state.Node{Name: "n2"}))
+	w.after(time.Second)
+	w.expect(Copying, ReasonAvailable)
+	if err := GuardLastCopy(w.View(), forget); api.KindOf(err) != api.Conflict {
+		t.Errorf("got %v, want a conflict", err)
+	}
+	forget.DropCopy = s.ID
+	if err := GuardLastCopy(w.View(), forget); err != nil {
+		t.Errorf("with the copy named: %v", err)
+	}
+}
+
+func TestCopyOfALostNodeOutlivesOneForgottenVolume(t *testing.T) {
+	w := newWorld(t)
+	spec, _ := w.View().Specs.Get("db")
+	db := spec.Value.Service
+	db.Containers = []manifest.Container{{Name: "db", Mounts: []manifest.Mount{
+		{Kind: manifest.MountVolume, Source: "pg"}, {Kind: manifest.MountVolume, Source: "wal"},
+	}}}
+	w.put(state.Set("db", state.Spec{Service: db}),
+		state.Set("n1/volume/wal", state.Volume{Name: "wal", Kind: manifest.MountVolume, Stack: "shop", Node: "n1"}))
+	added := w.View().Index
+	w.after(0)
+	for id, e := range Standbys.All(w.View()) { // the copy of one volume
+		if e.Value.Phase == Dropping {
+			w.put(Standbys.Delete(id, e.Version))
+		}
+	}
+	w.report(w.now.Wall)
+	w.after(2 * time.Minute)
+	w.setGone(&state.Gone{Since: w.now.Log})
+	if err := GuardLastCopy(w.View(), api.Operation{Volume: "n1/volume/wal"}); api.KindOf(err) != api.Conflict {
+		t.Errorf("got %v, want a conflict", err)
+	}
+	w.put(state.Delete[state.Volume]("n1/volume/wal", added))
+	w.after(time.Second)
+	w.expect(Copying, ReasonBlocked)
+	if n := Notices(w.View(), w.now)[0]; !strings.Contains(n.Action, "volume forget n1/volume/pg") {
+		t.Errorf("%+v does not say how to get a new standby", n)
+	}
+}
+
+// on returns the active standby whose copy is on a node. Its ID is empty if there is none.
+func (w *world) on(node string) Standby {
+	for _, e := range Standbys.All(w.View()) {
+		if e.Value.To == node && e.Value.IsActive() {
+			return e.Value
+		}
+	}
+	return Standby{}
+}
+
+func (w *world) reportOn(node string, r Report) {
+	w.t.Helper()
+	s := w.on(node)
+	if s.ID == "" {
+		w.t.Fatalf("there is no standby on %s", node)
+	}
+	r.Phase, r.Since = s.Phase, s.Since
+	w.put(Reports.OnNode(node).Set(s.ID, r))
+	w.after(0)
+}
+
+// expectCopy checks that users see one standby, on a node, and its notice.
+func (w *world) expectCopy(node, reason string) {
+	w.t.Helper()
+	all, notice := Status(w.View(), w.now), append(Notices(w.View(), w.now), api.Notice{})[0]
+	if len(all) != 1 || all[0].To != node || all[0].Taken.IsZero() || notice.ID != reason {
+		w.t.Fatalf("got %+v and %v, want a copy on %s and %q", all, notice, node, reason)
+	}
+}
+
+// newRoomyWorld has a complete copy on n2, and the spare nodes n3 and n4.
+func newRoomyWorld(t *testing.T) *world {
+	w := newWorld(t)
+	w.report(w.now.Wall)
+	w.format = state.Format
+	w.put(state.Set("n3", state.Node{Name: "n3"}), state.Set("n4", state.Node{Name: "n4"}))
+	return w
+}
+
+func TestCopyMovesToANodeWithRoomBeforeTheOldOneIsDropped(t *testing.T) {
+	w := newRoomyWorld(t)
+	old := Copy{Taken: w.now.Wall}
+	w.reportOn("n2", Report{Copy: old, Error: "full", Failures: maxFailures - 1, NoSpace: true})
+	w.expectCopy("n2", "")
+	w.reportOn("n2", Report{Copy: old, Error: "maxPause", Failures: maxFailures})
+	if w.expectCopy("n2", ReasonFailing); w.on("n3").ID != "" {
+		t.Error("the copy moves although its node has room")
+	}
+	w.reportOn("n2", Report{Copy: old, Error: "full", Failures: maxFailures, NoSpace: true})
+	for _, node := range []string{"n3", "n4", "n4"} { // the last node keeps trying
+		w.reportOn(node, Report{Error: "full", Failures: maxFailures, NoSpace: true})
+		w.expectCopy("n2", ReasonFailing)
+	}
+	w.reportOn("n4", Report{Copy: old})
+	w.expectCopy("n4", "")
+}
+
+func TestDrainedCopyStaysUntilItsSuccessorIsComplete(t *testing.T) {
+	w := newRoomyWorld(t)
+	w.put(state.Set("n2", state.Node{Name: "n2", Availability: state.Drained}))
+	w.after(0)
+	w.expectCopy("n2", ReasonBlocked)
+	w.reportOn("n3", Report{Copy: Copy{Taken: w.now.Wall}})
+	w.expectCopy("n3", "")
+}
+
+func TestFailoverDuringARelocationUsesTheOldCopy(t *testing.T) {
+	w := newRoomyWorld(t)
+	old := Copy{Taken: w.now.Wall}
+	w.reportOn("n2", Report{Copy: old, Error: "full", Failures: maxFailures, NoSpace: true})
+	next := w.on("n3").ID
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.reportOn("n2", Report{Copy: old, Done: true})
+	w.after(13 * time.Second)
+	e, _ := Standbys.Get(w.View(), next)
+	if w.View().Volumes.Ref("n2/volume/pg") == nil || e.Value.Phase != Dropping {
+		t.Errorf("the successor is %s, and the standbys are %+v", e.Value.Phase, Status(w.View(), w.now))
+	}
+}
+
+func TestCompleteSuccessorTakesOverWhenTheOriginalIsLost(t *testing.T) {
+	w := newRoomyWorld(t)
+	w.put(state.Set("n2", state.Node{Name: "n2", Availability: state.Drained}))
+	w.after(0)
+	w.setGone(&state.Gone{Since: w.now.Log})
+	w.reportOn("n3", Report{Copy: Copy{Taken: w.now.Wall}})
+	if s := w.on("n3"); s.Phase != Preparing {
+		t.Errorf("the successor is %s, and the standbys are %+v", s.Phase, Status(w.View(), w.now))
+	}
+}
+
+func TestStandbyWarnsWithFewerThanThreeServers(t *testing.T) {
+	w := newWorld(t)
+	for _, role := range []state.Role{state.RoleWorker, state.RoleServer} {
+		w.put(state.Set("n3", state.Node{Name: "n3", Role: role}))
+		isFew, notices := Status(w.View(), w.now)[0].FewServers, ServerNotices(w.View())
+		if want := role == state.RoleWorker; isFew != want || (len(notices) == 1) != want {
+			t.Errorf("with a %s as the third node, got %t and %v", role, isFew, notices)
+		}
+	}
+}
+
+func TestLastCopyOutlivesAPruneButNotARemoval(t *testing.T) {
+	for why, want := range map[string]Phase{reconcile.ReasonPruned: Copying, reasonByOperator: Dropping} {
+		w := newWorld(t)
+		w.report(w.now.Wall)
+		vol := w.standby().Volumes[0]
+		vol.Removing = &state.Reason{ID: why}
+		w.put(state.Set(workflow.Key(vol), vol))
+		if w.setGone(&state.Gone{Since: w.now.Log}); w.standby().Phase != want {
+			t.Errorf("%s: the standby is %s, want %s", why, w.standby().Phase, want)
+		}
+	}
+}
+
+func TestOnlyALostNodeIsSaidToReturn(t *testing.T) {
+	for _, gone := range []*state.Gone{nil, {}} {
+		w := newWorld(t)
+		s := w.standby()
+		s.Phase = Retiring
+		w.put(state.Set("n1", state.Node{Name: "n1", Gone: gone}))
+		got := s.notice(w.View(), w.now)
+		if got.ID != ReasonFailedOver || strings.Contains(got.Message, "when it returns") != (gone != nil) {
+			t.Errorf("gone %v: got %v", gone, got)
+		}
+	}
+}

@@ -1,0 +1,303 @@
+package volumeops
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/data/restic"
+	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file runs a node's share of each operation.
+
+const (
+	progressInterval = 2 * time.Second
+	reportRetry      = 250 * time.Millisecond
+	revertRetry      = 10 * time.Second
+)
+
+// job is this node's work in one phase of an operation.
+type job struct {
+	*service
+	op           workflow.Operation
+	bytes, total atomic.Int64
+	waiting      atomic.Pointer[string] // why the work makes no progress
+	snapshots    map[int]workflow.Snapshot
+	attempt      string                   // distinguishes this job's reports from those of an earlier agent
+	interrupted  bool                     // an earlier agent began the phase
+	sizes        map[string]workflow.Size // by volume key
+	verified     map[int]string           // see [workflow.Report.Verified]
+	// What the earlier parts have found out about the repository.
+	hasPinged, hasLostRepository bool
+}
+
+// runAgent keeps one job per operation.
+func (s *service) runAgent(ctx context.Context, _ control.State) error {
+	control.RunJobs(ctx, s.State, workflow.Operations, func(v *state.View) map[string]control.Job {
+		due := map[string]control.Job{}
+		for id, e := range workflow.Operations.All(v) {
+			if r, _ := e.Value.ReportOf(v, s.ID); !r.Done && slices.Contains(e.Value.Workers(), s.ID) {
+				due[id] = &job{service: s, op: e.Value, snapshots: map[int]workflow.Snapshot{}, attempt: api.NewRequestID()}
+			}
+		}
+		return due
+	})
+	return nil
+}
+
+// IsCurrent implements [control.Job].
+func (j *job) IsCurrent(v *state.View) bool {
+	e, _ := workflow.Operations.Get(v, j.op.ID)
+	return e.Value.Phase == j.op.Phase && e.Value.Since.Equal(j.op.Since)
+}
+
+// Run implements [control.Job].
+func (j *job) Run(ctx context.Context) {
+	// The first report proves that the replica is current, so that a node that replays its log
+	// repeats nothing. It also reveals a crash to the next agent.
+	if !j.report(ctx, workflow.Report{}) {
+		return
+	}
+	err := errors.New("the agent restarted")
+	isState := j.op.Parts[0].Replica == workflow.ClusterState // it stops no service
+	isRepeatable := j.op.IsDecided() || j.op.Phase == workflow.Reverting || isState || j.resumesPatch()
+	if isRepeatable || !j.interrupted {
+		err = j.performWithProgress(ctx)
+	}
+	r := workflow.Report{Done: true, Snapshots: j.snapshots, Sizes: j.sizes, IsRefusal: errors.Is(err, errNoCheck)}
+	r.Verified = j.verified
+	if err != nil && ctx.Err() == nil {
+		j.Logger.Warn("volume operation failed", "operation", j.op.ID, "phase", string(j.op.Phase), "err", err)
+		if j.op.Undoes != "" && j.op.Phase != workflow.Reverting { // the refusal becomes a part of the outcome
+			err = withoutFileName(err)
+		}
+		r.Error = fmt.Sprintf("%.1000s", err)
+		r.IsUnreachable = restic.IsUnreachable(err)
+		r.Done = j.op.Phase != workflow.Reverting // no service may start on half-swapped data
+	}
+	if j.report(ctx, r) && !r.Done {
+		ctxtime.Sleep(ctx, revertRetry)
+	}
+}
+
+// resumesPatch reports whether the phase changes directories of the user, which continues after an interruption.
+func (j *job) resumesPatch() bool {
+	isForeign := func(p workflow.Part) bool { return len(p.HostPaths) > 0 || p.DataRoot != "" }
+	return j.op.Phase == workflow.Swapping && slices.ContainsFunc(j.op.Parts, isForeign)
+}
+
+// report commits a report and waits until the replica has it. It returns false if the phase is over.
+func (j *job) report(ctx context.Context, r workflow.Report) bool {
+	r.Phase, r.Attempt = j.op.Phase, j.attempt
+	reports := workflow.Reports.OnNode(j.ID)
+	for ; ctx.Err() == nil; ctxtime.Sleep(ctx, reportRetry) {
+		v := j.View()
+		last, begun := j.op.ReportOf(v, j.ID)
+		if last.Done || !j.IsCurrent(v) {
+			return false
+		}
+		j.interrupted = j.interrupted || (begun && last.Attempt != j.attempt)
+		if j.op.Phase == workflow.Reverting && !r.Done { // the cause stands until an attempt succeeds
+			r.Error = cmp.Or(r.Error, last.Error)
+		}
+		old, _ := reports.Get(v, j.op.ID)
+		res, err := j.Propose(ctx, state.Command{
+			Actor: "node/" + j.ID,
+			Items: []state.Item{{reports.Put(j.op.ID, old.Version, r)}},
+		})
+		if err == nil {
+			return control.Until(ctx, j.State, func(v *state.View) bool { return v.Index >= res.Index }) && j.IsCurrent(j.View())
+		}
+	}
+	return false
+}
+
+// openRepository returns a repository whose delays appear in the job's reports.
+func (j *job) openRepository(ctx context.Context, name string) (*restic.Repository, error) {
+	repo, err := j.open(ctx, name)
+	if err == nil {
+		repo.Waiting = func(cause string) { j.waiting.Store(&cause) }
+	}
+	return repo, err
+}
+
+func (j *job) setProgress(done, total int64) {
+	j.bytes.Store(done)
+	j.total.Store(total)
+}
+
+func (j *job) addProgress(bytes int64) { j.bytes.Add(bytes) }
+
+// Write counts bytes as progress.
+func (j *job) Write(p []byte) (int, error) {
+	j.bytes.Add(int64(len(p)))
+	return len(p), nil
+}
+
+func (j *job) performWithProgress(ctx context.Context) error {
+	result := make(chan error)
+	go func() {
+		if j.op.Phase == workflow.Snapshotting && j.Worker != nil {
+			result <- j.Worker.WhileStopped(ctx, j.op.ID, j.perform)
+		} else {
+			result <- j.perform(ctx)
+		}
+	}()
+	ticker := time.NewTicker(progressInterval)
+	defer ticker.Stop()
+	for reported := (workflow.Report{}); ; {
+		select {
+		case err := <-result:
+			return err
+		case <-ticker.C:
+			r := workflow.Report{Bytes: j.bytes.Load(), Total: j.total.Load()}
+			if cause := j.waiting.Load(); cause != nil {
+				r.Waiting = *cause
+			}
+			if r.Bytes != reported.Bytes || r.Waiting != reported.Waiting {
+				reported = r
+				j.report(ctx, r)
+			}
+		}
+	}
+}
+
+func (j *job) perform(ctx context.Context) (err error) {
+	if j.op.IsDecided() && len(j.op.Lost) > 0 && j.op.Lost[0].Node == j.ID {
+		return j.handleLostData(ctx)
+	}
+	if err := j.checkUndo(ctx); err != nil {
+		return err
+	}
+	if err := cmp.Or(j.checkDisks(), j.checkNeeds(ctx)); err != nil {
+		return err
+	}
+	if j.op.Phase == workflow.Swapping { // a refusal must come before the first change
+		for i, part := range j.ownParts() {
+			save := func(p *place) error { return cmp.Or(j.saveChanges(ctx, p), j.listHostFiles(i, part, p)) }
+			if err := j.eachPlace(part, save); err != nil {
+				return err
+			}
+		}
+	}
+	for i, part := range j.ownParts() {
+		partErr := j.performPart(ctx, i, part)
+		err = errors.Join(err, partErr)
+		isDamaged := j.verified[i] != "" // the other snapshots may be damaged too
+		if partErr != nil && !j.op.IsDecided() && !isDamaged {
+			break
+		}
+	}
+	return err
+}
+
+// ownParts yields the parts in which this node has a share, with their indexes.
+func (j *job) ownParts() iter.Seq2[int, workflow.Part] {
+	return func(yield func(int, workflow.Part) bool) {
+		for i, part := range j.op.Parts {
+			if isOwn := part.Node == j.ID || j.op.To == j.ID; isOwn && !yield(i, part) {
+				return
+			}
+		}
+	}
+}
+
+func (j *job) performPart(ctx context.Context, index int, part workflow.Part) (err error) {
+	switch kind, phase := j.op.Kind, j.op.Phase; {
+	case phase == workflow.Discarding:
+		return j.eachPlace(part, j.discardOldData)
+	case phase == workflow.Cleaning:
+		return j.clean(ctx, part)
+	case phase == workflow.Swapping:
+		if err := j.swapValues(ctx, index, part); err != nil {
+			return err
+		}
+		return j.eachPlace(part, func(p *place) error { return j.swap(ctx, p) })
+	case phase == workflow.Reverting:
+		err = j.eachPlace(part, func(p *place) error { return j.revert(ctx, p) })
+		return errors.Join(err, j.revertValues(ctx, index))
+	case phase == workflow.Measuring:
+		return j.measurePart(ctx, part)
+	case phase == workflow.Loading:
+		return j.load(ctx, part)
+	case kind == workflow.Backup:
+		j.snapshots[index], err = j.backUp(ctx, index, part)
+		return err
+	case j.op.Rehearse:
+		return j.rehearseSnapshot(ctx, index, part)
+	case j.op.Extract != "":
+		j.snapshots[index], err = j.extract(ctx, part)
+	case kind == workflow.Verify:
+		return j.readSnapshot(ctx, index, part)
+	case part.Copy != "":
+		j.snapshots[index], err = j.stageCopy(ctx, part)
+	case kind == workflow.Restore:
+		j.snapshots[index], err = j.stage(ctx, index, part)
+	default:
+		err = j.receive(ctx, part)
+	}
+	if err != nil {
+		// A full disk must be freed now: the node may be unable to replicate the next phase.
+		_ = j.eachPlace(part, (*place).dropStaged) // Cleaning tries again and reports errors
+	}
+	return err
+}
+
+func (j *job) clean(ctx context.Context, part workflow.Part) error {
+	switch kind := j.op.Kind; {
+	case kind == workflow.Backup:
+		return errors.Join(j.dropHeadStart(part), j.expire(ctx, part))
+	case kind == workflow.Move:
+		return errors.Join(j.eachPlace(part, func(p *place) error { return j.finishMove(ctx, p) }), j.listOldData(ctx, part))
+	case kind == workflow.Restore:
+		return errors.Join(j.finishRestore(ctx, part), j.listOldData(ctx, part))
+	case j.op.Rehearse:
+		return j.removeRehearsal(ctx, part)
+	case j.op.Extract != "":
+		return j.eachPlace(part, (*place).dropStaged)
+	default:
+		return nil
+	}
+}
+
+// firstPlace returns the place whose work directory holds what belongs to a whole part, such as a dump.
+// For host paths, that is a directory under the data root.
+func (j *job) firstPlace(part workflow.Part) (*place, error) {
+	if part.InPlace || part.HostPaths[part.Outermost()[0].Name] != "" {
+		name := fmt.Sprintf("%s-%.8s", j.op.ID, manifest.Hash(part.Service))
+		return &place{work: filepath.Join(j.cfg.DataRoot, volume.WorkDir, name)}, nil
+	}
+	return locate(j.cfg.DataRoot, part.DataRoot, j.op.ID, part.Outermost()[0])
+}
+
+// eachPlace calls f for the directories of a part, unless a dump is loaded into them in place.
+func (j *job) eachPlace(part workflow.Part, f func(*place) error) error {
+	if part.InPlace {
+		return nil
+	}
+	for _, vol := range part.Outermost() {
+		p, err := j.locateIn(&j.op, part, vol)
+		if err == nil && p.view != "" {
+			err = withPlaces([]*place{p}, func() error { return f(p) })
+		} else if err == nil {
+			err = f(p)
+		}
+		if err != nil {
+			return fmt.Errorf("volume %s: %w", vol.Name, err)
+		}
+	}
+	return nil
+}

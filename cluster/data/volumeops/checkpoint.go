@@ -1,0 +1,535 @@
+package volumeops
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/control/peer"
+	"github.com/gitopsd/gitopsd/cluster/data/checkpointindex"
+	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
+	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file takes checkpoints. It copies ahead while the old task runs, and adds the last changes before the new one
+// starts. A checkpoint that fails is recorded as skipped, and the update goes on.
+
+const (
+	maxCheckpointBytes = 4 << 30
+	maxCheckpointFiles = 200_000
+
+	aheadTimeout   = 2 * time.Minute
+	finalTimeout   = 30 * time.Second
+	surveyTimeout  = 10 * time.Second
+	publishTimeout = 2 * time.Second
+	maxPause       = 900 * time.Millisecond
+	pauseAttempts  = 3
+	// settleTime is the length of a pass after which another one leaves less to do in the downtime.
+	settleTime = 2 * time.Second
+)
+
+// keeper implements [worker.DataKeeper].
+type keeper struct {
+	*service
+	store *copyIndex
+
+	stacks    sync.Map // a *sync.Mutex by stack, for its drafts and the entries of its checkpoints
+	drafts    sync.Map // *draft by the name of its copy
+	requests  sync.Map // api.CheckpointRequest by task, from its creation; the task is empty if none is due
+	watches   sync.Map // *watch by task
+	databases sync.Map // *database by task
+
+	publishing sync.Mutex
+}
+
+func newKeeper(s *service) *keeper {
+	k := &keeper{service: s, store: &copyIndex{Store: checkpointindex.Store(s.cfg.DataRoot)}}
+	if s.Worker != nil {
+		s.Worker.UseDataKeeper(k)
+		for _, e := range k.store.List() {
+			if e.IsPartial && e.Task != "" { // the last agent did not get as far as starting that task
+				k.requests.Store(e.Task, e.Request)
+			}
+		}
+	}
+	return k
+}
+
+// draft is an unfinished checkpoint of one volume.
+type draft struct {
+	workflow.CheckpointTarget
+	place  *place
+	data   string // the path of the copy within [withPlaces]
+	mirror filetree.Mirror
+	// hadSocket is set if the old version served on a Unix socket in it, whose clients cannot be observed.
+	hadSocket bool
+	// isUnlogged is [state.Copy.HasUnloggedTables] in any log format.
+	isUnlogged bool
+	hasBegun   bool
+	deaths     int // of earlier agents, while they were copying it
+}
+
+func (k *keeper) lockOf(stack string) *sync.Mutex {
+	lock, _ := k.stacks.LoadOrStore(stack, &sync.Mutex{})
+	return lock.(*sync.Mutex)
+}
+
+// Prepare implements [worker.DataKeeper].
+func (k *keeper) Prepare(ctx context.Context, task state.Task, digests map[string]string) {
+	if err := k.recordLinks(ctx, k.View().ServiceSpec(task.Spec), task.Stack); err != nil {
+		k.Logger.Warn("failed to prepare a checkpoint", "task", task.ID, "err", err)
+	}
+	request := k.requestFor(task, digests)
+	request.IsFinal = false
+	k.requests.Store(task.ID, request) // its predecessor may be gone by the start
+	k.askNodes(ctx, request, min(aheadTimeout, k.View().ServiceSpec(task.Spec).Update.Deadline.Std()/2))
+}
+
+func (k *keeper) requestFor(task state.Task, digests map[string]string) api.CheckpointRequest {
+	if known, ok := k.requests.LoadAndDelete(task.ID); ok {
+		return known.(api.CheckpointRequest)
+	}
+	if request, isDue := workflow.CheckpointFor(k.View(), task, digests); isDue {
+		return request
+	}
+	return api.CheckpointRequest{}
+}
+
+// BeforeStart implements [worker.DataKeeper].
+func (k *keeper) BeforeStart(ctx context.Context, task state.Task, digests map[string]string, pid func(string) int) {
+	request := k.requestFor(task, digests)
+	request.IsFinal = true
+	k.askNodes(ctx, request, min(finalTimeout, k.View().ServiceSpec(task.Spec).Update.Deadline.Std()/2))
+	k.noteStart(task)
+	k.returnFiles(ctx, task, pid)
+}
+
+// askNodes has each node with data of a task do its share.
+func (k *keeper) askNodes(ctx context.Context, request api.CheckpointRequest, limit time.Duration) {
+	if request.Task == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	v := k.View()
+	request.Index = v.Index
+	nodes := map[string]bool{}
+	for _, target := range workflow.CheckpointTargets(v, request) {
+		nodes[target.Volume.Node] = true
+	}
+	local := func() (struct{}, error) { return struct{}{}, k.checkpoint(ctx, request) }
+	for _, answer := range peer.Ask(ctx, k.Peers, v, state.Keys(nodes), api.NodeCheckpoint, request, local) {
+		if answer.Err != nil {
+			k.Logger.Warn("failed to take a checkpoint", "task", request.Task, "on", answer.Name, "err", answer.Err)
+		}
+	}
+}
+
+func (k *keeper) serveCheckpoint(ctx context.Context, _ api.Reader, request api.CheckpointRequest) (struct{}, error) {
+	ctx, cancel := context.WithTimeout(ctx, aheadTimeout)
+	defer cancel()
+	control.Await(ctx, k.State, request.Index)
+	task, isKnown := k.View().Tasks.Get(request.Task)
+	if !isKnown || task.Value.Node != api.CallerOf(ctx).Node || !task.Value.Done.IsZero() {
+		return struct{}{}, api.Conflictf("the caller has no such new task")
+	}
+	return struct{}{}, k.checkpoint(ctx, request)
+}
+
+// checkpoint copies this node's share of a task's data. A volume gets one checkpoint for each deployment.
+func (k *keeper) checkpoint(ctx context.Context, request api.CheckpointRequest) error {
+	stack, _, _ := strings.Cut(request.Task, "/")
+	k.lockOf(stack).Lock()
+	defer k.lockOf(stack).Unlock()
+	var drafts []*draft
+	isFirst := !request.IsInterim
+	targets := workflow.CheckpointTargets(k.View(), request)
+	k.dropSuperseded(stack, targets)
+	for _, target := range targets {
+		e, err := k.store.Load(target.ID, target.Volume)
+		switch {
+		case target.Volume.Node != k.ID:
+		case e.ID != "" && !e.IsPartial && (!e.IsRestored || isInUse(k.View(), e.ID)):
+			isFirst = isFirst && target.IsIndirect
+		default:
+			drafts = append(drafts, k.draftOf(target, e, err))
+		}
+	}
+	endAttempt := k.beginAttempt(ctx, drafts) // not deferred, because a panic is a death
+	for _, d := range drafts {
+		k.copyFirst(ctx, d)
+	}
+	if !request.IsFinal || len(drafts) == 0 {
+		endAttempt()
+		if slices.ContainsFunc(drafts, func(d *draft) bool { return d.Skipped == "" && (d.IsIndirect || d.IsShared) }) {
+			k.Worker.PreparePause(ctx) // before the downtime
+		}
+		return nil
+	}
+
+	stopped, running := k.splitByWriters(drafts)
+	var unit []*database
+	var host *hostWatch
+	if isFirst { // before the last pass, so that no write is both missing from the copy and unnoticed
+		unit = k.watchDatabases(request.Task, targets, drafts)
+		host = k.watchHost(request.Task, stopped, unit)
+		defer k.endUnusedWatch(request.Task, host)
+	}
+	k.finishPaused(ctx, running)
+	for _, d := range stopped {
+		d.fail(d.pass(ctx, filetree.Pass{}))
+	}
+	if errors.Is(ctx.Err(), context.Canceled) && api.CallerOf(ctx).Node == "" { // the next agent starts the task
+		endAttempt()
+		return ctx.Err()
+	}
+	for _, d := range drafts {
+		if d.Skipped == "" {
+			d.fail(withPlaces([]*place{d.place}, func() error { return d.mirror.Sync(d.data) }))
+		}
+	}
+	for _, d := range running {
+		d.isUnlogged = d.Skipped == "" && hasUnloggedTables(context.WithoutCancel(ctx), d.Path)
+		d.HasUnloggedTables = d.isUnlogged && k.View().Format >= unloggedFormat
+	}
+	if isFirst {
+		k.beginWatch(request.Task, drafts, stopped, unit, host)
+	}
+	return k.commit(ctx, drafts)
+}
+
+func (k *keeper) commit(ctx context.Context, drafts []*draft) (err error) {
+	var events []state.Event
+	for _, d := range drafts {
+		k.drafts.Delete(checkpointindex.Name(&d.Copy))
+		d.Taken = time.Now().UTC()
+		if d.Skipped == "" {
+			d.fail(k.store.Put(checkpointindex.Entry{Copy: d.Copy}))
+		}
+		if d.Skipped != "" {
+			err = errors.Join(err, k.store.Put(checkpointindex.Entry{Copy: d.Copy}))
+		}
+		if d.IsGap() {
+			events = append(events, d.skipEvent())
+		}
+	}
+	return errors.Join(err, k.publish(context.WithoutCancel(ctx), events...))
+}
+
+// draftOf returns the draft of a target. A new one takes over from the volume's entry, or fails if that is unreadable.
+func (k *keeper) draftOf(target workflow.CheckpointTarget, earlier checkpointindex.Entry, unreadable error) *draft {
+	stored, exists := k.drafts.LoadOrStore(checkpointindex.Name(&target.Copy), &draft{CheckpointTarget: target})
+	d := stored.(*draft)
+	if exists { // another task may have begun it
+		target.Path, target.Skipped, target.LeftOut, target.Bytes = d.Path, d.Skipped, d.LeftOut, d.Bytes
+		d.CheckpointTarget = target
+		return d
+	}
+	d.deaths = earlier.Attempts
+	if d.Skipped == "" {
+		d.Path = earlier.Path
+	}
+	d.fail(unreadable) // the entry may be complete, and the data migrated since
+	return d
+}
+
+// copyFirst locates a new draft, and copies it ahead.
+func (k *keeper) copyFirst(ctx context.Context, d *draft) {
+	if d.hasBegun {
+		return
+	}
+	d.hasBegun = true
+	d.Part.Copy = d.ID
+	var err error
+	if d.place, err = k.locateIn(&workflow.Operation{ID: d.ID, Stack: d.Stack}, d.Part, d.Volume); err == nil {
+		err = k.begin(ctx, d)
+	}
+	d.fail(err)
+	began := time.Now()
+	if d.copyAhead(ctx); time.Since(began) > settleTime {
+		d.copyAhead(ctx)
+	}
+}
+
+// dropSuperseded deletes the checkpoints that a new one supersedes, so that it can use their space.
+func (k *keeper) dropSuperseded(stack string, targets []workflow.CheckpointTarget) {
+	v := k.View()
+	all := state.CopiesOf(v, stack)
+	for _, target := range targets {
+		isTaken := func(c state.Copy) bool { return c.ID == target.ID && c.Volume == target.Volume }
+		if target.Skipped == "" {
+			target.Path = "pending" // it counts as usable
+		}
+		if !slices.ContainsFunc(all, isTaken) {
+			all = slices.Insert(all, 0, target.Copy)
+		}
+	}
+	superseded := workflow.SupersededCheckpoints(all)
+	for _, e := range k.store.List() {
+		if superseded[e.ID] && !e.IsPartial && !isInUse(v, e.ID) {
+			k.remove(&e.Copy)
+		}
+	}
+}
+
+// begin chooses the place of a draft's copy, unless its data is to be skipped.
+func (k *keeper) begin(ctx context.Context, d *draft) error {
+	if d.Skipped != "" {
+		return nil
+	}
+	if err := checkpointindex.RemoveData(&d.Copy); err != nil { // of an earlier agent, or from before a retry
+		return err
+	}
+	d.Path = ""
+	if d.Bytes, d.Skipped = findObstacle(ctx, d.place, k.cfg.DataRoot); d.Skipped != "" {
+		return nil
+	}
+	err := withPlaces([]*place{d.place}, func() error { return d.place.useWork(checkpointRoom*d.Bytes, d.place.homes...) })
+	if err != nil {
+		return err
+	}
+	d.data = d.place.file(checkpointindex.DataName)
+	d.Path = d.place.outside(d.data)
+	d.LeftOut = d.place.leftOut
+	d.hadSocket = mayHaveSocket(ctx, d.place)
+	d.mirror.Skip = d.place.skips
+	return k.store.Put(d.partialEntry(d.deaths + 1))
+}
+
+// checkpointRoom is how many times its size a checkpoint needs. A migration or a restore may need as much again.
+const checkpointRoom = 2
+
+// findObstacle measures a place, and returns why it gets no checkpoint, or "".
+func findObstacle(ctx context.Context, p *place, dataRoot string) (bytes int64, why string) {
+	if manifest.IsWithin(dataRoot, p.outside(p.path)) {
+		return 0, state.SkippedSystemPath
+	}
+	if p.view == "" && volume.CheckUnmounted(p.path) != nil {
+		return 0, "has another file system mounted in it"
+	}
+	files := 0
+	_ = p.walk(ctx, func(f walkedFile) error { // the copy reports what cannot be read
+		files++
+		if bytes += f.stat().Blocks * 512; bytes > maxCheckpointBytes || files > maxCheckpointFiles {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	hasRoom := func(home string) bool {
+		return checkSpace(nearestExisting(p.outside(home)), checkpointRoom*bytes) == nil
+	}
+	switch {
+	case bytes > maxCheckpointBytes:
+		return 0, fmt.Sprintf("is larger than %d GiB", maxCheckpointBytes>>30)
+	case files > maxCheckpointFiles:
+		return 0, fmt.Sprintf("has more than %d files", maxCheckpointFiles)
+	case !slices.ContainsFunc(p.homes, hasRoom):
+		return 0, skippedForSpace
+	}
+	return bytes, ""
+}
+
+const skippedForSpace = "is too large for the free disk space"
+
+// fail gives a draft up if there is an error.
+func (d *draft) fail(err error) {
+	switch {
+	case err == nil || d.Skipped != "":
+		return
+	case errors.Is(err, syscall.ENOSPC):
+		d.Skipped = skippedForSpace
+	case errors.Is(err, context.DeadlineExceeded):
+		d.Skipped = "could not be copied in time"
+	default:
+		d.Skipped = fmt.Sprintf("could not be copied: %.200s", withoutFileName(err))
+	}
+	if d.IsDiscarded = checkpointindex.RemoveData(&d.Copy) != nil; !d.IsDiscarded {
+		d.Path = ""
+	}
+	d.Bytes = 0
+	d.IsExclusive = false
+}
+
+func (d *draft) skipEvent() state.Event {
+	return copyEvent(&d.Copy, ReasonCheckpointSkipped, "%s has no checkpoint: it %s", d.Volume.Name, d.Skipped)
+}
+
+func (d *draft) pass(ctx context.Context, pass filetree.Pass) error {
+	if d.Skipped != "" {
+		return nil
+	}
+	return withReserve(ctx, filepath.Dir(d.Path), func(ctx context.Context) error {
+		return withPlaces([]*place{d.place}, func() error { return d.mirror.Update(ctx, d.place.path, d.data, pass) })
+	})
+}
+
+func (d *draft) copyAhead(ctx context.Context) {
+	if d.Skipped != "" {
+		return
+	}
+	settled, err := filetree.Flush(d.place.outside(d.place.base))
+	if err == nil {
+		err = d.pass(ctx, filetree.Pass{Live: true, Settled: settled})
+	}
+	if err == nil {
+		err = withPlaces([]*place{d.place}, func() error { return d.mirror.Sync(d.data) })
+	}
+	d.fail(err)
+}
+
+func (d *draft) isWrittenBy(task string) bool {
+	return slices.ContainsFunc(d.Writers, func(service string) bool {
+		if d.Volume.Service == d.Service && service == state.ServiceKey(d.Stack, d.Service) { // each slot has its own
+			return strings.HasPrefix(task, state.SlotKey(service, d.Volume.Slot)+".")
+		}
+		return state.IsTaskOf(task, service)
+	})
+}
+
+// splitByWriters separates the drafts whose data a task other than the new one may be writing.
+func (k *keeper) splitByWriters(drafts []*draft) (stopped, running []*draft) {
+	tasks := slices.Collect(maps.Values(k.Worker.RunningContainers()))
+	v := k.View()
+	own, _ := v.Tasks.Get(drafts[0].Task)
+	for id, e := range v.Tasks.Below(drafts[0].Stack + "/") { // these may restart at any moment
+		if own.Value.IsAuthorized && e.Value.Key() == own.Value.Key() && e.Value.Slot == own.Value.Slot {
+			continue // it is gone, although the log may not say so yet
+		}
+		if r, _ := v.Reports.Get(id); e.Value.Node == k.ID && !r.Value.HasEnded() && reconcile.HasStarted(v, e.Value) {
+			tasks = append(tasks, id)
+		}
+	}
+	tasks = slices.DeleteFunc(tasks, func(id string) bool { return id == drafts[0].Task })
+	for _, d := range drafts {
+		switch {
+		case d.Skipped != "":
+		case slices.ContainsFunc(tasks, d.isWrittenBy):
+			running = append(running, d)
+		default:
+			stopped = append(stopped, d)
+		}
+	}
+	return stopped, running
+}
+
+// finishPaused takes the last pass while the writers are frozen. The copy then equals the disk after a power cut.
+func (k *keeper) finishPaused(ctx context.Context, drafts []*draft) {
+	isWriter := func(task string) bool {
+		return slices.ContainsFunc(drafts, func(d *draft) bool { return d.isWrittenBy(task) })
+	}
+	passAll := func(ctx context.Context) (err error) {
+		for _, d := range drafts {
+			err = cmp.Or(err, d.pass(ctx, filetree.Pass{}))
+		}
+		return err
+	}
+	for attempt := 1; len(drafts) > 0; attempt++ {
+		k.Worker.PreparePause(ctx)
+		_, err := k.Worker.WhilePaused(ctx, isWriter, maxPause, passAll)
+		if err == nil {
+			return
+		}
+		for _, d := range drafts {
+			if attempt == pauseAttempts {
+				d.fail(err)
+			}
+			d.copyAhead(ctx)
+		}
+		drafts = slices.DeleteFunc(slices.Clone(drafts), func(d *draft) bool { return d.Skipped != "" })
+	}
+}
+
+// UndoNotes returns the lines of a plan that say whether its new images can be undone with their data.
+func UndoNotes(ctx context.Context, host feature.Host, b *manifest.Bundle, steps []reconcile.Step) []string {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	v := host.View()
+	return workflow.UndoNotes(v, b, steps, func(volumes []state.Volume) map[string]string {
+		var selection api.VolumeSelection
+		nodes, obstacles := map[string]bool{}, map[string]string{}
+		for _, vol := range volumes {
+			nodes[vol.Node] = true
+			obstacles[workflow.Key(vol)] = "could not be measured"
+			selection.Volumes = append(selection.Volumes, workflow.Key(vol))
+		}
+		local := func() (map[string]string, error) { return findObstacles(ctx, host, selection), nil }
+		// Without its caller, a plan that another node has forwarded may query further nodes.
+		asking, stop := context.WithTimeout(context.Background(), surveyTimeout)
+		defer stop()
+		for _, answer := range peer.Ask(asking, host.Peers, v, state.Keys(nodes), api.NodeCheckpointObstacles, selection, local) { //nolint:contextcheck // see above
+			maps.Copy(obstacles, answer.Value)
+		}
+		return obstacles
+	})
+}
+
+func (s *service) serveObstacles(ctx context.Context, _ api.Reader, in api.VolumeSelection) (map[string]string, error) {
+	return findObstacles(ctx, s.Host, in), nil
+}
+
+// findObstacles returns the results of [findObstacle] for this node's volumes, by key.
+func findObstacles(ctx context.Context, host feature.Host, selection api.VolumeSelection) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	v := host.View()
+	node, _ := v.Nodes.Get(host.ID)
+	root := node.Value.DataRoot
+	obstacles := map[string]string{}
+	for key, e := range v.Volumes.Below(host.ID + "/") {
+		if !slices.Contains(selection.Volumes, key) {
+			continue
+		}
+		p, err := locateForSurvey(v, root, e.Value)
+		if err != nil {
+			continue
+		}
+		_, why := findObstacle(ctx, p, root)
+		var ofOwnData, ofDatabase string
+		if why == "" {
+			ofOwnData, ofDatabase = forecastRefusals(ctx, v, root, p)
+		}
+		if ctx.Err() == nil {
+			obstacles[key] = why
+			obstacles[workflow.ObstacleOfOwnData+key] = ofOwnData
+			obstacles[workflow.ObstacleOfDatabase+key] = ofDatabase
+		}
+	}
+	return obstacles
+}
+
+func locateForSurvey(v *state.View, root string, vol state.Volume) (*place, error) {
+	part := workflow.CopyPart(v, &state.Copy{Stack: vol.Stack, Volume: vol})
+	mounted := func() []string { return workflow.MountedPaths(v, vol.Node) }
+	if part.HostPaths[vol.Name] == "" {
+		p, err := locate(root, part.DataRoot, "", vol)
+		if err == nil {
+			p.avoidTrees(root, mounted)
+		}
+		return p, err
+	}
+	real, err := filepath.EvalSymlinks(part.HostPaths[vol.Name])
+	if err != nil {
+		return nil, err
+	}
+	p, err := locateHostPath(root, "", vol, real, mounted)
+	if err == nil {
+		p.leftOut = slices.Concat(part.LeftOut[vol.Name], p.mounts)
+	}
+	return p, err
+}

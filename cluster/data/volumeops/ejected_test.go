@@ -1,0 +1,27 @@
+package volumeops
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+func TestEjectedStackIsNotSavedRestoredOrMoved(t *testing.T) {
+	log := state.New()
+	hold := state.Holds.Set("shop/user", state.Hold{IsEjected: true})
+	if _, err := log.Try(time.Time{}, []state.Item{{hold}}); err != nil {
+		t.Fatal(err)
+	}
+	for kind, isRefused := range map[workflow.Kind]bool{
+		workflow.Backup: true, workflow.Restore: true, workflow.Move: true, workflow.Verify: false,
+	} {
+		if err := checkNotEjected(log.View(), kind, "shop"); (err != nil) != isRefused {
+			t.Errorf("%s of the ejected stack: %v", kind, err)
+		}
+		if err := checkNotEjected(log.View(), kind, "wiki"); err != nil {
+			t.Errorf("%s of another stack: %v", kind, err)
+		}
+	}
+}

@@ -1,0 +1,205 @@
+package volumeops
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file handles the requests that start, change and list operations.
+
+// maxUnfinished limits the operations of a stack that requests can queue up.
+const maxUnfinished = 100
+
+func (s *service) enqueue(
+	ctx context.Context, r feature.Request, kind workflow.Kind, stack, summary string, changes ...state.Change,
+) (api.Result, error) {
+	if err := checkNotEjected(s.View(), kind, stack); err != nil {
+		return api.Result{}, err
+	}
+	others := slices.DeleteFunc(workflow.All(s.View()), func(e state.Entry[workflow.Operation]) bool {
+		return e.Value.Stack != stack || e.Value.IsDecided()
+	})
+	if len(others) >= maxUnfinished {
+		return api.Result{}, api.Conflictf("%s has %d unfinished volume operations; wait for them, or cancel some",
+			stack, len(others))
+	}
+	return r.Commit(ctx, "started the "+summary, changes...)
+}
+
+func (s *service) start(ctx context.Context, r feature.Request, op workflow.Operation) (api.Result, error) {
+	op.ID, op.Actor = api.VolumeOperationID(r.ID), r.Actor
+	return s.enqueue(ctx, r, op.Kind, op.Stack, op.Summary(s.View()), workflow.Create(op, s.Now()))
+}
+
+// checkNotEjected refuses to save or move the stale data of an ejected stack, or to touch the host paths that Docker uses.
+func checkNotEjected(v *state.View, kind workflow.Kind, stack string) error {
+	needsCurrentData := kind != workflow.Verify
+	if needsCurrentData && v.IsEjected(stack) {
+		return api.Conflictf("%s was ejected, so Docker has its data; run `gitopsctl adopt` first", stack)
+	}
+	return nil
+}
+
+func (s *service) startBackup(ctx context.Context, r feature.Request, in api.VolumeSelection) (api.Result, error) {
+	if err := s.recordVolumes(ctx, r); err != nil {
+		return api.Result{}, err
+	}
+	isSelected := func(vol state.Volume) bool {
+		return len(in.Volumes) == 0 || slices.Contains(in.Volumes, workflow.Key(vol))
+	}
+	parts := slices.DeleteFunc(workflow.CandidatesOf(s.View(), r.Stack), func(p workflow.Part) bool {
+		return !slices.ContainsFunc(p.Volumes, isSelected)
+	})
+	if len(parts) == 0 {
+		return api.Result{}, api.Conflictf("%s has no such volume that is backed up; %s", r.Stack, api.UnsavedDataHint)
+	}
+	base := workflow.Operation{ID: api.VolumeOperationID(r.ID), Trigger: workflow.Manual, Actor: r.Actor,
+		Stack: r.Stack}
+	return s.enqueue(ctx, r, workflow.Backup, r.Stack, "backup of "+r.Stack,
+		workflow.CreateBackups(base, parts, s.ID, s.Now())...)
+}
+
+// recordVolumes records the host paths of a stack that would get their records only seconds after a deployment.
+func (s *service) recordVolumes(ctx context.Context, r feature.Request) error {
+	var items []state.Item
+	for _, vol := range reconcile.UnrecordedVolumes(s.View()) {
+		if vol.Stack == r.Stack && vol.Kind == manifest.MountBind {
+			items = append(items, state.Item{state.Put(workflow.Key(vol), 0, vol)})
+		}
+	}
+	if err := control.ProposeAll(ctx, r.Leader, "leader", items); !errors.Is(err, control.ErrConflict) {
+		return err
+	}
+	return nil
+}
+
+// useSnapshots starts a verification or restore. The node checks who owns the snapshots.
+func (s *service) useSnapshots(ctx context.Context, r feature.Request, in api.SnapshotSelection) (api.Result, error) {
+	parts, err := workflow.SelectParts(s.View(), r.Stack, in)
+	if err != nil {
+		return api.Result{}, err
+	}
+	op := workflow.Operation{Kind: workflow.Restore, Trigger: workflow.Manual, Stack: r.Stack, Parts: parts}
+	op.Foreign = r.Kind == api.ImportVolumes.Kind
+	if r.Kind == api.VerifyVolumes.Kind {
+		op.Kind = workflow.Verify
+	}
+	if err := op.CheckWritable(s.View()); err != nil {
+		return api.Result{}, err
+	}
+	return s.start(ctx, r, op)
+}
+
+func (s *service) startRehearsal(ctx context.Context, r feature.Request, in api.Rehearsal) (api.Result, error) {
+	op, err := workflow.PlanRehearsal(s.View(), r.Stack, in)
+	if err != nil {
+		return api.Result{}, err
+	}
+	return s.start(ctx, r, op)
+}
+
+func (s *service) startRecovery(
+	ctx context.Context, r feature.Request, in api.SnapshotSelection,
+) (res api.Result, err error) {
+	v, recovery := s.View(), workflow.Recovery{SnapshotSelection: in, Force: r.Force}
+	if r.Node != "" {
+		if recovery.To, err = api.FindNode(v, r.Node); err != nil {
+			return res, err
+		}
+	}
+	op, err := workflow.PlanRecovery(v, s.Now(), r.Stack, recovery)
+	if err != nil {
+		return res, err
+	}
+	return s.start(ctx, r, op)
+}
+
+func (s *service) planRollback(_ context.Context, r api.Reader, q api.DataRollbackQuery) (api.DataRollback, error) {
+	if _, err := r.Stacks(q.Stack); err != nil {
+		return api.DataRollback{}, err
+	}
+	_, plan, err := workflow.PlanRollback(s.View(), q.Stack, q.Revision)
+	return plan, err
+}
+
+func (s *service) startRollback(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {
+	op, plan, err := workflow.PlanRollback(s.View(), r.Stack, r.Revision)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if len(plan.Lacks) > 0 && !in.Partial {
+		return api.Result{}, api.PartialRestoreError(plan.Lacks)
+	}
+	if plan.Backup != in.ID {
+		return api.Result{}, api.Conflictf("the snapshot to restore is not the one that was confirmed; try again")
+	}
+	return s.start(ctx, r, op)
+}
+
+func (s *service) startMove(ctx context.Context, r feature.Request, in api.VolumeMove) (res api.Result, err error) {
+	v, to := s.View(), ""
+	if r.Node != "" {
+		if to, err = api.FindNode(v, r.Node); err != nil {
+			return res, err
+		}
+	}
+	op, err := workflow.PlanMove(v, s.Now(), r.Volume, to)
+	if err != nil {
+		return res, err
+	}
+	op.Cold = in.Cold
+	return s.start(ctx, r, op)
+}
+
+func (s *service) cancel(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {
+	e, ok := workflow.Operations.Get(s.View(), in.ID)
+	op := e.Value
+	if !ok || (r.Stack != "" && r.Stack != op.Stack) {
+		return api.Result{}, api.NotFoundf("volume operation", in.ID, nil)
+	}
+	summary, err := op.Cancel(s.View(), s.Now(), r.Actor, r.Force)
+	if err != nil {
+		return api.Result{}, err
+	}
+	return r.Commit(ctx, summary, workflow.Operations.Put(op.ID, e.Version, op))
+}
+
+func (s *service) discard(ctx context.Context, r feature.Request, in api.VolumeOperationRef) (api.Result, error) {
+	e, _ := workflow.Operations.Get(s.View(), in.ID)
+	op := e.Value
+	if !op.OldData || op.Phase != workflow.Done {
+		return api.Result{}, api.Conflictf("operation %.40q keeps no old data or is not done; "+
+			"see `gitopsctl volume operations`", in.ID)
+	}
+	op.Phase, op.Since, op.Warning = workflow.Discarding, s.Now().Log, ""
+	return r.Commit(ctx, "deleting the old data of the "+op.Summary(s.View()),
+		workflow.Operations.Put(op.ID, e.Version, op))
+}
+
+func (s *service) listOperations(_ context.Context, r api.Reader, q api.StackQuery) ([]api.VolumeOperation, error) {
+	v, all := s.View(), []api.VolumeOperation{}
+	for _, e := range workflow.All(v) { // includes removed stacks
+		if stack := e.Value.Stack; r.Sees(stack) && (q.Stack == "" || q.Stack == stack) {
+			all = append(all, e.Value.Status(v))
+		}
+	}
+	return all, nil
+}
+
+func (s *service) listBackups(_ context.Context, r api.Reader, q api.StackQuery) ([]api.VolumeBackup, error) {
+	stacks, err := r.Stacks(q.Stack)
+	v, all := s.View(), []api.VolumeBackup{}
+	for _, stack := range stacks {
+		all = append(all, workflow.Backups(v, s.Now(), stack)...)
+	}
+	return all, err
+}

@@ -1,0 +1,249 @@
+package volumeops
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/data/restic"
+	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/cluster/disk/filetree"
+	"github.com/gitopsd/gitopsd/cluster/disk/volume"
+	"github.com/gitopsd/gitopsd/cluster/internal/ctxtime"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file takes the stopped backups of the default policy, in one of two ways. Both read only the last changes
+// during the stop.
+//
+// Small data is copied on the node, and uploaded once the services run again. Other data is uploaded before the stop
+// and again during it. If that second upload fails, the repository may depend on a stopped service, such as a DNS
+// server. The data is then copied instead, and so it is in all later backups of the stack.
+
+const (
+	// maxCopiedAhead is the size up to which a part is always copied.
+	maxCopiedAhead = 256 << 20
+	// needsCopyDir has a file for each stack during whose stop the repository has failed.
+	needsCopyDir = "backup-needs-copy"
+	pingTimeout  = 15 * time.Second
+	pingInterval = time.Second
+)
+
+// returnTimeout is how long the repository may take to answer again after a stop. Tests shorten it.
+var returnTimeout = 5 * time.Minute
+
+// headStart is what a part's backup remembers between phases. A copy is not synced, so it must not outlive the agent.
+type headStart struct {
+	settled time.Time                   // files that last changed before this time need no second reading
+	parent  string                      // the snapshot from before the stop
+	senders map[string]*filetree.Sender // by the path of a place; nil without a copy
+}
+
+func (j *job) hasShortStop(part workflow.Part) bool {
+	isStopped := part.Policy.Consistency == manifest.ConsistencyStopped
+	return part.Policy.Default && isStopped && !j.op.Cold && j.op.Trigger != workflow.Prune
+}
+
+// copyDir returns the directory for the copies of a part, which also identifies its head start.
+func (j *job) copyDir(part workflow.Part) string {
+	name := fmt.Sprintf("%s-%.8s-copy", j.op.ID, manifest.Hash([]string{part.Service, part.Replica}))
+	return filepath.Join(j.cfg.DataRoot, volume.WorkDir, name)
+}
+
+func (j *job) copyOf(part workflow.Part, p *place) string {
+	return filepath.Join(j.copyDir(part), manifest.Hash(p.path)[:16])
+}
+
+func (j *job) headStartOf(part workflow.Part) *headStart {
+	stored, _ := j.headStarts.LoadOrStore(j.copyDir(part), &headStart{})
+	return stored.(*headStart)
+}
+
+func (j *job) dropHeadStart(part workflow.Part) error {
+	j.headStarts.Delete(j.copyDir(part))
+	return os.RemoveAll(j.copyDir(part))
+}
+
+func (j *job) needsCopyMarker() string {
+	return filepath.Join(j.cfg.DataRoot, needsCopyDir, j.op.Stack)
+}
+
+// prepareShortStop copies or uploads the live data. Either way it proves that the repository works.
+func (j *job) prepareShortStop(
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part, places []*place,
+) error {
+	ahead := j.headStartOf(part)
+	ahead.settled = settle(places)
+	var total int64
+	for _, p := range places {
+		size, _ := workflow.SizeOf(j.View(), part, p.vol)
+		total += size.Bytes
+	}
+	isSmall := total <= maxCopiedAhead && part.Policy.MaxSize > 0 && j.op.Trigger != workflow.Update
+	if (isSmall || exists(j.needsCopyMarker())) && checkSpace(j.cfg.DataRoot, total) == nil {
+		if err := j.ping(ctx, repo); err != nil {
+			return err
+		}
+		err := j.copyPlaces(ctx, part, places, true)
+		if err == nil {
+			return nil
+		}
+		j.Logger.Warn("failed to copy data ahead of a backup; uploading it instead", "stack", j.op.Stack, "err", err)
+	}
+	err := j.backUpFiles(ctx, repo, s, places, restic.Input{Reread: true})
+	if err == nil {
+		ahead.parent = s.ID
+	}
+	return err
+}
+
+// ping opens the repository, once for all parts.
+func (j *job) ping(ctx context.Context, repo *restic.Repository) (err error) {
+	if !j.hasPinged {
+		err = repo.Ping(ctx)
+		j.hasPinged = err == nil
+	}
+	return err
+}
+
+// saveDuringStop takes the snapshot, or reports that it is pending in a copy.
+func (j *job) saveDuringStop(
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part, places []*place,
+) (isPending bool, err error) {
+	ahead := j.headStartOf(part)
+	if (ahead.senders != nil || j.hasLostRepository) && j.copyPlaces(ctx, part, places, false) == nil {
+		return true, nil
+	}
+	in := restic.Input{Reread: true}
+	if ahead.parent != "" && markUnsettled(ctx, places, ahead.settled) {
+		in = restic.Input{Parent: ahead.parent}
+	}
+	err = j.backUpFiles(ctx, repo, s, places, in)
+	if err == nil || ctx.Err() != nil || errors.Is(err, restic.ErrIncomplete) {
+		return false, err
+	}
+	j.hasLostRepository = true
+	var total int64
+	for _, bytes := range s.DiskBytes {
+		total += bytes
+	}
+	failure := checkSpace(j.cfg.DataRoot, total)
+	if failure == nil {
+		failure = j.copyPlaces(ctx, part, places, false)
+	}
+	if failure != nil {
+		return false, fmt.Errorf("%w; a copy on the node failed too: %w", err, failure)
+	}
+	marker := j.needsCopyMarker()
+	return true, errors.Join(os.MkdirAll(filepath.Dir(marker), 0o700), os.WriteFile(marker, nil, 0o600))
+}
+
+// uploadCopy takes a pending snapshot, with the paths that the data has outside the copy.
+func (j *job) uploadCopy(
+	ctx context.Context, repo *restic.Repository, s *api.Snapshot, part workflow.Part, places []*place,
+) error {
+	if j.headStartOf(part).senders == nil {
+		return errors.New("the agent restarted")
+	}
+	for deadline := time.Now().Add(returnTimeout); ; {
+		limited, cancel := context.WithTimeout(ctx, pingTimeout)
+		err := j.ping(limited, repo)
+		cancel()
+		if err == nil || time.Now().After(deadline) || !ctxtime.Sleep(ctx, pingInterval) {
+			break // the upload reports a repository that is still away
+		}
+	}
+	s.Time = part.Snapshot.Time
+	s.Suspect = part.Snapshot.Suspect
+	return withPlaces(places, func() error {
+		for _, p := range places {
+			if err := bindWithoutSymlinks(j.copyOf(part, p), p.path, 0); err != nil {
+				return fmt.Errorf("mount the copy of %s: %w", p.vol.Name, err)
+			}
+		}
+		return repo.Backup(ctx, s, restic.Input{Reread: true}, j.setProgress)
+	})
+}
+
+// copyPlaces creates or updates the copy of a part. After an error, there is none.
+func (j *job) copyPlaces(ctx context.Context, part workflow.Part, places []*place, isLive bool) error {
+	ahead := j.headStartOf(part)
+	if err := os.MkdirAll(j.copyDir(part), 0o700); err != nil {
+		return err
+	}
+	if ahead.senders == nil {
+		ahead.senders = map[string]*filetree.Sender{}
+	}
+	for _, p := range places {
+		if ahead.senders[p.path] == nil {
+			ahead.senders[p.path] = &filetree.Sender{Skip: p.skips}
+		}
+		pass := filetree.Pass{Live: isLive, Settled: ahead.settled}
+		if err := copyPass(ctx, ahead.senders[p.path], pass, p.outside(p.path), j.copyOf(part, p)); err != nil {
+			ahead.senders = nil
+			return errors.Join(err, os.RemoveAll(j.copyDir(part)))
+		}
+	}
+	return nil
+}
+
+func copyPass(ctx context.Context, sender *filetree.Sender, pass filetree.Pass, from, to string) error {
+	r, w := io.Pipe()
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	defer r.Close()
+	sending.Go(func() {
+		source := place{path: from}
+		w.CloseWithError(source.withLive(func(live string) error { return sender.Send(ctx, w, live, pass) }))
+	})
+	return new(filetree.Receiver).Receive(reservingReader{r, filepath.Dir(to)}, to)
+}
+
+// settle flushes the places, after which each write through a memory mapping updates a file's change time at least
+// once. It returns a time before that, or zero on a file system that does not guarantee it.
+func settle(places []*place) (earliest time.Time) {
+	reliable := []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC}
+	for _, p := range places {
+		var info unix.Statfs_t
+		if unix.Statfs(p.outside(p.path), &info) != nil || !slices.Contains(reliable, info.Type) {
+			return time.Time{}
+		}
+		settled, err := filetree.Flush(p.outside(p.path))
+		if err != nil {
+			return time.Time{}
+		}
+		earliest = cmp.Or(earliest, settled)
+	}
+	return earliest
+}
+
+// markUnsettled advances the change time of each file that has changed since a time, so that restic reads it again. A
+// mapped page that was dirty when restic first read it can have changed without a trace. It reports whether it succeeded.
+func markUnsettled(ctx context.Context, places []*place, settled time.Time) bool {
+	mark := func(f walkedFile) error {
+		before := f.stat().Ctim
+		if f.IsDir() || time.Unix(before.Unix()).Before(settled) {
+			return nil
+		}
+		if err := f.root.Chtimes(f.name, time.Now(), time.Time{}); err != nil {
+			return err
+		}
+		after, err := f.root.Lstat(f.name)
+		if err == nil && after.Sys().(*syscall.Stat_t).Ctim == before {
+			return errors.New("the change time is too coarse")
+		}
+		return err
+	}
+	return !settled.IsZero() && !slices.ContainsFunc(places, func(p *place) bool { return p.walk(ctx, mark) != nil })
+}

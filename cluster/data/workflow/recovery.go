@@ -1,0 +1,254 @@
+package workflow
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/disk/hostpath"
+	"github.com/gitopsd/gitopsd/cluster/disk/volumeid"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file restores the volumes of a lost node on another one.
+//
+// The records stay on the lost node, which keeps the services waiting, until the restored data is in
+// place. If a dump then fails to load, they go back, so that no service starts empty.
+
+// Recovery is a request to restore the volumes of a lost node.
+type Recovery struct {
+	api.SnapshotSelection
+	To    string // ID of the new node; empty selects one that fits
+	Force bool   // volumes without a snapshot may start empty
+}
+
+// PlanRecovery returns the restore that takes over the selected volumes, and those that must be on the
+// same node.
+func PlanRecovery(v *state.View, now reconcile.Now, stack string, in Recovery) (op Operation, err error) {
+	if err := CheckFormat(v, "--node-lost"); err != nil {
+		return op, err
+	}
+	op = Operation{Kind: Restore, Trigger: Manual, Stack: stack, Foreign: in.Repository != "", Existing: in.Existing}
+	if in.Existing != "" && v.Format < state.MachinesFormat {
+		return op, api.Conflictf("--keep and --replace need every node to be upgraded first")
+	}
+	if op.Parts, err = SelectParts(v, stack, in.SnapshotSelection); err != nil {
+		return op, err
+	}
+	if err := checkLost(v, op.Parts); err != nil {
+		return op, err
+	}
+	from, restored := op.Parts[0].Node, op.volumes()
+	var group []state.Volume
+	var empty []string
+	ownGroup, isLeftOut := recoveryRules(v, stack)
+	for _, first := range restored {
+		for _, vol := range ownGroup(first) {
+			if slices.ContainsFunc(group, func(other state.Volume) bool { return Key(other) == Key(vol) }) {
+				continue
+			}
+			isRestored := slices.ContainsFunc(restored, func(r state.Volume) bool { return Contains(r, vol) })
+			group = append(group, vol)
+			if !isRestored && !vol.Unwritten && !isExcluded(v, vol) && !isLeftOut(vol) {
+				empty = append(empty, vol.Name)
+			}
+		}
+	}
+	if len(empty) > 0 && !in.Force {
+		return op, api.Conflictf("%s must move too, but no selected snapshot contains that data; restore the whole "+
+			"stack, or pass --force to start without it", strings.Join(empty, ", "))
+	}
+	why := "there is no other node"
+	for _, to := range destinations(v, from, in.To) {
+		// A host path that is not restored needs no second record on a node that has it.
+		op.Lost = slices.DeleteFunc(slices.Clone(group), func(vol state.Volume) bool {
+			return vol.Kind == manifest.MountBind && IsTracked(v, to, vol) && !slices.Contains(restored, vol)
+		})
+		if why = checkTakeover(v, now, op.Lost, to); why == "" {
+			for i := range op.Parts {
+				op.Parts[i].Node, op.Parts[i].Volumes = to, onNode(op.Parts[i].Volumes, to)
+			}
+			return op, nil
+		}
+	}
+	return op, api.Conflictf("the volumes of %s cannot be restored on another node: %s", nodeName(v, from), why)
+}
+
+// recoveryRules returns the volumes that the recovery of a stack takes over with a given one, and whether backups leave
+// out a volume by their own rules. Stacks that share data are restored one after the other: each takes only what no
+// other one will restore, and a service waits until all its data is back.
+func recoveryRules(v *state.View, stack string) (group func(state.Volume) []state.Volume, isLeftOut func(state.Volume) bool) {
+	c := &coverage{v: v}
+	var own, others, candidates []Part
+	for name := range v.Stacks.All() {
+		candidates = append(candidates, c.stackCandidates(name)...)
+		if name == stack {
+			own = withoutTooLarge(c.partsOf(name))
+		} else {
+			others = append(others, slices.DeleteFunc(withoutTooLarge(c.partsOf(name)), func(p Part) bool { return !p.needsSizes() })...)
+		}
+	}
+	isIn := func(parts []Part, vol state.Volume) bool {
+		return slices.ContainsFunc(parts, func(p Part) bool { return p.has(vol) })
+	}
+	tiedBy := func(vol state.Volume) []string {
+		if isIn(others, vol) && !isIn(own, vol) {
+			return nil
+		}
+		return slices.DeleteFunc(usersOf(v, vol), func(key string) bool {
+			return vol.Kind == manifest.MountBind && !strings.HasPrefix(key, stack+"/")
+		})
+	}
+	group = func(first state.Volume) []state.Volume { return groupBy(v, first, tiedBy) }
+	isLeftOut = func(vol state.Volume) bool {
+		if vol.Kind != manifest.MountBind { // it would start empty, whereas a missing host path makes its tasks wait
+			return false
+		}
+		isExcluded := !slices.ContainsFunc(c.writersOf(vol), func(m member) bool {
+			return m.spec.Backup == nil || reconcile.IsInBackupPolicy(m.stack.Name, m.spec, vol)
+		})
+		return isExcluded || hostpath.IsSystem(vol.Name) || isIn(candidates, vol) && !isIn(own, vol)
+	}
+	return group, isLeftOut
+}
+
+// needsDataOn reports whether a service uses a volume on a node besides the given ones.
+func needsDataOn(v *state.View, service, node string, besides Group) bool {
+	stack, name, _ := strings.Cut(service, "/")
+	_, rel := applied(v, stack)
+	slot := 1
+	if at := slices.IndexFunc(besides, func(vol state.Volume) bool { return vol.Slot > 0 }); at >= 0 {
+		slot = besides[at].Slot
+	}
+	task := state.Task{Stack: stack, Service: name, Slot: slot}
+	for _, e := range v.Volumes.Below(node + "/") {
+		if !besides.Overlaps(Group{e.Value}) && reconcile.MountsVolume(task, v.ServiceSpec(rel.Services[name]), e.Value) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkLost returns an error unless the parts are on one node, and the cluster has given up on it.
+func checkLost(v *state.View, parts []Part) error {
+	from := parts[0].Node
+	name := nodeName(v, from)
+	node, _ := v.Nodes.Get(from)
+	switch {
+	case slices.ContainsFunc(parts, func(p Part) bool { return p.Node != from }):
+		return api.Conflictf("the volumes are on several nodes; restore one service or volume at a time")
+	case IsReachable(v, from):
+		return api.Conflictf("node %s is not lost; restore without --node-lost, or use `gitopsctl volume move`", name)
+	case node.Value.Gone != nil && node.Value.Gone.Held:
+		return api.Conflictf("node %s may still be running; if it is down, run `gitopsctl node confirm-gone %[1]s`",
+			name)
+	}
+	return nil
+}
+
+// isExcluded reports whether each service that mounts a volume has a backup policy that excludes it.
+func isExcluded(v *state.View, vol state.Volume) bool {
+	return !slices.ContainsFunc(usersOf(v, vol), func(key string) bool {
+		stack, service, _ := strings.Cut(key, "/")
+		spec := memberOf(v, stack, service).spec
+		if spec.Backup == nil {
+			return true
+		}
+		byPath := *spec // what a dump leaves out is not excluded
+		byPath.Backup = &manifest.Backup{Exclude: spec.Backup.Exclude}
+		return reconcile.IsInBackupPolicy(stack, &byPath, vol)
+	})
+}
+
+// checkTakeover returns why the users of volumes could not run on a node, or "".
+func checkTakeover(v *state.View, now reconcile.Now, volumes []state.Volume, to string) string {
+	move := asMove(volumes, to)
+	specs := move.specs(v)
+	users := state.Keys(specs)
+	// The task of a global service stays with its node. It gets the restored data once its constraints select the new one.
+	maps.DeleteFunc(specs, func(_ string, spec *manifest.Service) bool { return isGlobal(spec) })
+	if len(specs) == 0 && len(users) > 0 {
+		return users[0] + " is a global service, whose data belongs to its node"
+	}
+	if why := checkDestination(v, move); why != "" {
+		return why
+	}
+	var tasks []state.Task
+	for _, key := range state.Keys(specs) {
+		if needsDataOn(v, key, volumes[0].Node, volumes) { // it waits for another recovery
+			continue
+		}
+		for _, e := range v.TasksOf(key) {
+			if e.Value.Node == volumes[0].Node {
+				tasks = append(tasks, e.Value)
+			}
+		}
+	}
+	return reconcile.CheckRestart(v, tasks, reassignVolumes(v, move), now)
+}
+
+// asMove returns the move that changes the same records as a takeover.
+func asMove(volumes []state.Volume, to string) *Operation {
+	return &Operation{Kind: Move, To: to, Parts: []Part{{Volumes: volumes}}}
+}
+
+func onNode(volumes []state.Volume, node string) []state.Volume {
+	volumes = slices.Clone(volumes)
+	for i := range volumes {
+		volumes[i].Node = node
+	}
+	return volumes
+}
+
+// awaitsTakeover reports whether an undecided operation is a recovery whose records are still on the
+// lost node.
+func (op *Operation) awaitsTakeover() bool { return len(op.Lost) > 0 && op.Phase != Loading }
+
+// takeOver returns the changes that make the restored copy authoritative, or why it must not be.
+func takeOver(v *state.View, op *Operation) (item state.Item, failure string) {
+	if len(op.Lost) == 0 {
+		return nil, ""
+	}
+	move := asMove(op.Lost, op.Parts[0].Node)
+	if why := checkDestination(v, move); why != "" {
+		return nil, why
+	}
+	item = append(reassignVolumes(v, move), reconcile.ReleaseMachine(v, op.Lost[0].Node)...)
+	for _, vol := range op.Lost {
+		size, isMeasured := sizes.Get(v, Key(vol))
+		_, hadFiles := volumeid.Get(v, vol)
+		vol.Node = move.To
+		if isMeasured {
+			item = append(item, sizes.Set(Key(vol), size.Value))
+		}
+		// The disk with a library that was too large must be attached to the new node.
+		isRestored := Group(op.volumes()).Overlaps(Group{vol})
+		if vol.Kind == manifest.MountBind && hadFiles && !isRestored && !op.loadsDump() {
+			item = append(item, volumeid.Expect(v, "", vol)...)
+		}
+	}
+	return item, ""
+}
+
+// undoTakeover returns the records of a failed recovery to the lost node, if they have left it.
+func undoTakeover(v *state.View, op *Operation) state.Item {
+	if len(op.Lost) == 0 {
+		return nil
+	}
+	from := op.Lost[0].Node
+	taken := slices.DeleteFunc(onNode(op.Lost, op.Parts[0].Node), func(vol state.Volume) bool {
+		return v.Volumes.Ref(Key(vol)) == nil || v.Volumes.Ref(state.VolumeKey(from, vol.Kind, vol.Name)) != nil
+	})
+	return append(reassignVolumes(v, asMove(taken, from)), expectData(v, onNode(taken, from))...) // its disk may be gone
+}
+
+// recoveryHint names the recovery after an ordinary restore has found its node unreachable.
+func (op *Operation) recoveryHint() string {
+	if op.Kind != Restore || op.Phase != Queued || len(op.Lost) > 0 {
+		return ""
+	}
+	return "; if it is lost, run `gitopsctl volume restore " + op.Stack + " --node-lost`"
+}

@@ -1,0 +1,89 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/transport/trust"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// NewToken prepares a single-use join token and returns its secret form, which is stored nowhere.
+func (l *Leader) NewToken(op api.Operation) (Change, api.Word, error) {
+	if op.Restricted && l.View().Format < state.RestrictedFormat {
+		return Change{}, "", api.Conflictf("restricted workers need a newer gitopsd on every node; " +
+			"upgrade all nodes first (see `gitopsctl node ls`)")
+	}
+	ca, err := l.CA(l.View())
+	if err != nil {
+		return Change{}, "", err
+	}
+	role, now := cmp.Or(op.Role, state.RoleWorker), l.cfg.Now().UTC()
+	token, record, err := trust.NewToken(trust.Role(role), ca.Roots(), now.Add(cmp.Or(op.TTL, api.TokenTTL).Std()))
+	if err != nil {
+		return Change{}, "", err
+	}
+	stored := state.Token{
+		Hash:       record.Hash,
+		Role:       role,
+		Made:       now,
+		Expires:    record.Expires.UTC(),
+		By:         op.Actor,
+		Restricted: op.Restricted,
+	}
+	kind := string(role)
+	if op.Restricted {
+		kind = "restricted " + kind
+	}
+	message := fmt.Sprintf("one node can join as a %s until %s with token %s", kind,
+		stored.Expires.Format(time.RFC3339), token.ID())
+	return Change{Message: message, Item: state.Item{state.Put(token.ID(), 0, stored)}}, api.Word(token.Word()), nil
+}
+
+// RemoveToken prepares the removal of a join token.
+func (l *Leader) RemoveToken(_ context.Context, op api.Operation) (Change, error) {
+	v := l.View()
+	e, ok := v.Tokens.Get(op.Token)
+	if !ok {
+		return Change{}, api.NotFoundf("token", op.Token, control.Keys(v.Tokens))
+	}
+	return newChange("token "+op.Token+" removed", state.Item{state.Delete[state.Token](op.Token, e.Version)})
+}
+
+// deleteUnusedTokens returns the changes that delete unused join tokens created before a time. They
+// pin an old root, and anyone who saw one could substitute another root in it.
+func deleteUnusedTokens(v *state.View, before time.Time) state.Item {
+	var item state.Item
+	for id, e := range v.Tokens.All() {
+		if e.Value.UsedBy == "" && e.Value.Made.Before(before) {
+			item = append(item, state.Delete[state.Token](id, e.Version))
+		}
+	}
+	return item
+}
+
+// tokenRetention is how long an expired join token is still listed.
+const tokenRetention = 24 * time.Hour
+
+// CollectExpired returns the changes that delete expired join tokens and expired node revocations.
+func (l *Leader) CollectExpired(v *state.View) []state.Item {
+	now := l.cfg.Now()
+	var items []state.Item
+	for id, e := range v.Tokens.All() {
+		by, _ := v.Nodes.Get(e.Value.UsedBy)
+		// A joining node may have to present its token again.
+		if now.After(e.Value.Expires.Add(tokenRetention)) && !by.Value.Joining() {
+			items = append(items, state.Item{state.Delete[state.Token](id, e.Version)})
+		}
+	}
+	for id, e := range v.Removed.All() {
+		if now.After(e.Value.Ends) {
+			items = append(items, state.Item{state.Delete[state.Removed](id, e.Version)})
+		}
+	}
+	return items
+}

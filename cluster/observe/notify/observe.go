@@ -1,0 +1,266 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/api/report"
+	"github.com/gitopsd/gitopsd/cluster/observe/alerting"
+	"github.com/gitopsd/gitopsd/cluster/status/verdict"
+	"github.com/gitopsd/gitopsd/cluster/worker"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// observation is everything that can be reported at one time.
+type observation struct {
+	*alerting.Assessment
+	now         reconcile.Now
+	alerts      []*alert // causes before effects
+	crashes     []*alert
+	standstills []occurrence // also the short ones, which have no sequence
+	byKey       map[incidentKey]*alert
+	byCause     map[string][]*alert     // a cause and its effects, by the subject of its concern
+	occurrences map[string][]occurrence // by subject, such as "deploy/shop"; oldest first
+	rollbacks   map[string]time.Time    // when each stack that runs its previous version went back to it
+	isDeploying map[string]bool         // by commit
+}
+
+// occurrence is reported once.
+type occurrence struct {
+	notification
+	at       time.Time // log time
+	sequence uint64    // increases within a subject
+	identity string    // if set, the occurrence is not reported twice in a row
+	// concern and length describe a rollback or a standstill for the record.
+	concern *api.Concern
+	length  time.Duration
+}
+
+func observe(v *state.View, e api.Evidence, logTime time.Time) *observation {
+	o := &observation{
+		now:   reconcile.Now{Log: logTime, Wall: e.Now},
+		byKey: map[incidentKey]*alert{}, byCause: map[string][]*alert{}, occurrences: map[string][]occurrence{},
+		rollbacks: map[string]time.Time{}, isDeploying: map[string]bool{},
+	}
+	o.Assessment = alerting.Assess(v, e, o.now)
+	for i := range e.Stacks {
+		status := &e.Stacks[i]
+		if api.IsPreviewSource(status.Source) { // its pull request shows the outcome
+			continue
+		}
+		stack, _ := v.Stacks.Get(status.Name)
+		result := o.Verdicts[i]
+		o.occurrences["deploy/"+status.Name] = outcomes(v, stack.Value, result)
+		if result.End == api.EndRolledBack && result.StillNew == "" {
+			o.rollbacks[status.Name] = status.Outcome.Ended
+		}
+		if result.End == "" && status.Outcome.Revision.Commit != "" {
+			o.isDeploying[status.Outcome.Revision.Commit] = true
+		}
+	}
+	for _, a := range o.Alerts {
+		o.addAlert(newAlert(v, a))
+	}
+	for _, a := range o.Crashes {
+		o.crashes = append(o.crashes, newAlert(v, a))
+	}
+	o.addEvents(v)
+	o.addStandstills(v)
+	return o
+}
+
+// addAlert merges the alerts of one incident. The most serious must come first.
+func (o *observation) addAlert(a *alert) {
+	first := o.byKey[a.key]
+	switch {
+	case first == nil:
+		o.byKey[a.key] = a
+		o.alerts = append(o.alerts, a)
+		root := cmp.Or(a.CausedBy, a.Subject)
+		o.byCause[root] = append(o.byCause[root], a)
+	case a.CausedBy == "":
+		first.problem.Message += "\n\n" + a.problem.Title + "\n" + a.problem.Message
+		if a.problem.Fingerprint != "" {
+			first.problem.Fingerprint = shortHash(first.problem.Fingerprint + a.problem.Fingerprint)
+		}
+		if a.IsPause {
+			first.level += a.level
+		}
+	}
+}
+
+func describe(kind string, severity api.NotifySeverity, stack, title string, why state.Reason) notification {
+	return notification{
+		Kind: kind, Severity: severity, Stack: stack, Title: title, Reason: why.ID, Message: api.ShortCommits(why.Message),
+	}
+}
+
+func outcomes(v *state.View, s state.Stack, result api.Verdict) (list []occurrence) {
+	var previous, deployed api.Deployment
+	for i, o := range slices.Backward(api.DeploymentsOf(s)) {
+		var n notification
+		var failure *api.Concern
+		p := o.Progress
+		title := s.Name + ": " + describeOutcome(o, i == 0 && isPinnedByUser(&s))
+		completesRollback := previous.Progress.End == api.EndRolledBack && previous.To == o.Revision &&
+			o.Release == deployed.WorkingRelease() && p.Change == ""
+		switch {
+		case p.End == api.EndRolledBack || p.End == api.EndAborted:
+			if i == 0 {
+				p.StillNew, p.Update, p.Now = result.StillNew, result.Update, result.Now
+				p.Versions = result.Versions
+			}
+			n = describe(kindRolledBack, api.NotifySeverityError, s.Name, title, o.Reason)
+			failure = new(p.Explained())
+			failure.Kind = api.ConcernRollback
+			n.Message = detailsOf(*failure)
+			n.Task = o.Reason.Task(s.Name)
+		case p.End == api.EndDeployed && !completesRollback:
+			n = describe(kindDeployed, api.NotifySeverityInfo, s.Name, title, o.Reason)
+			n.Message = summarizeDeployment(v, deployed, o)
+			if i == 0 {
+				n.addShortcomings(result)
+			}
+		}
+		if o.WorkingRelease() != "" {
+			deployed = o
+		}
+		previous = o
+		if n.Kind != "" && !o.Ended.IsZero() {
+			if p.Change == "" { // otherwise the commit and its author have no part in it
+				n.Commit = o.Revision.Commit
+			}
+			identity := "" // a deployment that stalls later and recovers ends a second time
+			if n.Kind == kindDeployed && !o.Started.IsZero() {
+				identity = fmt.Sprint(o.Started.UnixNano())
+			}
+			list = append(list, occurrence{n, o.Ended, uint64(o.Ended.UnixNano()), identity, failure, o.Ended.Sub(o.Started)})
+		}
+	}
+	return list
+}
+
+func isPinnedByUser(s *state.Stack) bool {
+	return s.IsRollback() && s.Pinned.ID == reconcile.ReasonPinned
+}
+
+func describeOutcome(o api.Deployment, isPinned bool) string {
+	p := o.Progress
+	change := cmp.Or(p.Change, report.Commit(o.Revision))
+	switch {
+	case p.End == api.EndDeployed && isPinned && p.Change == "":
+		return "rolled back to " + change + " as requested"
+	case p.End == api.EndDeployed:
+		return "deployed " + change
+	case o.Reason.ID == rollout.ReasonAborted:
+		return "aborted " + change + " as requested"
+	}
+	return strings.ToLower(cmp.Or(p.Label, "rolled back")) + " " + change
+}
+
+// addShortcomings adds to the notification of a deployment what does not work, and what it has left out.
+func (n *notification) addShortcomings(result api.Verdict) {
+	if result.Failure != nil {
+		n.Severity = api.NotifySeverityWarning
+		n.Title += ", but it does not work"
+		n.Message = result.Failure.Title
+	}
+	if result.LeftOut != "" {
+		n.Message += "\nLeft out: " + result.LeftOut + "."
+	}
+}
+
+func summarizeDeployment(v *state.View, before, after api.Deployment) string {
+	from, _ := v.Releases.Get(before.WorkingRelease())
+	to, _ := v.Releases.Get(after.WorkingRelease())
+	var changed []string
+	for _, name := range to.Value.Names() {
+		old, next := v.FindSpec(from.Value.Services[name]), v.FindSpec(to.Value.Services[name])
+		switch {
+		case from.Value.Services[name] == to.Value.Services[name]:
+		case old != nil && next != nil && manifest.EffectOf(old, next) != manifest.Replace:
+			changed = append(changed, name+" (no restart)")
+		case old != nil && next != nil && next.Main().IsBuilt():
+			changed = append(changed, name+describeBuild(v, to.Value.Stack.Name, old.Main(), next.Main()))
+		case old != nil && next != nil && old.Main().Image != next.Main().Image:
+			changed = append(changed, name+" to "+verdict.FamiliarName(next.Main().Image))
+		default:
+			changed = append(changed, name)
+		}
+	}
+	took := after.Ended.Sub(after.Started).Round(time.Second)
+	if len(changed) == 0 {
+		return fmt.Sprintf("Finished in %s.", took)
+	}
+	return fmt.Sprintf("Updated %s in %s.", strings.Join(changed, ", "), took)
+}
+
+// addEvents adds what leaves no other trace: corrected drift, removed stacks and deleted volumes.
+func (o *observation) addEvents(v *state.View) {
+	isPreview := map[string]bool{}
+	lastPrune := map[string]uint64{} // a stack has an event when its removal starts, and one when it ends
+	removedBy := map[string]string{} // only the first of them has the commit
+	for _, e := range v.Events.All() {
+		if isStackRemoval(e.Value) {
+			lastPrune[e.Value.Stack] = e.Version
+			removedBy[e.Value.Stack] = cmp.Or(e.Value.Revision.Commit, removedBy[e.Value.Stack])
+		} else if e.Value.Kind == string(reconcile.ActAccept) {
+			delete(removedBy, e.Value.Stack) // it has returned
+		}
+	}
+	for _, e := range v.Events.All() {
+		event := e.Value
+		if event.Source != "" && event.Stack != "" {
+			isPreview[event.Stack] = api.IsPreviewSource(event.Source)
+		}
+		var n notification
+		switch isRemoval := event.Kind == string(reconcile.ActRemove) && !isPreview[event.Stack]; {
+		case event.Kind == converge.EventDrift:
+			n = describe(kindDrift, api.NotifySeverityWarning, event.Stack, titleOf(event.Task, event.Reason), event.Reason)
+			// Grouping can delay the message until after the repair.
+			n.Message = fmt.Sprintf("Found at %s UTC: %s\n`gitopsctl diff %s` shows whether it has been corrected since.",
+				event.Time.UTC().Format(time.TimeOnly), n.Message, event.Stack)
+		case event.Kind == api.EventSecurity && event.Stack != "":
+			title := titleOf(state.ServiceKey(event.Stack, event.Service), event.Reason)
+			n = describe(kindSecurity, api.NotifySeverityWarning, event.Stack, title, event.Reason)
+		case event.Reason.ID == api.ReasonPolicyLoosened:
+			n = describe(kindSecurity, api.NotifySeverityInfo, "", "the policy was loosened", event.Reason)
+		case isRemoval && event.Reason.ID == worker.ReasonVolumeRemoved:
+			title := cmp.Or(event.Stack, "cluster") + ": volume deleted"
+			n = describe(kindRemoved, api.NotifySeverityWarning, event.Stack, title, event.Reason)
+		case isRemoval && isStackRemoval(event) && e.Version == lastPrune[event.Stack] && v.Stacks.Ref(event.Stack) == nil:
+			n = describe(kindRemoved, api.NotifySeverityInfo, event.Stack, event.Stack+": removed", event.Reason)
+			n.Commit = removedBy[event.Stack]
+		default:
+			continue
+		}
+		subject := n.Kind + "/" + event.Stack
+		o.occurrences[subject] = append(o.occurrences[subject], occurrence{notification: n, at: e.At, sequence: e.Version})
+	}
+}
+
+func isStackRemoval(e state.Event) bool {
+	return e.Kind == string(reconcile.ActRemove) && e.Reason.ID == reconcile.ReasonPruned && e.Service == ""
+}
+
+func titleOf(subject string, why state.Reason) string {
+	return api.Concern{Subject: subject, Reason: why.ID}.Described().Title
+}
+
+// describeBuild says if a built container has kept its image. The image's name would tell a reader nothing.
+func describeBuild(v *state.View, stack string, old, next *manifest.Container) string {
+	was, _ := reconcile.Builds.Get(v, reconcile.BuildName(stack, old))
+	now, _ := reconcile.Builds.Get(v, reconcile.BuildName(stack, next))
+	if was.Value.Digest != "" && was.Value.Digest == now.Value.Digest {
+		return " (same image)"
+	}
+	return ""
+}

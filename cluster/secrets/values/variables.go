@@ -1,0 +1,256 @@
+// Package values stores the variables and SOPS keys that revisions are rendered with, and manages the values
+// that charts generate.
+//
+// The variables of one scope are one sealed secret, so an import is atomic. A record repeats their
+// names and plain values, so that any node can list them. Admission notices a change by itself.
+//
+// Rendering sees placeholders, which sync/internal/stackvalues supplies and the node of a task substitutes.
+package values
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/control/vault"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// listings are the sets without their sealed values, by secret name.
+const listings state.Records[manifest.VariableSet] = "variables"
+
+func init() { state.Declare(listings) }
+
+// maxNamed bounds the variable names in an audit event.
+const maxNamed = 10
+
+type store struct {
+	feature.Host
+	cluster string
+}
+
+// New returns the feature for a cluster without a name.
+func New(host feature.Host) feature.Feature { return NewForCluster(host, "") }
+
+// NewForCluster returns the feature. It tells clients the cluster's name, so that they render as the daemon does.
+func NewForCluster(host feature.Host, cluster string) feature.Feature {
+	s := store{host, cluster}
+	return feature.Feature{
+		Operations: []feature.Operation{
+			feature.On(api.SetVariables, s.set),
+			feature.On(api.RemoveVariables, s.remove),
+			feature.On(api.RevertVariables, s.revert),
+			feature.On(api.CreateSOPSKey, s.createKey),
+			feature.On(api.ImportSOPSKeys, s.importKeys),
+			feature.On(api.RemoveSOPSKey, s.removeKey),
+			feature.On(api.ShowGenerated, s.showGenerated),
+			feature.On(api.SetGenerated, s.setGenerated),
+			feature.On(api.ResetGenerated, s.resetGenerated),
+		},
+		Controllers: []control.Controller{control.OnLeader("generated values", s.runEditCollector)},
+		Routes:      []api.Route{api.ListValues.Handle(s.list), api.ListGenerated.Handle(s.listGenerated)},
+		Notices:     (&certificateWatch{host: host}).notices,
+	}
+}
+
+// edit is the variables of a scope while they are changed.
+type edit struct {
+	view      *state.View
+	scope     manifest.VariableScope
+	version   uint64 // of the secret; 0 if the scope is new
+	variables map[string]manifest.Variable
+	before    map[string]manifest.Variable // as stored
+}
+
+func (s store) open(scope manifest.VariableScope) (*edit, error) {
+	v := s.View()
+	if scope.File = path.Clean(scope.File); scope.File == "." || scope.File == ".env" {
+		scope.File = ""
+	}
+	if scope.Source = cmp.Or(scope.Source, defaultSource(v, scope.Stack)); scope.Source == "" {
+		return nil, api.Invalidf("cannot tell which source the variables belong to; add --source NAME")
+	}
+	if scope.Node != "" && v.Format < state.MachinesFormat { // an older server would apply them to all stacks
+		return nil, api.Conflictf("an older gitopsd in the cluster does not support variables of a node; upgrade all nodes")
+	}
+	var set manifest.VariableSet
+	stored, exists := v.Secrets.Get(secrets.VariablesName(scope))
+	if exists {
+		if err := s.Secrets.Decode(stored.Value, &set); err != nil {
+			return nil, err
+		}
+	}
+	e := &edit{view: v, scope: scope, version: stored.Version, variables: map[string]manifest.Variable{}}
+	for _, variable := range set.Variables {
+		e.variables[variable.Name] = variable
+	}
+	e.before = maps.Clone(e.variables)
+	return e, nil
+}
+
+// defaultSource returns the source of a stack, or the only source of stacks, or "". The stack of a
+// preview has none, because its variables are set with Preview.
+func defaultSource(v *state.View, stack string) string {
+	if e, ok := v.Stacks.Get(stack); ok {
+		if api.IsPreviewSource(e.Value.Source) {
+			return ""
+		}
+		return e.Value.Source
+	}
+	var names []string
+	for name, e := range v.Sources.All() {
+		if !e.Value.Policy && !api.IsPreviewSource(name) {
+			names = append(names, name)
+		}
+	}
+	if len(names) != 1 {
+		return ""
+	}
+	return names[0]
+}
+
+func (s store) set(ctx context.Context, r feature.Request, set manifest.VariableSet) (api.Result, error) {
+	e, err := s.open(set.VariableScope)
+	if err != nil {
+		return api.Result{}, err
+	}
+	var names []string
+	for _, v := range set.Variables {
+		e.variables[v.Name], names = v.Normalized(), append(names, v.Name)
+	}
+	note := s.keepNeededPlain(ctx, e) + s.noteAbsentFiles(ctx, e)
+	return s.save(ctx, r, e, "set "+e.describe(names)+note)
+}
+
+func (s store) remove(ctx context.Context, r feature.Request, removal api.VariableRemoval) (api.Result, error) {
+	e, err := s.open(removal.VariableScope)
+	if err != nil {
+		return api.Result{}, err
+	}
+	names, known := removal.Names, slices.Sorted(maps.Keys(e.variables))
+	if removal.All {
+		names = known
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return api.Result{}, api.NotFoundf("variable", name, known)
+		}
+		delete(e.variables, name)
+	}
+	message, name := "removed "+e.describe(names), secrets.VariablesName(e.scope)
+	if len(e.variables) > 0 {
+		return s.save(ctx, r, e, message)
+	}
+	var changes []state.Change
+	if e.version > 0 {
+		changes = append(changes, state.Delete[state.Secret](name, e.version))
+	}
+	if listing, ok := listings.Get(e.view, name); ok {
+		changes = append(changes, listings.Delete(name, listing.Version))
+	}
+	return s.commit(ctx, r, e, message, changes...)
+}
+
+func (s store) save(ctx context.Context, r feature.Request, e *edit, message string) (api.Result, error) {
+	set, listing := manifest.VariableSet{VariableScope: e.scope}, manifest.VariableSet{VariableScope: e.scope}
+	for _, name := range slices.Sorted(maps.Keys(e.variables)) {
+		v := e.variables[name]
+		set.Variables = append(set.Variables, v)
+		if !v.Plain {
+			v.Value = ""
+		}
+		listing.Variables = append(listing.Variables, v)
+	}
+	if data, err := json.Marshal(set); err != nil || len(data) > manifest.MaxSecret {
+		return api.Result{}, api.Invalidf("the variables exceed the limit of %s for one stack, source or env_file; "+
+			"store large values with `gitopsctl secret set`", manifest.Bytes(manifest.MaxSecret))
+	}
+	sealed, err := s.Secrets.SealJSON(secrets.VariablesName(e.scope), set)
+	if err != nil {
+		return api.Result{}, err
+	}
+	return s.commit(ctx, r, e, message, state.Put(sealed.Name, e.version, sealed), listings.Set(sealed.Name, listing))
+}
+
+// describe names variables and their scope. It points out an unknown owner, which may be a typo.
+func (e *edit) describe(names []string) string {
+	text := strings.Join(names, ", ")
+	if len(names) == 0 || len(names) > maxNamed {
+		text = fmt.Sprintf("%d variables", len(names))
+	}
+	if e.scope.File != "" {
+		text += " in " + e.scope.File
+	}
+	text += " for "
+	if e.scope.Preview {
+		text += "previews of "
+	}
+	_, exists := e.view.Sources.Get(e.scope.Source)
+	if e.scope.Stack != "" {
+		stack, _ := e.view.Stacks.Get(e.scope.Stack)
+		text, exists = text+"stack "+e.scope.Stack+" of ", stack.Value.Source == e.scope.Source
+	}
+	if e.scope.Node != "" {
+		text += "node " + e.scope.Node + " of "
+		exists = exists && e.hasStack()
+	}
+	text += "source " + e.scope.Source
+	if !exists {
+		text += " (not deployed)"
+	}
+	return text
+}
+
+// hasStack reports whether the scope applies to a stack.
+func (e *edit) hasStack() bool {
+	for _, entry := range e.view.Stacks.All() {
+		if e.appliesTo(&entry.Value) {
+			return true
+		}
+	}
+	return false
+}
+
+func (e *edit) appliesTo(s *state.Stack) bool {
+	return s.Source == e.scope.Source && e.scope.AppliesTo(s.Name, e.view.ListedNode(s))
+}
+
+// list shows a caller with limited scope the variables that apply to its stacks.
+func (s store) list(_ context.Context, reader api.Reader, q api.ValuesQuery) (api.ValuesInfo, error) {
+	v := s.View()
+	out := api.ValuesInfo{Sets: []manifest.VariableSet{}, Cluster: s.cluster}
+	out.SourceRecipients = sourceRecipients(v, q.Source)
+	out.Recipients = append(recipients(v, team.Scope{}), out.SourceRecipients...)
+	visibleSources := map[string]bool{}
+	for name, e := range v.Stacks.All() {
+		if reader.Sees(name) {
+			visibleSources[e.Value.Source] = true
+		}
+	}
+	for name, e := range listings.All(v) {
+		set := e.Value
+		isVisible := reader.Sees(set.Stack) || (set.Stack == "" && visibleSources[set.Source])
+		isStored := v.Secrets.Ref(name) != nil // a restore can recover a listing without its values
+		switch {
+		case !isVisible || !isStored || cmp.Or(q.Source, set.Source) != set.Source:
+		case set.From != "":
+			out.FromStores = append(out.FromStores, set)
+		default:
+			out.Sets = append(out.Sets, set)
+		}
+	}
+	out.Deployed = slices.DeleteFunc(secrets.DeployedStacks(v, q.Source), func(d manifest.DeployedStack) bool {
+		return !reader.Sees(d.Name)
+	})
+	return out, nil
+}

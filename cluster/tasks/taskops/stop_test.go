@@ -1,0 +1,83 @@
+package taskops
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/gitopsd/gitopsd/cluster/api"
+	"github.com/gitopsd/gitopsd/cluster/control"
+	"github.com/gitopsd/gitopsd/cluster/control/feature"
+	"github.com/gitopsd/gitopsd/cluster/data/workflow"
+	"github.com/gitopsd/gitopsd/reconcile"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// testLeader has only a view.
+type testLeader struct {
+	control.Leader
+	state *state.State
+}
+
+func (l testLeader) View() *state.View { return l.state.View() }
+
+func TestStartReleasesUnreadableHolds(t *testing.T) {
+	leader := testLeader{state: state.New()}
+	commit := func(_ context.Context, _ string, changes ...state.Change) (api.Result, error) {
+		res, err := leader.state.Try(time.Time{}, []state.Item{changes})
+		if len(res.Refused) > 0 {
+			t.Errorf("the changes conflict: %+v", changes)
+		}
+		return api.Result{}, err
+	}
+	request := func(service string) feature.Request {
+		return feature.Request{Operation: api.Operation{Stack: "shop", Service: service}, Leader: leader, Commit: commit}
+	}
+	unreadable := func(name string) state.Change {
+		return state.Set(state.Holds.Key(name), state.Record{Data: []byte(`{"targets":7}`)})
+	}
+	backup := state.Hold{Targets: []state.HoldTarget{{Service: "db"}}}
+	commit(t.Context(), "", state.Set("shop", state.Stack{Name: "shop"}), state.Set("shop/web", state.Service{}),
+		unreadable(HoldName("shop")), unreadable("shop/restore"), unreadable(DockerHoldPrefix("shop")+"web.1.1"),
+		state.Holds.Set("shop/backup", backup))
+
+	if _, err := stop(t.Context(), request("web"), struct{}{}); api.KindOf(err) != api.Conflict {
+		t.Errorf("stopping one service: %v", err)
+	}
+	if _, err := start(t.Context(), request("web"), struct{}{}); api.KindOf(err) != api.Conflict {
+		t.Errorf("starting one service: %v", err)
+	}
+	if holds := reconcile.HoldsOn(leader.View(), "shop", "web"); len(holds) != 3 {
+		t.Errorf("web has the holds %+v", holds)
+	}
+
+	if _, err := start(t.Context(), request(""), struct{}{}); err != nil {
+		t.Fatal(err)
+	}
+	web, db := reconcile.HoldsOn(leader.View(), "shop", "web"), reconcile.HoldsOn(leader.View(), "shop", "db")
+	if len(web) != 0 || len(db) != 1 {
+		t.Errorf("after the start, web has the holds %+v and db %+v", web, db)
+	}
+}
+
+func TestStartRefusesWhileAVolumeOperationIsUnreadable(t *testing.T) {
+	leader := testLeader{state: state.New()}
+	commit := func(_ context.Context, _ string, changes ...state.Change) (api.Result, error) {
+		_, err := leader.state.Try(time.Time{}, []state.Item{changes})
+		return api.Result{}, err
+	}
+	request := feature.Request{Operation: api.Operation{Stack: "shop"}, Leader: leader, Commit: commit}
+	commit(t.Context(), "", state.Set("shop", state.Stack{Name: "shop"}),
+		state.Set(state.Holds.Key("shop/volume-1"), state.Record{Data: []byte(`{"targets":7}`)}),
+		state.Set(workflow.Operations.Key("1"), state.Record{Data: []byte(`{"phase":7}`)}))
+
+	_, err := start(t.Context(), request, struct{}{})
+	if holds := reconcile.HoldsOn(leader.View(), "shop", "db"); api.KindOf(err) != api.Conflict || len(holds) != 1 {
+		t.Fatalf("got %v and the holds %+v, want a conflict and the hold", err, holds)
+	}
+	request.Force = true
+	_, err = start(t.Context(), request, struct{}{})
+	if holds := reconcile.HoldsOn(leader.View(), "shop", "db"); err != nil || len(holds) > 0 {
+		t.Errorf("with force, got %v and the holds %+v", err, holds)
+	}
+}

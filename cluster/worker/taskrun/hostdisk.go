@@ -1,0 +1,104 @@
+package taskrun
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/google/renameio/v2"
+
+	"github.com/gitopsd/gitopsd/cluster/internal/fileinfo"
+	"github.com/gitopsd/gitopsd/cluster/runtime"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// AwaitDisk fails while the file system that a host path was last on is not mounted, and no new file is in its place.
+// Otherwise the task would start on a directory of the parent's disk. real is the path with links resolved.
+func (j *Job) AwaitDisk(path, real string) error {
+	record := j.DiskRecord(path)
+	text, _ := os.ReadFile(record) // most paths have none
+	was, now := string(text), fileinfo.MountPoint(real)
+	isUnmounted := len(was) > len(now) && strings.HasPrefix(real+"/", was+"/")
+	switch {
+	case isUnmounted && !hasFileNewerThan(real, record):
+		return &reasonError{ReasonVolume, false, fmt.Errorf("host path %s was on the file system at %s, which is not "+
+			"mounted; mount it, or put a new file into %[1]s to continue without it", path, was)}
+	case now == "/":
+		_ = os.Remove(record) // it only makes a task wait
+	case now != was:
+		_ = os.MkdirAll(filepath.Dir(record), 0o700) // a full disk must not keep the task from starting
+		_ = renameio.WriteFile(record, []byte(now), 0o600)
+	default:
+		_ = os.Chtimes(record, time.Time{}, time.Now()) // whatever the disk hides now is old
+	}
+	return nil
+}
+
+// hasFileNewerThan reports whether a path is or contains a file that has changed after another one. It compares change
+// times, because a copy may keep its modification time.
+func hasFileNewerThan(path, other string) (found bool) {
+	reference, err := os.Stat(other)
+	if err != nil {
+		return false
+	}
+	_ = filepath.WalkDir(path, func(_ string, entry fs.DirEntry, err error) error { // an error is no evidence
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		if info, err := entry.Info(); err == nil && fileinfo.Changed(info).After(fileinfo.Changed(reference)) {
+			found = true
+			return fs.SkipAll
+		}
+		return nil
+	})
+	return found
+}
+
+// awaitHostPaths returns once each host path of the task has responded. It names a mount that hangs, and unlike the
+// calls that follow it, it ends when the task is withdrawn.
+func (j *Job) awaitHostPaths(ctx context.Context) error {
+	for i := range j.Task.Spec.Containers {
+		for _, m := range j.Task.Spec.Containers[i].Mounts {
+			if m.Kind != manifest.MountBind {
+				continue
+			}
+			runtime.BeginCall(ctx, ReasonPreparing, "waiting for the file system of host path %s to respond", m.Source)
+			responded := make(chan struct{})
+			go func() {
+				_, _ = os.Stat(m.Source) // an error is a response too
+				close(responded)
+			}()
+			select {
+			case <-responded:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+	}
+	runtime.BeginCall(ctx, "", "")
+	return nil
+}
+
+// DiskRecord returns the file that records the disk of a host path.
+func (h *Host) DiskRecord(path string) string {
+	return filepath.Join(h.cfg.DataRoot, "host-disks", manifest.Hash(path)[:32])
+}
+
+// isVacant reports whether a path is missing or an empty directory.
+func isVacant(path string) bool {
+	info, err := os.Stat(path)
+	if err != nil || !info.IsDir() {
+		return os.IsNotExist(err)
+	}
+	dir, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	names, _ := dir.Readdirnames(1)
+	return len(names) == 0
+}
