@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -4,10 +4,10 @@ import (
 	"cmp"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/dependency"
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/transition"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

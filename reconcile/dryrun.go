@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

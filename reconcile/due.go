@@ -6,14 +6,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
-	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/reconcile/team"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
-	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

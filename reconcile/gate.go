@@ -5,14 +5,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
-	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
-	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // passGate applies the wanted release of a gated stack once it is approved, a sync window opens or its node is there.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
 	"github.com/gitopsd/gitopsd/reconcile/internal/graph"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"

@@ -3,9 +3,9 @@ package reconcile
 import (
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/images"
-	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

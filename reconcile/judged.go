@@ -1,9 +1,9 @@
 package reconcile
 
 import (
-	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
-	"github.com/gitopsd/gitopsd/reconcile/internal/images"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

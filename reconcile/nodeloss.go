@@ -6,14 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
-	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/lease"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -7,16 +7,16 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/internal/images"
-	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
-	"github.com/gitopsd/gitopsd/reconcile/internal/operate"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/machine"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

@@ -1,8 +1,8 @@
 package reconcile
 
 import (
-	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
-	"github.com/gitopsd/gitopsd/reconcile/internal/forecast"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/forecast"
 )
 
 // Reasons about what clients lose.

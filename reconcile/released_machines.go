@@ -1,9 +1,9 @@
 package reconcile
 
 import (
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
-	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/machine"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -1,16 +1,16 @@
 package reconcile
 
 import (
-	"github.com/gitopsd/gitopsd/reconcile/internal/accept"
-	"github.com/gitopsd/gitopsd/reconcile/internal/builds"
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/images"
-	"github.com/gitopsd/gitopsd/reconcile/internal/lease"
-	"github.com/gitopsd/gitopsd/reconcile/internal/nodes"
-	"github.com/gitopsd/gitopsd/reconcile/internal/operate"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/internal/status"
-	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/accept"
+	"github.com/gitopsd/gitopsd/reconcile/builds"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/images"
+	"github.com/gitopsd/gitopsd/reconcile/lease"
+	"github.com/gitopsd/gitopsd/reconcile/nodes"
+	"github.com/gitopsd/gitopsd/reconcile/operate"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/status"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 )
 
 // The types that this package exports. Their fields are documented where they are declared.

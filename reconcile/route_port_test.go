@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/compat"
+	"github.com/gitopsd/gitopsd/reconcile/compat"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -1,16 +1,16 @@
 package reconcile
 
 import (
+	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/internal/address"
-	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/machine"
-	"github.com/gitopsd/gitopsd/reconcile/internal/sites"
 	"github.com/gitopsd/gitopsd/reconcile/internal/subnets"
 	"github.com/gitopsd/gitopsd/reconcile/internal/ties"
+	"github.com/gitopsd/gitopsd/reconcile/machine"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/schedule"
+	"github.com/gitopsd/gitopsd/reconcile/sites"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

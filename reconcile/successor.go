@@ -4,10 +4,10 @@ import (
 	"slices"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/internal/images"
+	"github.com/gitopsd/gitopsd/reconcile/images"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

@@ -1,10 +1,10 @@
 package reconcile
 
 import (
-	"github.com/gitopsd/gitopsd/reconcile/internal/answers"
+	"github.com/gitopsd/gitopsd/reconcile/answers"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/change"
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
-	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

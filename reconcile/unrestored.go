@@ -1,7 +1,7 @@
 package reconcile
 
 import (
-	"github.com/gitopsd/gitopsd/reconcile/internal/migration"
+	"github.com/gitopsd/gitopsd/reconcile/migration"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

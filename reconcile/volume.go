@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
-	"github.com/gitopsd/gitopsd/reconcile/internal/volumes"
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/reconcile/volumes"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )
 

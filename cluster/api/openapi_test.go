@@ -464,7 +464,7 @@ func firstValue(t *testing.T, body io.Reader) (v any) {
 // schemaName returns the name under which Go programs know a type. Several packages export those of their
 // subpackages as aliases.
 func schemaName(t reflect.Type) string {
-	if strings.HasSuffix(t.PkgPath(), "/cluster/internal/verdict") {
+	if strings.HasSuffix(t.PkgPath(), "/cluster/status/verdict") {
 		return "api." + t.Name()
 	}
 	if strings.Contains(t.PkgPath(), "/reconcile/internal/") {

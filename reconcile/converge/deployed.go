@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

@@ -3,9 +3,9 @@ package converge
 import (
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

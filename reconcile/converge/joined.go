@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"
 )

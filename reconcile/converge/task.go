@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 )
 
 // This file keeps the next step of a reason apart from its cause. A step without particulars belongs in its row.

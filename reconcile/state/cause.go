@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/compat/sentence"
+	"github.com/gitopsd/gitopsd/reconcile/compat/sentence"
 )
 
 // This file has what code may ask about a reason. Use the methods instead of the fields: they also understand what

@@ -4,7 +4,7 @@
 // [Make] makes what a task mounts, [Dir] says where it is, to the worker as to those who tell people of it, and [Remove] takes it away. Only directories are removed that
 // this node made, and only what is in them: links are removed, not followed, and where something is mounted nothing is.
 //
-// Which node has a volume is decided in reconcile/internal/data, and feature/datasafety warns about data at risk.
+// Which node has a volume is decided in reconcile/data, and feature/datasafety warns about data at risk.
 package volume
 
 import (

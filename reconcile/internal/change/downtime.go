@@ -3,7 +3,7 @@ package change
 import (
 	"slices"
 
-	"github.com/gitopsd/gitopsd/reconcile/internal/data"
+	"github.com/gitopsd/gitopsd/reconcile/data"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 )
 

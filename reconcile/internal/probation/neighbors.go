@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/gitopsd/gitopsd/reconcile/converge"
-	"github.com/gitopsd/gitopsd/reconcile/internal/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
 	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
-	"github.com/gitopsd/gitopsd/reconcile/internal/plan"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
 	"github.com/gitopsd/gitopsd/reconcile/rollout"
 	"github.com/gitopsd/gitopsd/reconcile/state"
 	"github.com/gitopsd/gitopsd/sync/manifest"

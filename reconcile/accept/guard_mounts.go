@@ -1,0 +1,124 @@
+package accept
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// This file holds a stack that gives data a second writer, a replica no data, or a read-only mount no files.
+
+// Reasons why a change to the mounts of a deployed service needs approval.
+const (
+	ReasonSecondWriter  = "data.second-writer"
+	ReasonSourceMissing = "data.source-missing"
+)
+
+// holdUpdates is holdEach for the container paths that find returns for a service and its predecessor.
+func (a *acceptance) holdUpdates(id, format string, find func(old, next data.User) []string) []hold {
+	return a.holdEach(id, format, func(next *manifest.Stack, found *findings) {
+		for _, user := range data.UsersOf(next) {
+			for _, old := range a.revision.Predecessors(user) {
+				for _, target := range find(old, user) {
+					found.add(target+" in "+user.Key(), old.Stack)
+				}
+			}
+		}
+	})
+}
+
+const shareDataAdvice = "set `x-gitops: {shareData: true}` if the program supports that"
+
+// checkSecondReplicas holds each stack that adds replicas on the data of a single one.
+func (a *acceptance) checkSecondReplicas() []hold {
+	const format = "several replicas would write to the data at %s, which corrupts a database: " + shareDataAdvice
+	return a.holdUpdates(ReasonSecondWriter, format, func(old, next data.User) (paths []string) {
+		isScaled := data.MaxReplicas(next.Spec) > 1 && !next.Spec.IsGlobal()
+		if !isScaled && !next.Spec.IsGlobal() || !a.mayGetSecondReplica(old, next.Spec) {
+			return nil
+		}
+		had := data.Stored(a.v, old.Declarations, old.Spec, nil)
+		for _, m := range data.Mounts(next.Declarations, next.Spec, nil) {
+			hasSeveralWriters := isScaled || m.Remote // each node has its own local data
+			if hasSeveralWriters && isCommonData(m) && slices.ContainsFunc(had, m.Overlaps) {
+				paths = append(paths, m.Target)
+			}
+		}
+		return paths
+	})
+}
+
+// isCommonData reports whether a mount is guarded data that all of its tasks share.
+func isCommonData(m data.Mount) bool { return m.Kind.Has(manifest.GuardApproval) && !m.IsPerSlot() }
+
+// checkEmptyReplicas holds each stack that adds replicas with their own, empty volumes beside a single one that has
+// data. They share its name, so clients would get that data only some of the time.
+func (a *acceptance) checkEmptyReplicas() []hold {
+	const format = "a second replica would start with an empty volume, and its clients would not see the existing data (%s)"
+	return a.holdUpdates(ReasonStartsEmpty, format, func(old, next data.User) (names []string) {
+		isScaled := data.MaxReplicas(next.Spec) > 1 && !next.Spec.IsGlobal()
+		if !isScaled || next.Spec.Stateful || !a.mayGetSecondReplica(old, next.Spec) {
+			return nil
+		}
+		for _, e := range a.v.Volumes.All() {
+			vol := &e.Value
+			isOwn := vol.Kind == manifest.MountAnonymous && vol.Stack == old.Stack && vol.Service == old.Spec.Name
+			if isOwn && vol.Slot <= 1 && !vol.Orphan {
+				names = append(names, vol.Name)
+			}
+		}
+		return names
+	})
+}
+
+// mayGetSecondReplica reports whether nothing shows that a service works with several replicas: it does not set
+// shareData, and did not have them when it last ran.
+func (a *acceptance) mayGetSecondReplica(old data.User, next *manifest.Service) bool {
+	if next.ShareData || next.Job() || old.Spec.IsGlobal() {
+		return false
+	}
+	replicas := data.MaxReplicas(old.Spec)
+	for _, o := range a.v.Stacks.Ref(old.Stack).Value.History {
+		if replicas > 0 {
+			break
+		}
+		release, _ := a.v.Releases.Get(o.Release)
+		if spec := a.v.FindSpec(release.Value.Services[old.Spec.Name]); spec != nil && o.Kind == state.Deployed {
+			replicas = data.MaxReplicas(spec)
+		}
+	}
+	return replicas <= 1
+}
+
+// checkMissingSources holds each stack in which a read-only mount of repository files would become an empty directory.
+func (a *acceptance) checkMissingSources() []hold {
+	const format = "a read-only mount would be empty, because the commit has no files at %s: " +
+		"correct the mount's path, or restore the files"
+	return a.holdUpdates(ReasonSourceMissing, format, func(old, next data.User) (paths []string) {
+		for container, m := range data.LocalMounts(next.Declarations, next.Spec) {
+			c := old.Spec.Container(container)
+			if container == next.Spec.Main().Name {
+				c = old.Spec.Main()
+			}
+			if m.Kind != manifest.MountData || !m.ReadOnly || c == nil {
+				continue
+			}
+			was := data.MountAt(c, m.Target)
+			if was != nil && was.Kind == manifest.MountContent && !was.Seed && !hasWriter(next.Declarations, m) {
+				paths = append(paths, m.Source+" for "+m.Target)
+			}
+		}
+		return paths
+	})
+}
+
+// hasWriter reports whether a service of the stack can fill a read-only mount.
+func hasWriter(stack *manifest.Stack, m manifest.Mount) bool {
+	m.ReadOnly = false
+	read, _ := data.MountOf(stack, "", m)
+	return slices.ContainsFunc(stack.Services, func(s manifest.Service) bool {
+		return slices.ContainsFunc(data.Mounts(stack, &s, nil), read.Overlaps)
+	})
+}

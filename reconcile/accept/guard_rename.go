@@ -1,0 +1,99 @@
+package accept
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/data"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+// checkRenames holds each removed stack that appears to be renamed and would leave its data behind, with its new names.
+func (a *acceptance) checkRenames() []hold {
+	if len(a.gone) == 0 {
+		return nil
+	}
+	volumes := map[string][]state.Volume{} // by stack
+	for _, e := range a.v.Volumes.All() {
+		volumes[e.Value.Stack] = append(volumes[e.Value.Stack], e.Value)
+	}
+	var holds []hold
+	for _, name := range a.gone {
+		if h := a.checkRename(&a.v.Stacks.Ref(name).Value, volumes[name]); len(h.stacks) > 0 {
+			holds = append(holds, h)
+		}
+	}
+	a.renames = holds
+	return holds
+}
+
+// checkRename returns a hold whose first stack is the removed one. It has no stacks if no data is lost.
+func (a *acceptance) checkRename(old *state.Stack, volumes []state.Volume) (h hold) {
+	if len(volumes) == 0 {
+		return h
+	}
+	fate := "stays under the old name"
+	if a.prunesVolumes(*old) {
+		fate = "would be deleted with the old stack"
+	}
+	newNames := a.revision.NewNames(old)
+	keepsData := func(name string) bool {
+		isLost := func(vol state.Volume) bool { return a.isLostByRename(vol, old, name) }
+		return a.revision.Rendered(name) != nil && !slices.ContainsFunc(volumes, isLost)
+	}
+	if slices.ContainsFunc(newNames, keepsData) { // the others only look like it
+		return h
+	}
+	for _, newName := range newNames {
+		at := slices.IndexFunc(volumes, func(vol state.Volume) bool { return a.isLostByRename(vol, old, newName) })
+		if next := a.revision.Rendered(newName); at < 0 || next != nil && a.wasAccepted(next) {
+			continue
+		}
+		if len(h.stacks) == 0 {
+			h.stacks = []string{old.Name}
+			h.why = plan.Reasonf(ReasonRenamed, "stack %s appears to be renamed to %s; its data (including %s) %s, "+
+				"and %s would start empty: keep the old name with `name: %s`",
+				old.Name, newName, volumes[at].Name, fate, newName, old.Name)
+		}
+		h.stacks = append(h.stacks, newName)
+	}
+	return h
+}
+
+// isHeldAsRename reports whether checkRenames has found that a stack is the new name of another.
+func (a *acceptance) isHeldAsRename(oldName, newName string) bool {
+	return slices.ContainsFunc(a.renames, func(h hold) bool {
+		return h.stacks[0] == oldName && slices.Contains(h.stacks, newName)
+	})
+}
+
+// isLostByRename reports whether a stack under its new name would lack the data of one of its volumes.
+func (a *acceptance) isLostByRename(vol state.Volume, old *state.Stack, name string) bool {
+	next := a.revision.Rendered(name)
+	follows := vol.Kind == manifest.MountVolume && next != nil &&
+		slices.ContainsFunc(next.Volumes, func(v manifest.Volume) bool { return v.Name == vol.Name })
+	if follows || vol.Kind == manifest.MountBind || vol.Unwritten {
+		return false
+	}
+	if a.prunesVolumes(*old) {
+		return true
+	}
+	if svc, _ := a.v.Services.Get(state.ServiceKey(vol.Stack, vol.Service)); isScratchOfJob(vol, a.v.ServiceSpec(svc.Value.Target)) {
+		return false
+	}
+	renamed := vol
+	if rest, isDerived := strings.CutPrefix(vol.Name, vol.Stack); isDerived {
+		renamed.Stack = name
+		renamed.Name = name + rest
+		other := a.v.Volumes.Ref(state.VolumeKey(vol.Node, vol.Kind, renamed.Name))
+		if other != nil && other.Value.Removing == nil && !other.Value.Unwritten { // a rename is reverted
+			return false
+		}
+	}
+	if old.Removing || next == nil { // its use is unknown
+		return true
+	}
+	return len(data.StackServicesUsing(a.v, old, vol)) > 0 || stackUses(next, renamed)
+}

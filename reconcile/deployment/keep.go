@@ -1,0 +1,47 @@
+package deployment
+
+import (
+	"strings"
+
+	"github.com/gitopsd/gitopsd/reconcile/converge"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/rollout"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+	"github.com/gitopsd/gitopsd/sync/manifest"
+)
+
+const (
+	adviseMoreTime = "if it only needs more time, raise `x-gitops.rollout.progressDeadline`"
+	// No failure_action helps here, because such a task never gets traffic.
+	adviseRemovingPort = "if it is closed on purpose, remove that port or route"
+)
+
+// AdviseKeeping returns [state.Cause.Keep] for the cause of an automatic rollback. It is empty for a version that has
+// never run, such as one whose image is missing. action is the one that keeps a task that fails.
+func AdviseKeeping(v *state.View, stack *manifest.Stack, why state.Reason, action manifest.FailureAction) string {
+	accept := strings.TrimPrefix(AdviseAccepting(stack.Name, why), "; ")
+	hasExited := why.Is(state.ClassCrash) || why.ID == converge.ReasonAttempts || why.ID == plan.ReasonStopped
+	isOverdue := why.ID == rollout.ReasonDeadline && why.Cause.Task != ""
+	report := lookup.Report(v, why.Cause.Task)
+	hasOtherPort := report.Ready() && report.Sockets != nil && len(report.Sockets.Open) > 0
+	switch {
+	case why.ID == plan.ReasonRouteErrors && accept != "":
+		return accept
+	case why.ID == "port.closed": // package answers imports this one
+		return adviseRemovingPort
+	case stack.Format != "": // the keys below are those of Compose
+		return ""
+	case isOverdue && why.Cause.Site != "":
+		return adviseMoreTime + "; " + accept
+	case isOverdue && hasOtherPort:
+		return adviseMoreTime + "; " + adviseRemovingPort
+	case isOverdue:
+		return adviseMoreTime
+	case why.ID == rollout.ReasonDeadline, why.ID == rollout.ReasonAnalysis:
+		return "to keep this version, set `deploy.update_config.failure_action: pause`"
+	case hasExited, why.ID == plan.ReasonRouteErrors, why.Is(state.ClassSymptom), why.ID == converge.ReasonStarting:
+		return "to keep this version, set `deploy.update_config.failure_action: " + string(action) + "`"
+	}
+	return ""
+}

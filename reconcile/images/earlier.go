@@ -1,0 +1,59 @@
+package images
+
+import (
+	"slices"
+
+	"github.com/gitopsd/gitopsd/reconcile/deployment"
+	"github.com/gitopsd/gitopsd/reconcile/internal/lookup"
+	"github.com/gitopsd/gitopsd/reconcile/plan"
+	"github.com/gitopsd/gitopsd/reconcile/state"
+)
+
+// ReasonEarlierDigest is the note of a commit that returns to a tag, and so to the digest that it had before.
+const ReasonEarlierDigest = "image.earlier-digest"
+
+// EarlierDigests returns TAG@DIGEST for each tag that a service gets back, without resolving it again, when it changes
+// from one stored spec to another. v has the stack with the release that brings that change.
+func EarlierDigests(v *state.View, stack, from, to string) (references []string) {
+	s := lookup.Stack(v, stack)
+	next := v.ServiceSpec(to)
+	hasSpec := func(o state.Outcome) bool {
+		return o.Revision != s.Outcome.Revision && lookup.ReleaseByHash(v, o.Release).Services[next.Name] == to
+	}
+	if from == to || from == "" || s.Pinned != nil || s.Outcome.Trigger.Kind != "" || !slices.ContainsFunc(s.History, hasSpec) {
+		return nil
+	}
+	for i := range next.Containers {
+		c := &next.Containers[i]
+		was := v.ServiceSpec(from).Container(c.Name)
+		digest := PinOf(v, stack, to, c.Name)
+		isResolvedAgain := FollowsTag(c) || DropsDigest(was, c)
+		if digest != "" && IsRefreshable(c) && !isSameTag(was, c) && !isResolvedAgain {
+			references = append(references, c.Image+"@"+deployment.ShortDigest(digest))
+		}
+	}
+	return references
+}
+
+// ExplainEarlier says what the references of [EarlierDigests] mean.
+func ExplainEarlier(stack string, references []string) state.Reason {
+	return plan.Reasonf(ReasonEarlierDigest, "it returns to the earlier %s", state.ListSome(references)).
+		Advise("if the tag has moved since, run `gitopsctl refresh %s`", stack)
+}
+
+// NoteEarlier returns that note for the current deployment of a stack, or the zero value.
+func NoteEarlier(v *state.View, s *state.Stack) state.Reason {
+	var references []string
+	applied := lookup.Release(v, s.Applied)
+	for _, name := range applied.Names() {
+		to := applied.Services[name]
+		if lookup.Service(v, state.ServiceKey(s.Name, name)).Bad != to {
+			references = append(references, EarlierDigests(v, s.Name, lookup.Release(v, s.Stable).Services[name], to)...)
+		}
+	}
+	if len(references) == 0 {
+		return state.Reason{}
+	}
+	slices.Sort(references)
+	return ExplainEarlier(s.Name, slices.Compact(references))
+}
